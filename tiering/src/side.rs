@@ -11,6 +11,7 @@
 //! quorum's metadata; the one of each section names what is damaged.
 
 mod keys;
+mod transactions;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use strandline_types::RemoteLogSegmentMetadata;
@@ -19,6 +20,7 @@ use thiserror::Error;
 use crate::crc32c;
 use crate::upload::PART_BYTES;
 pub use keys::SegmentKeys;
+pub use transactions::SegmentTransactions;
 
 const MAGIC: &[u8; 8] = b"STRSIDE1";
 const SECTION_ENTRY_BYTES: usize = 16;
@@ -44,6 +46,9 @@ pub enum SectionKind {
     /// The hashes of all keys with the offsets of their records, of a compacted topic: see [`SegmentKeys`]. Absent for other topics,
     /// and where a segment has too many keys.
     Keys = 9,
+    /// The records and markers of each transaction, of a compacted topic: see [`SegmentTransactions`]. Absent for other topics, and
+    /// where a segment has too many transactions.
+    Transactions = 10,
 }
 
 /// Bytes that are not this segment's side object.

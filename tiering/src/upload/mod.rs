@@ -66,6 +66,8 @@ pub struct Walked {
     pub max_timestamp_ms: TimestampMs,
     /// The contents of [`SectionKind::Keys`], if there is one.
     pub keys: Option<Bytes>,
+    /// The contents of [`SectionKind::Transactions`], if there is one.
+    pub transactions: Option<Bytes>,
 }
 
 /// Why a copy failed.
@@ -426,6 +428,10 @@ fn build_side(
     };
     let sections = match &walked.keys {
         Some(keys) => sections.section(SectionKind::Keys, keys.clone()),
+        None => sections,
+    };
+    let sections = match &walked.transactions {
+        Some(listed) => sections.section(SectionKind::Transactions, listed.clone()),
         None => sections,
     };
     let described = described.map(|segment| {

@@ -1,5 +1,5 @@
 //! The sections of a side object beside the checksums, derived from the batches of the segment: indexes, lineage,
-//! producers, and the keys of a compacted topic.
+//! producers, and the keys and transactions of a compacted topic.
 //!
 //! A local index or snapshot may be missing, empty or of another history, and a copy would keep that fault for good. So
 //! the indexes are built anew, by the same rule as in `log::segment`. The lineage and the snapshot also describe
@@ -8,7 +8,7 @@
 //! Compaction leaves gaps: the first batch of an epoch may be gone, and the last one of a producer.
 
 use strandline_log::{AbortedTransaction, ProducerState};
-use strandline_tiering::side::SegmentKeys;
+use strandline_tiering::side::{SegmentKeys, SegmentTransactions};
 use strandline_tiering::upload::Walked;
 use strandline_types::{EpochStart, LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs, TopicId};
 use strandline_wire::batch::{BatchHeader, EndTransactionMarker, RecordError, Records};
@@ -62,6 +62,7 @@ pub struct Sections {
     /// A batch has another epoch than the claimed lineage says.
     has_other_epochs: bool,
     keys: Option<SegmentKeys>,
+    transactions: Option<SegmentTransactions>,
     /// Producers of this segment's batches alone, and together with the producers before the segment.
     written: ProducerState,
     replayed: ProducerState,
@@ -81,6 +82,7 @@ impl Sections {
             last_time_entry: None,
             epochs: Vec::new(),
             has_other_epochs: false,
+            transactions: keys.is_some().then(SegmentTransactions::default),
             keys,
             written: ProducerState::default(),
             replayed,
@@ -119,6 +121,14 @@ impl Sections {
         self.has_other_epochs |= ends
             .into_iter()
             .any(|offset| known(offset).is_some_and(|known| known != epoch));
+        if let Some(transactions) = &mut self.transactions {
+            let (id, last_offset) = (header.producer_id, header.last_offset());
+            if marker.is_some() {
+                transactions.note_marker(id, last_offset, header.delete_horizon_ms());
+            } else if header.is_transactional() && header.record_count > 0 {
+                transactions.note_data(id, header.base_offset, last_offset);
+            }
+        }
         self.written.update(header, marker);
         self.replayed.update(header, marker);
     }
@@ -185,6 +195,10 @@ impl Sections {
                 .to_vec(),
             max_timestamp_ms: self.max_timestamp.0,
             keys: self.keys.take().and_then(SegmentKeys::finish),
+            transactions: self
+                .transactions
+                .take()
+                .and_then(SegmentTransactions::finish),
         }
     }
 }
