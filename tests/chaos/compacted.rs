@@ -18,7 +18,7 @@ use crate::direct::Direct;
 use crate::transactional::read_committed;
 use crate::workload::{self, Notes};
 
-const TOPIC: &str = "compacted";
+pub const TOPIC: &str = "compacted";
 const PARTITIONS: i32 = 1;
 /// Of each producer.
 const KEYS: u64 = 20;

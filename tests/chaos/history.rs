@@ -297,7 +297,8 @@ impl History {
             topics.extend(purged::TOPICS.map(|topic| (topic, purged::PARTITIONS)));
         }
         if self.newer.is_some() {
-            // The compacted topic is left out: each replica cleans at a time of its own.
+            let partition = format!("{}-0", compacted::TOPIC);
+            complaints.extend(replicas::compacted_differences(&data, &partition)?);
             topics.push((transactional::TOPIC, transactional::PARTITIONS));
             topics.push((appending::TOPIC, appending::PARTITIONS));
         }

@@ -5,13 +5,15 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use strandline_wire::batch::split_batches;
+use strandline_wire::batch::{BatchHeader, RecordError, Records, split_batches};
 
 /// End offset, CRC and leader epoch of a batch, by its base offset.
 type Batches = BTreeMap<i64, (i64, u32, i32)>;
 
-fn read(directory: &Path) -> Result<Batches, String> {
-    let mut batches = Batches::new();
+fn each_batch(
+    directory: &Path,
+    mut note: impl FnMut(BatchHeader, &[u8]) -> Result<(), RecordError>,
+) -> Result<(), String> {
     for entry in fs::read_dir(directory).map_err(|e| format!("{}: {e}", directory.display()))? {
         let path = entry.map_err(|e| e.to_string())?.path();
         if path.extension().is_none_or(|e| e != "log") {
@@ -19,16 +21,64 @@ fn read(directory: &Path) -> Result<Batches, String> {
         }
         let bytes = Bytes::from(fs::read(&path).map_err(|e| e.to_string())?);
         for found in split_batches(&bytes) {
-            let (_, header) = found.map_err(|e| format!("{}: {e}", path.display()))?;
-            let batch = (
-                header.end_offset(),
-                header.crc,
-                header.partition_leader_epoch,
-            );
-            batches.insert(header.base_offset, batch);
+            let (at, header) = found.map_err(|e| format!("{}: {e}", path.display()))?;
+            note(header, &bytes[at..at + header.size()])
+                .map_err(|e| format!("{}: {e}", path.display()))?;
         }
     }
+    Ok(())
+}
+
+fn read(directory: &Path) -> Result<Batches, String> {
+    let mut batches = Batches::new();
+    each_batch(directory, |header, _| {
+        let batch = (
+            header.end_offset(),
+            header.crc,
+            header.partition_leader_epoch,
+        );
+        batches.insert(header.base_offset, batch);
+        Ok(())
+    })?;
     Ok(batches)
+}
+
+/// Differences between the replicas of a compacted partition. Each replica cleans at a time of its own, so it may lack records. But no
+/// two replicas have different records at one offset, and all have the same last value of each key.
+pub fn compacted_differences(
+    data: &[std::path::PathBuf],
+    name: &str,
+) -> Result<Vec<String>, String> {
+    let (mut found, mut of_all, mut tables) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for directory in data.iter().map(|d| d.join(name)).filter(|d| d.exists()) {
+        let mut own = BTreeMap::new();
+        each_batch(&directory, |header, bytes| {
+            let mut records = Records::new(header, bytes)?;
+            while let Some(record) = records.next_record()? {
+                own.insert(record.offset, (record.key, record.value));
+            }
+            Ok(())
+        })?;
+        for (offset, record) in &own {
+            if of_all.entry(*offset).or_insert_with(|| record.clone()) != record {
+                found.push(format!(
+                    "{}: another record at offset {offset}",
+                    directory.display()
+                ));
+            }
+        }
+        let mut table = BTreeMap::new();
+        table.extend(own.into_values());
+        table.retain(|_, value| value.is_some());
+        tables.push(table);
+    }
+    if tables.len() < 2 || tables.iter().any(|table| *table != tables[0]) {
+        found.push(format!(
+            "{name}: {} replicas do not agree on the last values",
+            tables.len()
+        ));
+    }
+    Ok(found)
 }
 
 /// Differences between the nodes' logs, in words. Compared is what two nodes both have on disk.

@@ -24,9 +24,19 @@ pub enum LogError {
     /// A file beside the records is damaged, and its contents cannot be derived from the records.
     #[error("{}: {reason}", path.display())]
     Damaged { path: PathBuf, reason: String },
+    /// The files no longer match the log in memory. The log must not be used before the next start, which repairs the files.
+    #[error("{}: an exchange of compacted segments is unfinished: {source}", path.display())]
+    Unfinished { path: PathBuf, source: Box<Self> },
 }
 
 impl LogError {
+    pub(crate) fn unfinished(self, directory: &Path) -> Self {
+        Self::Unfinished {
+            path: directory.to_path_buf(),
+            source: Box::new(self),
+        }
+    }
+
     pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self::Io { path, source }

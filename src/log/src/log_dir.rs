@@ -101,6 +101,11 @@ impl DiskSpace {
         self.available_bytes() > self.reserve.load(Ordering::Acquire)
     }
 
+    /// Whether the log cleaner may write. Compaction frees space, so it may use half of the reserve.
+    pub fn has_room_to_clean(&self) -> bool {
+        self.available_bytes() > self.reserve.load(Ordering::Acquire) / 2
+    }
+
     /// Whether a directory that was full may be used again: not for a few records only.
     pub fn has_room_again(&self) -> bool {
         let margin = ROOM_AGAIN_BYTES.min(self.total_bytes() / ROOM_AGAIN_SHARE);

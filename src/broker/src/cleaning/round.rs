@@ -25,7 +25,7 @@ pub(super) enum Outcome {
     Done,
     /// The keys did not fit into the memory: another round should follow at once.
     Full,
-    /// The log has changed meanwhile, is being copied to the cold tier or is not here any more, or the broker stops.
+    /// The log has changed meanwhile, is being copied to the cold tier or is not here any more; the disk is full; or the broker stops.
     NotNow,
     /// The log is left alone for a while.
     Failed,
@@ -43,6 +43,9 @@ pub(super) async fn clean(
     let Some(_claim) = context.cleaning.claim(&partition) else {
         return Outcome::NotNow;
     };
+    if !partition.has_room_to_clean() {
+        return Outcome::NotNow;
+    }
     // Copies may have been made since the plan.
     let copied = copied_end(&context.quorum.image(), &partition);
     let plan = match copied {
@@ -72,9 +75,19 @@ pub(super) async fn clean(
             rules: &rules,
             now_ms: now_ms(),
         };
-        let mut pace = |bytes: u64| pace(&broker, &stop, bytes);
+        let mut has_room = true;
+        let mut pace = |bytes: u64| {
+            has_room = cleaned.has_room_to_clean();
+            if has_room { pace(&broker, &stop, bytes) } else { ControlFlow::Break(()) }
+        };
         let mut replace = |group| replace(&cleaned, group);
-        cleaner.clean(&round, &mut pace, &mut replace)
+        let ended = cleaner.clean(&round, &mut pace, &mut replace);
+        if !has_room {
+            // The next round would fill the disk again.
+            broker.cleaning.leave_alone(&cleaned);
+            tracing::error!(partition = %cleaned.topic_partition, "the disk has no room to clean a log (strandline.log.dir.reserved.bytes)");
+        }
+        ended
     });
     let name = &partition.topic_partition;
     match working.await {

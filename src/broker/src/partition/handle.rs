@@ -309,6 +309,11 @@ impl Partition {
         self.health.take(self.log_dir(), bytes)
     }
 
+    /// Whether the log cleaner may write to the disk.
+    pub fn has_room_to_clean(&self) -> bool {
+        self.health.has_room_to_clean(self.log_dir())
+    }
+
     /// Where the dirty part of the log begins, as the log cleaner left it.
     pub fn cleaned_offset(&self) -> Option<Offset> {
         let offset = self.cleaned_offset.load(Ordering::Acquire);

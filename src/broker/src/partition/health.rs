@@ -105,18 +105,28 @@ impl Health {
         enough
     }
 
-    /// Reports an error of a log. Only I/O errors say something about the directory. Returns whether it has failed.
+    pub fn has_room_to_clean(&self, index: usize) -> bool {
+        let directory = self.directories.get(index);
+        directory.is_some_and(|directory| directory.space.has_room_to_clean())
+    }
+
+    /// Reports an error of a log. Damaged bytes say nothing about the directory. Returns whether the directory has failed.
     pub fn report(&self, error: &LogError) -> bool {
         match error {
             LogError::Io { path, source } => self.report_io(path, source),
+            LogError::Unfinished { path, .. } => {
+                let directory = self.directory_of(path);
+                directory
+                    .inspect(|d| self.note_failed(d, &error.to_string()))
+                    .is_some()
+            }
             LogError::Corrupt { .. } | LogError::Damaged { .. } => false,
         }
     }
 
     /// Reports an I/O error at `path`, in one of the log directories. Returns whether that directory has failed.
     pub fn report_io(&self, path: &Path, error: &io::Error) -> bool {
-        let mut all = self.directories.iter();
-        let Some(directory) = all.find(|d| path.starts_with(&d.path)) else {
+        let Some(directory) = self.directory_of(path) else {
             return false;
         };
         match fault_of(error) {
@@ -157,6 +167,10 @@ impl Health {
             tracing::info!(directory = %directory.path.display(), available = directory.space.available_bytes(), "the log directory has room again");
             self.changed.notify_one();
         }
+    }
+
+    fn directory_of(&self, path: &Path) -> Option<&Directory> {
+        self.directories.iter().find(|d| path.starts_with(&d.path))
     }
 
     fn note_failed(&self, directory: &Directory, reason: &str) {
@@ -217,6 +231,19 @@ mod tests {
         let dirs = vec![open("a"), open("ab")];
         let health = Health::new(&dirs);
         (parent, dirs, health)
+    }
+
+    #[test]
+    fn an_unfinished_exchange_fails_its_directory_whatever_has_stopped_it() {
+        let (parent, _dirs, health) = two();
+        let path = parent.path().join("a/t-0");
+        let source = Box::new(LogError::Io {
+            path: path.clone(),
+            source: Errno::MFILE.into(),
+        });
+        assert!(!health.report(&source));
+        assert!(health.report(&LogError::Unfinished { path, source }));
+        assert_eq!([0, 1].map(|index| health.is_failed(index)), [true, false]);
     }
 
     #[tokio::test]

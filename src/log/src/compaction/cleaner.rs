@@ -20,7 +20,8 @@ use crate::error::LogError;
 use crate::segment::Segment;
 use crate::view::LogView;
 
-/// Producer ids, each with the last offset of its last batch: of its last data, or of its last marker where it has none.
+/// Producer ids, each with the last offset of its last batch: of its last data, or of its last marker where it has none; −1 if
+/// the offset of that marker is unknown.
 pub type LastBatches = HashMap<i64, Offset>;
 
 /// Puts a group in place; `false` if the log has changed there.

@@ -113,6 +113,9 @@ impl Filter<'_> {
     /// The last batch of a live producer says which sequence comes next, so that its header stays.
     pub fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = self.round.producers.get(&header.producer_id);
-        header.has_producer_id() && last == Some(&header.last_offset())
+        // A snapshot does not say where the last marker of a producer is, so any of its markers may be the last.
+        let is_last =
+            |last: &Offset| *last == header.last_offset() || *last < 0 && header.is_control();
+        header.has_producer_id() && last.is_some_and(is_last)
     }
 }

@@ -364,6 +364,36 @@ fn a_disk_error_before_the_exchange_changes_nothing() {
 }
 
 #[test]
+fn a_disk_error_within_the_exchange_says_so_and_the_next_start_finishes_it() {
+    let mut log = dirty();
+    let in_the_way = log.directory.path().join(format!("{:020}.index", 1));
+    std::fs::create_dir(&in_the_way).unwrap();
+    let failed = clean_after(&mut log, usize::MAX, |_| ());
+    assert!(
+        matches!(failed, Err(LogError::Unfinished { .. })),
+        "{failed:?}"
+    );
+    std::fs::remove_dir(&in_the_way).unwrap();
+    log.restart();
+    assert_eq!(offsets(&log.log), [1]);
+}
+
+#[test]
+fn the_marker_of_a_producer_that_only_a_snapshot_knows_keeps_its_header() {
+    let mut log = TestLog::new(LARGE);
+    log.end(7, TransactionResult::Abort);
+    let loaded = crate::producer_state::decode_snapshot(&log.log.producers().encode());
+    log.producers = Some(loaded.unwrap().last_batches());
+    for _ in 0..3 {
+        log.write(&[("a", Some("1"))]);
+        log.roll_and_clean();
+        log.now_ms += RETENTION_MS;
+    }
+    let (first, _) = &batches(&log.log, Offset::MAX)[0];
+    assert_eq!((first.producer_id, first.record_count), (7, 0));
+}
+
+#[test]
 fn a_damaged_batch_ends_the_round_and_gets_no_new_checksum() {
     let mut log = dirty();
     let path = log.log.view().segments[0].log_path.clone();

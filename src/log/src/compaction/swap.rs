@@ -65,8 +65,8 @@ impl CleanedFiles {
         &self.bases
     }
 
-    /// Lets the new segments take the place of all old ones in `[first base offset, end_offset)`. After an error in the first
-    /// half nothing has changed; after a later one, the next start finishes the exchange.
+    /// Lets the new segments take the place of all old ones in `[first base offset, end_offset)`. After an error nothing has
+    /// changed, unless the error is [`LogError::Unfinished`].
     pub fn replace(
         &mut self,
         end_offset: Offset,
@@ -74,13 +74,16 @@ impl CleanedFiles {
     ) -> Result<(), LogError> {
         let directory = self.directory.clone();
         if let Err(error) = self.announce(on_step) {
+            let error = LogError::io(&directory)(error);
             if self.take_back().is_err() {
                 // Removing the lowest files alone would let the next start take the others for a whole exchange.
                 self.bases.clear();
+                return Err(error.unfinished(&directory));
             }
-            return Err(LogError::io(&directory)(error));
+            return Err(error);
         }
         put_in_place(&directory, &self.bases, end_offset, on_step)
+            .map_err(|error| error.unfinished(&directory))
     }
 
     fn announce(&self, on_step: &mut OnStep<'_>) -> io::Result<()> {

@@ -18,7 +18,7 @@ impl PartitionLog {
     /// Lets a group of compacted segments take the place of the old ones, which readers of earlier views keep. Returns
     /// `false`, and removes the new files, if the log was truncated, deleted from or moved since they were written.
     ///
-    /// After an error the partition must go offline: the next start finishes the exchange.
+    /// After [`LogError::Unfinished`] the partition must go offline: the next start finishes the exchange.
     pub fn replace_cleaned(&mut self, group: CleanedGroup) -> Result<bool, LogError> {
         self.replace_cleaned_by_steps(group, &mut || ())
     }
@@ -37,7 +37,8 @@ impl PartitionLog {
         group.files.replace(end_offset, on_step)?;
         let mut new = Vec::with_capacity(group.files.bases().len());
         for base_offset in group.files.bases() {
-            let segment = Segment::open(&self.directory, *base_offset)?;
+            let segment = Segment::open(&self.directory, *base_offset);
+            let segment = segment.map_err(|error| error.unfinished(&self.directory))?;
             // The next flush covers the segment once more, and lets the flush journal forget an earlier file with the same
             // identity.
             segment.new_in_directory.store(true, Ordering::Release);

@@ -22,6 +22,8 @@ impl PartitionLog {
     /// Up to where a `read_committed` consumer may read.
     pub fn last_stable_offset(&self) -> Offset {
         let unstable = self.producers.first_unstable_offset(self.high_watermark);
+        // The first records of an open transaction may have been deleted.
+        let unstable = unstable.map(|first| first.max(self.log_start_offset));
         unstable.map_or(self.high_watermark, |first| first.min(self.high_watermark))
     }
 

@@ -2,7 +2,7 @@
 
 use strandline_wire::batch::{BatchHeader, BatchOrigin, EndTransactionMarker, ValidatedBatch};
 
-use super::{ProducerState, SequenceError, Verifications};
+use super::{Producer, ProducerState, SequenceError, Verifications};
 
 impl Verifications {
     /// Begins a transactional batch: returns the number of the verification that must pass before the batch is appended, or `None`
@@ -52,16 +52,17 @@ impl Verifications {
             return sequence;
         }
         let id = header.producer_id;
-        let is_open = producers.has_open_transaction(id, header.producer_epoch);
-        match (header.is_transactional(), is_open) {
-            (true, false) => self.check(header, batch.origin, producers)?,
-            (false, true) => {
-                return Err(SequenceError::TransactionState {
-                    producer_id: id,
-                    reason: "a transaction is open, and the batch belongs to none",
-                });
+        let is_open = |known: &Producer| known.current_transaction_first_offset.is_some();
+        if header.is_transactional() {
+            if !producers.has_open_transaction(id, header.producer_epoch) {
+                self.check(header, batch.origin, producers)?;
             }
-            _ => {}
+        } else if producers.producers.get(&id).is_some_and(is_open) {
+            // In any epoch: a higher one would fence the marker of the open transaction.
+            return Err(SequenceError::TransactionState {
+                producer_id: id,
+                reason: "a transaction is open, and the batch belongs to none",
+            });
         }
         sequence
     }

@@ -183,3 +183,18 @@ fn a_late_marker_leaves_the_verification_of_a_later_epoch() {
     let checked = verifications.check(&data(1, 7, 0, 0), verified, &ProducerState::default());
     assert_eq!(checked, Ok(()));
 }
+
+#[test]
+fn a_producer_does_not_expire_within_its_transaction_and_its_marker_counts_as_a_write() {
+    let mut state = ProducerState::default();
+    state.update(&data(1, 0, 0, 10), None);
+    for now in [0, 5000] {
+        state.expire(MonotonicMs::new(now), 1000);
+    }
+    assert!(state.has_open_transaction(1, 0));
+    state.update(&end(1, 0, 11), Some(&COMMIT));
+    state.expire(MonotonicMs::new(5001), 1000);
+    assert_eq!(state.len(), 1);
+    state.expire(MonotonicMs::new(7000), 1000);
+    assert!(state.is_empty());
+}

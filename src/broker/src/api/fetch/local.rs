@@ -44,6 +44,7 @@ pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: 
                 reading.answer.error = match error {
                     strandline_log::LogError::Corrupt { .. } => ErrorCode::CorruptMessage,
                     strandline_log::LogError::Io { .. }
+                    | strandline_log::LogError::Unfinished { .. }
                     | strandline_log::LogError::Damaged { .. } => ErrorCode::KafkaStorageError,
                 };
             }
