@@ -7,15 +7,18 @@ use strandline_tests::{TestBroker, TestCluster, eventually};
 use super::cluster::set_configs;
 use super::*;
 
-const EAGER: [(&str, &str); 3] = [
+pub(super) const EAGER: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "20000"),
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
-const OFTEN: (&str, &str) = ("log.cleaner.backoff.ms", "50");
+pub(super) const OFTEN: (&str, &str) = ("log.cleaner.backoff.ms", "50");
 
 /// The newest value of each key, and how many records there are.
-async fn read_keys(client: &mut Client, topic: &str) -> (BTreeMap<Bytes, Option<Bytes>>, usize) {
+pub(super) async fn read_keys(
+    client: &mut Client,
+    topic: &str,
+) -> (BTreeMap<Bytes, Option<Bytes>>, usize) {
     let all = read_histories(client, topic).await;
     let count = all.values().map(Vec::len).sum();
     let newest = all
@@ -54,7 +57,11 @@ async fn read_histories(client: &mut Client, topic: &str) -> BTreeMap<Bytes, Vec
     values
 }
 
-async fn write(client: &mut Client, topic: &str, rounds: usize) -> BTreeMap<Bytes, Option<Bytes>> {
+pub(super) async fn write(
+    client: &mut Client,
+    topic: &str,
+    rounds: usize,
+) -> BTreeMap<Bytes, Option<Bytes>> {
     let mut expected = BTreeMap::new();
     for round in 0..rounds {
         let records: Vec<RecordToWrite> = (0..50)

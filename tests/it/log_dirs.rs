@@ -242,3 +242,24 @@ async fn of_two_directories_of_a_partition_the_one_that_replaces_the_other_stays
     broker.resume().await;
     assert_eq!(read_all(&mut broker.client().await, "t", 0).await, wanted);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_transaction_moves_with_its_replica() {
+    use super::transactions::{committed_values, decided, ends};
+    let dirs = Dirs::new();
+    let broker = TestBroker::start(&[("log.dirs", &dirs.list())]).await;
+    let (address, mut client) = (broker.address(), broker.client().await);
+    small_segments(&mut client).await;
+    let own = super::open_transactions::open_transaction(&address).await;
+    let expected = produce(&mut client, "t", 500, 200).await;
+    let to = dirs.other(&dirs.home("t-0").unwrap());
+    assert_eq!(alter(&broker, "t", &to).await, ErrorCode::None.code());
+    eventually("the replica has moved", || async {
+        (described(&broker, "t").await == [(to.display().to_string(), false)]).then_some(())
+    })
+    .await;
+    assert_eq!(ends(&address, "t", 0).await, (0, 501));
+    own.abort_transaction().await.unwrap();
+    decided(&address, "t", 0).await;
+    assert!(expected == committed_values(&address, "t", 0).await);
+}

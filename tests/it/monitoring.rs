@@ -157,7 +157,7 @@ async fn one_broker_tells_the_lag_of_a_group_wherever_its_partitions_are_led() {
 }
 
 /// The sum of the samples of a page that begin so.
-fn sample(page: &str, begins: &str) -> u64 {
+pub(super) fn sample(page: &str, begins: &str) -> u64 {
     let values = page.lines().filter_map(|line| line.strip_prefix(begins));
     values
         .filter_map(|rest| rest.rsplit(' ').next()?.parse::<u64>().ok())

@@ -15,7 +15,7 @@ use super::*;
 
 const PARTITIONS: i32 = 3;
 
-fn record(text: &str) -> RecordToWrite {
+pub(super) fn record(text: &str) -> RecordToWrite {
     RecordToWrite {
         timestamp: timestamp(0),
         value: Some(text.to_owned().into()),
@@ -24,7 +24,7 @@ fn record(text: &str) -> RecordToWrite {
 }
 
 /// A producer that speaks the newest protocol, or an older one.
-async fn producer(bootstrap: &str, id: &str, version: Option<i16>) -> Producer {
+pub(super) async fn producer(bootstrap: &str, id: &str, version: Option<i16>) -> Producer {
     let own = Cluster::new(bootstrap, ClientOptions::default());
     let options = ProducerOptions {
         transactional_id: Some(id.to_owned()),
@@ -39,7 +39,7 @@ async fn producer(bootstrap: &str, id: &str, version: Option<i16>) -> Producer {
 }
 
 /// The values of a partition that a `read_committed` consumer sees, up to the last stable offset.
-async fn committed_values(bootstrap: &str, topic: &str, partition: i32) -> Vec<String> {
+pub(super) async fn committed_values(bootstrap: &str, topic: &str, partition: i32) -> Vec<String> {
     values(bootstrap, topic, partition, true).await
 }
 
@@ -65,7 +65,7 @@ async fn values(bootstrap: &str, topic: &str, partition: i32, read_committed: bo
 }
 
 /// The ends of a partition for `read_committed` consumers and for others.
-async fn ends(address: &str, topic: &str, partition: i32) -> (i64, i64) {
+pub(super) async fn ends(address: &str, topic: &str, partition: i32) -> (i64, i64) {
     let mut connection = Connection::open(address).await.unwrap();
     let mut found = Vec::new();
     for isolation in [1, 0] {
@@ -89,7 +89,7 @@ async fn ends(address: &str, topic: &str, partition: i32) -> (i64, i64) {
 }
 
 /// Waits until no transaction is open in a partition, which the broker at `address` leads.
-async fn decided(address: &str, topic: &str, partition: i32) {
+pub(super) async fn decided(address: &str, topic: &str, partition: i32) {
     eventually("every transaction is decided", || async {
         let (stable, end) = ends(address, topic, partition).await;
         (stable == end && end >= 0).then_some(())

@@ -1,430 +1,295 @@
-//! Every API, asked about a resource that exists and one that does not, by clients with and without rights.
+//! Every API on every kind of listener, asked about a resource that exists and one that does not, by clients with and without rights.
 
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{self as m, ResponseKind};
-use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
-use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_client::Connection;
-use strandline_tests::{TestBroker, commit_of, produce_of, topic_name, unlimited_fetch};
+use kafka_protocol::messages as m;
+use kafka_protocol::protocol::Encodable;
+use strandline_tests::{commit_of, produce_of, topic_name, unlimited_fetch};
+use strandline_types::acl::{AclOperation, ResourceType};
 use strandline_wire::api::SUPPORTED;
 use strandline_wire::{ApiKey, text};
+use uuid::Uuid;
 
+use super::apis::{Encoded, OPEN, Raw, Right, Row, Withheld, ask, is_refused, rows, shown};
 use super::*;
 
 /// Of the same length, so that answers differ in nothing but the name.
 const EXISTS: &str = "exists1";
 const MISSING: &str = "missing";
+/// The resource of requests that are served, and may change it.
+const GRANTED: &str = "granted";
 
-/// Codes of refusals: topic, group, cluster, transactional id.
-const REFUSALS: [&str; 4] = ["29", "30", "31", "53"];
+const PROTOCOLS: [&str; 4] = ["SASL_PLAINTEXT", "SASL_SSL", "SSL", "PLAINTEXT"];
 
-/// A request that was encoded before.
-struct Encoded(Bytes);
+/// A broker with a topic, a group and a transactional id named [`EXISTS`].
+struct Secured {
+    broker: TestBroker,
+    files: Certificates,
+    admin: Connection,
+}
 
-impl Encodable for Encoded {
-    fn encode<B: ByteBufMut>(&self, buf: &mut B, _: i16) -> anyhow::Result<()> {
-        buf.put_slice(&self.0);
-        Ok(())
+impl Secured {
+    async fn start() -> Self {
+        let files = Certificates::new();
+        let listeners = PROTOCOLS.map(|name| format!("{name}://127.0.0.1:0"));
+        let broker = start_with_users(&[
+            ("listeners", &listeners.join(",")),
+            ("inter.broker.listener.name", PROTOCOLS[0]),
+            ("ssl.keystore.location", &files.issue("broker")),
+            ("ssl.truststore.location", &files.trusted()),
+            ("listener.name.ssl.ssl.client.auth", "requested"),
+            ("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/"),
+        ])
+        .await;
+        let mut client = client_of(&broker, "admin").await;
+        client.create_topic(EXISTS, 1, &[]).await.unwrap();
+        let cluster = cluster_with(&broker.address(), user("admin"));
+        let position = [((EXISTS.into(), 0), 0)].into();
+        strandline_client::commit_offsets(&cluster, EXISTS, ("", -1), &position)
+            .await
+            .unwrap();
+        let options = strandline_client::ProducerOptions {
+            transactional_id: Some(EXISTS.into()),
+            ..Default::default()
+        };
+        let producer = strandline_client::Producer::new(cluster, options, |_| {});
+        producer.init_transactions().await.unwrap();
+        let admin = connection_of(&broker, "admin").await;
+        Self {
+            broker,
+            files,
+            admin,
+        }
     }
 
-    fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
-        Ok(self.0.len())
+    /// A user's connection to each listener. On the last listener the user is anonymous.
+    async fn connect(&self, name: &str) -> Vec<Connection> {
+        let mut all = Vec::new();
+        for (protocol, address) in PROTOCOLS.into_iter().zip(self.broker.addresses()) {
+            let security = security(&[
+                ("security.protocol", protocol),
+                ("ssl.truststore.location", &self.files.trusted()),
+                ("ssl.keystore.location", &self.files.issue(name)),
+                ("sasl.mechanism", "PLAIN"),
+                ("sasl.jaas.config", &login("a.Module", name, name)),
+            ]);
+            all.push(Connection::open_secured(&address, &security).await.unwrap());
+        }
+        all
+    }
+
+    /// Replaces all entries: alice and anonymous clients have these rights to resources of this name.
+    async fn grant(&mut self, name: &str, rights: &[Right]) {
+        let any = m::delete_acls_request::DeleteAclsFilter::default()
+            .with_resource_type_filter(1)
+            .with_pattern_type_filter(1)
+            .with_operation(1)
+            .with_permission_type(1)
+            .with_resource_name_filter(None)
+            .with_principal_filter(None)
+            .with_host_filter(None);
+        let request = m::DeleteAclsRequest::default().with_filters(vec![any]);
+        let _: Raw = self
+            .admin
+            .call(ApiKey::DeleteAcls, 3, &request)
+            .await
+            .unwrap();
+        let creations = rights.iter().flat_map(|(resource, operation)| {
+            let is_cluster = *resource == ResourceType::Cluster;
+            ["User:alice", "User:ANONYMOUS"].map(|principal| {
+                m::create_acls_request::AclCreation::default()
+                    .with_resource_type(resource.code())
+                    .with_resource_name(text(if is_cluster { "kafka-cluster" } else { name }))
+                    .with_resource_pattern_type(3)
+                    .with_principal(text(principal))
+                    .with_host(text("*"))
+                    .with_operation(operation.code())
+                    .with_permission_type(3)
+            })
+        });
+        let request = m::CreateAclsRequest::default().with_creations(creations.collect());
+        let created: m::CreateAclsResponse = self
+            .admin
+            .call(ApiKey::CreateAcls, 3, &request)
+            .await
+            .unwrap();
+        assert!(
+            created.results.iter().all(|r| r.error_code == 0),
+            "{created:?}"
+        );
     }
 }
 
-/// An answer as it came.
-struct Raw(Bytes);
-
-impl Decodable for Raw {
-    fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<Self> {
-        let length = buf.remaining();
-        Ok(Self(buf.get_bytes(length)))
+async fn expect_withheld(clients: &mut [Connection], row: &Row, case: &str) {
+    for (client, protocol) in clients.iter_mut().zip(PROTOCOLS) {
+        let answer = shown(row, &ask(client, row, EXISTS).await);
+        let is_withheld = match row.withheld {
+            Withheld::Refused => is_refused(&answer),
+            Withheld::LeftOut => !answer.contains(EXISTS),
+        };
+        assert!(is_withheld, "{case}, {protocol}: {answer}");
+        let other = shown(row, &ask(client, row, MISSING).await);
+        assert_eq!(answer.replace(EXISTS, MISSING), other, "{case}, {protocol}");
     }
 }
 
-/// The answer to a client without rights.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Withheld {
-    /// An error of authorization.
-    Refused,
-    /// A list without the resource.
-    LeftOut,
+async fn expect_served(clients: &mut [Connection], row: &Row, case: &str) {
+    for (client, protocol) in clients.iter_mut().zip(PROTOCOLS) {
+        let answer = shown(row, &ask(client, row, GRANTED).await);
+        let is_served = match row.withheld {
+            Withheld::Refused => !is_refused(&answer),
+            Withheld::LeftOut => answer.contains(EXISTS),
+        };
+        assert!(is_served, "{case}, {protocol}: {answer}");
+    }
 }
 
-struct Row {
-    key: ApiKey,
-    version: i16,
-    withheld: Withheld,
-    request: fn(&'static str) -> Bytes,
-}
-
-macro_rules! rows {
-    ($($key:ident $version:literal $withheld:ident |$name:pat_param| $request:expr;)*) => {
-        vec![$(Row {
-            key: ApiKey::$key,
-            version: $version,
-            withheld: Withheld::$withheld,
-            request: |$name| {
-                let mut bytes = BytesMut::new();
-                $request.encode(&mut bytes, $version).unwrap();
-                bytes.freeze()
-            },
-        },)*]
+/// The rights of a row, but in place of one of them all other operations that do not imply it.
+fn all_but(row: &Row, lacking: Right) -> Vec<Right> {
+    use AclOperation::{
+        Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
     };
+    let (resource, needed) = lacking;
+    let others = resource.operations().iter().filter(|other| {
+        !matches!(
+            (needed, **other),
+            (Describe, Read | Write | Delete | Alter)
+                | (DescribeConfigs, AlterConfigs)
+                | (ClusterAction, Alter)
+        )
+    });
+    let all = others
+        .map(|other| (resource, *other))
+        .chain(row.needs.iter().copied());
+    all.filter(|right| *right != lacking).collect()
 }
-
-/// APIs that everybody may ask. Delegation tokens have owners, whose rights are in `tokens.rs`.
-const OPEN: [ApiKey; 8] = [
-    ApiKey::CreateDelegationToken,
-    ApiKey::RenewDelegationToken,
-    ApiKey::ExpireDelegationToken,
-    ApiKey::DescribeDelegationToken,
-    ApiKey::SaslHandshake,
-    ApiKey::ApiVersions,
-    ApiKey::SaslAuthenticate,
-    ApiKey::DescribeCluster,
-];
-
-fn group(name: &'static str) -> m::GroupId {
-    m::GroupId(text(name))
-}
-
-fn transactional_id(name: &'static str) -> m::TransactionalId {
-    m::TransactionalId(text(name))
-}
-
-fn rows() -> Vec<Row> {
-    rows! {
-        Produce 9 Refused |name| produce_of(name, 10);
-        Fetch 12 Refused |name| unlimited_fetch(name, 0);
-        ListOffsets 7 Refused |name| {
-            let partition = m::list_offsets_request::ListOffsetsPartition::default().with_timestamp(-1);
-            let topic = m::list_offsets_request::ListOffsetsTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![partition]);
-            m::ListOffsetsRequest::default().with_topics(vec![topic])
-        };
-        Metadata 9 Refused |name| {
-            let topic = m::metadata_request::MetadataRequestTopic::default()
-                .with_name(Some(topic_name(name)));
-            m::MetadataRequest::default()
-                .with_topics(Some(vec![topic]))
-                .with_allow_auto_topic_creation(false)
-        };
-        OffsetCommit 8 Refused |name| commit_of(name, name, 1);
-        OffsetFetch 7 Refused |name| m::OffsetFetchRequest::default().with_group_id(group(name)).with_topics(None);
-        FindCoordinator 4 Refused |name| {
-            m::FindCoordinatorRequest::default().with_coordinator_keys(vec![text(name)])
-        };
-        JoinGroup 7 Refused |name| {
-            m::JoinGroupRequest::default()
-                .with_group_id(group(name))
-                .with_session_timeout_ms(10_000)
-                .with_rebalance_timeout_ms(10_000)
-                .with_protocol_type(text("consumer"))
-        };
-        Heartbeat 4 Refused |name| m::HeartbeatRequest::default().with_group_id(group(name));
-        LeaveGroup 5 Refused |name| m::LeaveGroupRequest::default().with_group_id(group(name));
-        SyncGroup 5 Refused |name| m::SyncGroupRequest::default().with_group_id(group(name));
-        DescribeGroups 5 Refused |name| m::DescribeGroupsRequest::default().with_groups(vec![group(name)]);
-        ListGroups 4 LeftOut |_| m::ListGroupsRequest::default();
-        CreateTopics 7 Refused |name| {
-            let topic = m::create_topics_request::CreatableTopic::default()
-                .with_name(topic_name(name))
-                .with_num_partitions(1)
-                .with_replication_factor(1);
-            m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000)
-        };
-        DeleteTopics 5 Refused |name| m::DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]);
-        DeleteRecords 2 Refused |name| {
-            let partition = m::delete_records_request::DeleteRecordsPartition::default();
-            let topic = m::delete_records_request::DeleteRecordsTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![partition]);
-            m::DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000)
-        };
-        InitProducerId 4 Refused |_| {
-            m::InitProducerIdRequest::default().with_transactional_id(None)
-        };
-        OffsetForLeaderEpoch 4 Refused |name| {
-            let partition = m::offset_for_leader_epoch_request::OffsetForLeaderPartition::default();
-            let topic = m::offset_for_leader_epoch_request::OffsetForLeaderTopic::default()
-                .with_topic(topic_name(name))
-                .with_partitions(vec![partition]);
-            m::OffsetForLeaderEpochRequest::default().with_topics(vec![topic])
-        };
-        AddPartitionsToTxn 3 Refused |name| {
-            let topic = m::add_partitions_to_txn_request::AddPartitionsToTxnTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![0]);
-            m::AddPartitionsToTxnRequest::default()
-                .with_v3_and_below_transactional_id(transactional_id(name))
-                .with_v3_and_below_topics(vec![topic])
-        };
-        AddOffsetsToTxn 3 Refused |name| {
-            m::AddOffsetsToTxnRequest::default()
-                .with_transactional_id(transactional_id(name))
-                .with_group_id(group(name))
-        };
-        EndTxn 3 Refused |name| {
-            m::EndTxnRequest::default().with_transactional_id(transactional_id(name))
-        };
-        WriteTxnMarkers 1 Refused |name| {
-            let topic = m::write_txn_markers_request::WritableTxnMarkerTopic::default()
-                .with_name(topic_name(name))
-                .with_partition_indexes(vec![0]);
-            let marker = m::write_txn_markers_request::WritableTxnMarker::default()
-                .with_topics(vec![topic]);
-            m::WriteTxnMarkersRequest::default().with_markers(vec![marker])
-        };
-        TxnOffsetCommit 3 Refused |name| {
-            let partition = m::txn_offset_commit_request::TxnOffsetCommitRequestPartition::default();
-            let topic = m::txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![partition]);
-            m::TxnOffsetCommitRequest::default()
-                .with_topics(vec![topic])
-                .with_transactional_id(transactional_id(name))
-                .with_group_id(group(name))
-        };
-        DescribeAcls 3 Refused |_| {
-            m::DescribeAclsRequest::default()
-                .with_resource_type_filter(1)
-                .with_pattern_type_filter(1)
-                .with_operation(1)
-                .with_permission_type(1)
-        };
-        CreateAcls 3 Refused |name| {
-            let creation = m::create_acls_request::AclCreation::default()
-                .with_resource_type(2)
-                .with_resource_name(text(name))
-                .with_resource_pattern_type(3)
-                .with_principal(text("User:nobody"))
-                .with_host(text("*"))
-                .with_operation(3)
-                .with_permission_type(3);
-            m::CreateAclsRequest::default().with_creations(vec![creation])
-        };
-        DeleteAcls 3 Refused |name| {
-            let filter = m::delete_acls_request::DeleteAclsFilter::default()
-                .with_resource_type_filter(2)
-                .with_resource_name_filter(Some(text(name)))
-                .with_pattern_type_filter(3)
-                .with_operation(1)
-                .with_permission_type(1);
-            m::DeleteAclsRequest::default().with_filters(vec![filter])
-        };
-        DescribeConfigs 4 Refused |name| {
-            let resource = m::describe_configs_request::DescribeConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(name));
-            m::DescribeConfigsRequest::default().with_resources(vec![resource])
-        };
-        AlterConfigs 2 Refused |name| {
-            let resource = m::alter_configs_request::AlterConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(name));
-            m::AlterConfigsRequest::default().with_resources(vec![resource])
-        };
-        AlterReplicaLogDirs 2 Refused |name| {
-            let topic = m::alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![0]);
-            let dir = m::alter_replica_log_dirs_request::AlterReplicaLogDir::default()
-                .with_path(text("/nowhere"))
-                .with_topics(vec![topic]);
-            m::AlterReplicaLogDirsRequest::default().with_dirs(vec![dir])
-        };
-        DescribeLogDirs 4 Refused |_| m::DescribeLogDirsRequest::default().with_topics(None);
-        CreatePartitions 3 Refused |name| {
-            let topic = m::create_partitions_request::CreatePartitionsTopic::default()
-                .with_name(topic_name(name))
-                .with_count(2)
-                .with_assignments(None);
-            m::CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000).with_validate_only(true)
-        };
-        DeleteGroups 2 Refused |name| m::DeleteGroupsRequest::default().with_groups_names(vec![group(name)]);
-        ElectLeaders 2 Refused |_| m::ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(1000);
-        IncrementalAlterConfigs 1 Refused |name| {
-            let resource = m::incremental_alter_configs_request::AlterConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(name));
-            m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
-        };
-        AlterPartitionReassignments 0 Refused |name| {
-            let partition = m::alter_partition_reassignments_request::ReassignablePartition::default()
-                .with_replicas(None);
-            let topic = m::alter_partition_reassignments_request::ReassignableTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(vec![partition]);
-            m::AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000)
-        };
-        ListPartitionReassignments 0 Refused |_| {
-            m::ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(1000)
-        };
-        OffsetDelete 0 Refused |name| m::OffsetDeleteRequest::default().with_group_id(group(name));
-        DescribeClientQuotas 1 Refused |_| m::DescribeClientQuotasRequest::default();
-        AlterClientQuotas 1 Refused |name| {
-            let entity = m::alter_client_quotas_request::EntityData::default()
-                .with_entity_type(text("user"))
-                .with_entity_name(Some(text(name)));
-            let op = m::alter_client_quotas_request::OpData::default()
-                .with_key(text("producer_byte_rate"))
-                .with_value(1e9);
-            let entry = m::alter_client_quotas_request::EntryData::default()
-                .with_entity(vec![entity])
-                .with_ops(vec![op]);
-            m::AlterClientQuotasRequest::default().with_entries(vec![entry])
-        };
-        DescribeUserScramCredentials 0 Refused |_| {
-            m::DescribeUserScramCredentialsRequest::default().with_users(None)
-        };
-        AlterUserScramCredentials 0 Refused |name| {
-            let deletion = m::alter_user_scram_credentials_request::ScramCredentialDeletion::default()
-                .with_name(text(name))
-                .with_mechanism(1);
-            m::AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])
-        };
-        DescribeQuorum 2 Refused |_| {
-            let partition = m::describe_quorum_request::PartitionData::default();
-            let topic = m::describe_quorum_request::TopicData::default()
-                .with_topic_name(topic_name("__cluster_metadata"))
-                .with_partitions(vec![partition]);
-            m::DescribeQuorumRequest::default().with_topics(vec![topic])
-        };
-        UpdateFeatures 1 Refused |_| m::UpdateFeaturesRequest::default().with_timeout_ms(1000).with_validate_only(true);
-        DescribeProducers 0 Refused |name| {
-            let topic = m::describe_producers_request::TopicRequest::default()
-                .with_name(topic_name(name))
-                .with_partition_indexes(vec![0]);
-            m::DescribeProducersRequest::default().with_topics(vec![topic])
-        };
-        UnregisterBroker 0 Refused |_| m::UnregisterBrokerRequest::default().with_broker_id(m::BrokerId(77));
-        DescribeTransactions 0 Refused |name| {
-            m::DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id(name)])
-        };
-        ListTransactions 0 LeftOut |_| m::ListTransactionsRequest::default();
-        ListConfigResources 1 Refused |_| m::ListConfigResourcesRequest::default();
-        DescribeTopicPartitions 0 Refused |name| {
-            let topic = m::describe_topic_partitions_request::TopicRequest::default().with_name(topic_name(name));
-            m::DescribeTopicPartitionsRequest::default()
-                .with_topics(vec![topic])
-                .with_response_partition_limit(10)
-        };
-        AddRaftVoter 0 Refused |_| m::AddRaftVoterRequest::default().with_voter_id(77).with_timeout_ms(1000);
-        RemoveRaftVoter 0 Refused |_| m::RemoveRaftVoterRequest::default().with_voter_id(77);
-    }
-}
-
-async fn ask(connection: &mut Connection, row: &Row, name: &'static str) -> Bytes {
-    let request = Encoded((row.request)(name));
-    let answer: Result<Raw, _> = connection.call(row.key, row.version, &request).await;
-    answer
-        .unwrap_or_else(|error| panic!("{:?}: {error}", row.key))
-        .0
-}
-
-fn shown(row: &Row, answer: &Bytes) -> String {
-    let decoded = ResponseKind::decode(row.key, &mut answer.clone(), row.version);
-    format!("{:?}", decoded.unwrap())
-}
-
-fn is_refused(shown: &str) -> bool {
-    REFUSALS
-        .iter()
-        .any(|code| shown.contains(&format!("error_code: {code},")))
-}
-
-const PLAIN: &str = r#"a.PlainLoginModule required username="admin" password="a" user_admin="a" user_nobody="b" user_elsewhere="c";"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_api_gives_or_tells_what_a_client_has_no_right_to() {
     let rows = rows();
-    let asked: BTreeSet<i16> = rows.iter().map(|row| row.key as i16).collect();
-    let open: BTreeSet<i16> = OPEN.iter().map(|key| *key as i16).collect();
+    let asked = rows.iter().map(|row| row.key).chain(OPEN);
+    let asked: BTreeSet<i16> = asked.map(|key| key as i16).collect();
     let served: BTreeSet<i16> = SUPPORTED.iter().map(|api| api.key as i16).collect();
-    assert_eq!(&asked | &open, served, "every API has a row");
+    assert_eq!(asked, served, "every API has a row");
 
-    let broker = TestBroker::start(&[
-        ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
-        ("sasl.enabled.mechanisms", "PLAIN"),
-        ("listener.name.sasl_plaintext.plain.sasl.jaas.config", PLAIN),
-        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
-        AUTHORIZER,
-        ("super.users", "User:admin"),
-    ])
-    .await;
-    let connect = async |user: &str, password: &str| {
-        let security = security(&[
-            ("security.protocol", "SASL_PLAINTEXT"),
-            ("sasl.mechanism", "PLAIN"),
-            ("sasl.jaas.config", &login("a.Module", user, password)),
-        ]);
-        Connection::open_secured(&broker.address(), &security)
-            .await
-            .unwrap()
-    };
-    let mut admin = Client::connect_secured(
-        &broker.address(),
-        &security(&[
-            ("security.protocol", "SASL_PLAINTEXT"),
-            ("sasl.mechanism", "PLAIN"),
-            ("sasl.jaas.config", &login("a.Module", "admin", "a")),
-        ]),
-    )
-    .await
-    .unwrap();
-    admin.create_topic(EXISTS, 1, &[]).await.unwrap();
-    let mut admin = connect("admin", "a").await;
-    // An entry for another resource, and so none that helps here.
-    let creation = m::create_acls_request::AclCreation::default()
-        .with_resource_type(2)
-        .with_resource_name(text("other"))
-        .with_resource_pattern_type(3)
-        .with_principal(text("User:elsewhere"))
-        .with_host(text("*"))
-        .with_operation(2)
-        .with_permission_type(3);
-    let request = m::CreateAclsRequest::default().with_creations(vec![creation]);
-    let created: m::CreateAclsResponse = admin.call(ApiKey::CreateAcls, 3, &request).await.unwrap();
-    assert_eq!(created.results[0].error_code, 0);
-
-    let mut wrong = Vec::new();
-    for (user, password) in [("nobody", "b"), ("elsewhere", "c")] {
-        let mut client = connect(user, password).await;
-        for row in &rows {
-            // One right for any topic is enough for a producer id.
-            if user == "elsewhere" && row.key == ApiKey::InitProducerId {
-                continue;
-            }
-            let answer = ask(&mut client, row, EXISTS).await;
-            let other = ask(&mut client, row, MISSING).await;
-            let (first, second) = (shown(row, &answer), shown(row, &other));
-            if first.replace(EXISTS, MISSING) != second {
-                wrong.push(format!(
-                    "{user} {:?} tells what exists: {first} {second}",
-                    row.key
-                ));
-            }
-            let is_withheld = match row.withheld {
-                Withheld::Refused => is_refused(&first),
-                Withheld::LeftOut => !first.contains(EXISTS),
-            };
-            if !is_withheld {
-                wrong.push(format!("{user} {:?} is answered: {first}", row.key));
-            }
-        }
-    }
+    let mut secured = Secured::start().await;
+    let (mut alice, mut admin) = (
+        secured.connect("alice").await,
+        secured.connect("admin").await,
+    );
     for row in &rows {
-        let answer = shown(row, &ask(&mut admin, row, MISSING).await);
-        if is_refused(&answer) {
-            wrong.push(format!(
-                "the super user is refused by {:?}: {answer}",
-                row.key
-            ));
+        secured.grant("*", &[]).await;
+        expect_withheld(&mut alice, row, "no entry").await;
+        expect_served(&mut admin[..3], row, "super user").await;
+        if row.needs[0].0 != ResourceType::Cluster {
+            secured.grant("other", row.needs).await;
+            expect_withheld(&mut alice, row, "entries for another resource").await;
+        }
+        for lacking in row.needs {
+            secured.grant("*", &all_but(row, *lacking)).await;
+            expect_withheld(&mut alice, row, &format!("all but {lacking:?}")).await;
+        }
+        secured.grant("*", row.needs).await;
+        expect_served(&mut alice, row, "the least rights").await;
+        // Rights of anonymous clients do not replace a login.
+        let addresses = secured.broker.addresses();
+        for (address, security) in addresses
+            .iter()
+            .zip([ClientSecurity::default(), secured.files.client("")])
+        {
+            let mut stranger = Connection::open_secured(address, &security).await.unwrap();
+            let request = Encoded((row.request)(EXISTS));
+            let answer = stranger.call::<Raw>(row.key, row.version, &request).await;
+            assert!(answer.is_err(), "{:?} without a login", row.key);
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+fn replaced(bytes: &[u8], old: &[u8], new: &[u8]) -> Bytes {
+    match bytes.windows(old.len()).position(|part| part == old) {
+        Some(at) => [&bytes[..at], new, &bytes[at + old.len()..]]
+            .concat()
+            .into(),
+        None => bytes.to_vec().into(),
+    }
+}
+
+/// Every request that can name a topic by its id.
+fn requests_by_id(id: Uuid) -> [(ApiKey, i16, Bytes); 6] {
+    /// These versions differ from the one before in nothing but an id in place of the name.
+    fn with_id(request: &impl Encodable, version: i16, id: Uuid) -> Bytes {
+        let mut bytes = BytesMut::new();
+        request.encode(&mut bytes, version).unwrap();
+        replaced(&bytes, b"\x05name", id.as_bytes())
+    }
+    let positions = m::offset_fetch_request::OffsetFetchRequestTopics::default()
+        .with_name(topic_name("name"))
+        .with_partition_indexes(vec![0]);
+    let group = m::offset_fetch_request::OffsetFetchRequestGroup::default()
+        .with_group_id(m::GroupId(text(EXISTS)))
+        .with_topics(Some(vec![positions]));
+    let positions = m::OffsetFetchRequest::default().with_groups(vec![group]);
+    let topic = m::metadata_request::MetadataRequestTopic::default()
+        .with_name(None)
+        .with_topic_id(id);
+    let metadata = m::MetadataRequest::default().with_topics(Some(vec![topic]));
+    let topic = m::delete_topics_request::DeleteTopicState::default().with_topic_id(id);
+    let deletion = m::DeleteTopicsRequest::default().with_topics(vec![topic]);
+    [
+        (
+            ApiKey::Produce,
+            13,
+            with_id(&produce_of("name", 10), 12, id),
+        ),
+        (
+            ApiKey::Fetch,
+            13,
+            with_id(&unlimited_fetch("name", 0), 12, id),
+        ),
+        (
+            ApiKey::OffsetCommit,
+            10,
+            with_id(&commit_of(EXISTS, "name", 1), 9, id),
+        ),
+        (ApiKey::OffsetFetch, 10, with_id(&positions, 9, id)),
+        (ApiKey::Metadata, 12, with_id(&metadata, 12, id)),
+        (ApiKey::DeleteTopics, 6, with_id(&deletion, 6, id)),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_id_of_a_withheld_topic_looks_like_an_id_that_no_topic_has() {
+    let mut secured = Secured::start().await;
+    let all = m::MetadataRequest::default().with_topics(None);
+    let all: m::MetadataResponse = secured
+        .admin
+        .call(ApiKey::Metadata, 12, &all)
+        .await
+        .unwrap();
+    let topic = all
+        .topics
+        .iter()
+        .find(|t| t.name == Some(topic_name(EXISTS)));
+    let mut alice = connection_of(&secured.broker, "alice").await;
+    let mut answers = async |id: Uuid| {
+        let mut all = Vec::new();
+        for (key, version, request) in requests_by_id(id) {
+            let Raw(answer) = alice.call(key, version, &Encoded(request)).await.unwrap();
+            all.push((key, replaced(&answer, id.as_bytes(), b"")));
+        }
+        all
+    };
+    let group = (ResourceType::Group, AclOperation::Read);
+    secured.grant("*", &[group]).await;
+    let (id, unknown) = (topic.unwrap().topic_id, answers(Uuid::new_v4()).await);
+    assert_eq!(answers(id).await, unknown);
+    secured
+        .grant("*", &[group, (ResourceType::Topic, AclOperation::Describe)])
+        .await;
+    for (described, unknown) in answers(id).await.iter().zip(&unknown) {
+        assert_ne!(described, unknown);
+    }
+    let mut admin = client_of(&secured.broker, "admin").await;
+    assert!(crate::read_all(&mut admin, EXISTS, 0).await.is_empty());
 }

@@ -1,21 +1,28 @@
 //! Logins and rights. `matrix` asks every API for what the client may not have.
 
+mod apis;
+mod audit;
+mod certificates;
 mod logins;
 mod matrix;
 mod pages;
 mod planted;
 mod published;
+mod quotas;
 mod rights;
 mod rotation;
+mod sessions;
 mod tls;
 mod tokens;
 
 use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
 
-use strandline_client::{Client, ClientError};
+use strandline_client::{Client, ClientError, ClientOptions, Cluster, Connection};
 use strandline_security::ClientSecurity;
 use strandline_security::authority::{Authority, Issued};
-use strandline_tests::TestBroker;
+use strandline_tests::{TestBroker, eventually, logged};
 use tempfile::TempDir;
 
 const AUTHORIZER: (&str, &str) = (
@@ -57,6 +64,15 @@ impl Certificates {
         self.store(&format!("{name}.pem"), &issued)
     }
 
+    /// TLS of a client with this key store, which may be none.
+    fn client(&self, key: &str) -> ClientSecurity {
+        security(&[
+            ("security.protocol", "SSL"),
+            ("ssl.truststore.location", &self.trusted()),
+            ("ssl.keystore.location", key),
+        ])
+    }
+
     fn trusted(&self) -> String {
         self.path("ca.pem").display().to_string()
     }
@@ -77,4 +93,99 @@ async fn connect(broker: &TestBroker, properties: &[(&str, &str)]) -> Result<Cli
 
 fn login(module: &str, user: &str, password: &str) -> String {
     format!(r#"{module} required username="{user}" password="{password}";"#)
+}
+
+/// Each password is the name of its user.
+const USERS: &str = r#"a.PlainLoginModule required username="admin" password="admin" user_admin="admin" user_alice="alice" user_bob="bob";"#;
+
+/// A broker with an authorizer and the [`USERS`], of whom `admin` is a super user.
+async fn start_with_users(more: &[(&str, &str)]) -> TestBroker {
+    let properties = [
+        ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256"),
+        ("sasl.jaas.config", USERS),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        AUTHORIZER,
+        ("super.users", "User:admin"),
+    ];
+    TestBroker::start(&[&properties, more].concat()).await
+}
+
+fn sasl(mechanism: &str, name: &str, password: &str) -> ClientSecurity {
+    security(&[
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", mechanism),
+        ("sasl.jaas.config", &login("a.Module", name, password)),
+    ])
+}
+
+/// The login of one of the [`USERS`].
+fn user(name: &str) -> ClientSecurity {
+    sasl("PLAIN", name, name)
+}
+
+async fn client_of(broker: &TestBroker, name: &str) -> Client {
+    Client::connect_secured(&broker.address(), &user(name))
+        .await
+        .unwrap()
+}
+
+async fn connection_of(broker: &TestBroker, name: &str) -> Connection {
+    Connection::open_secured(&broker.address(), &user(name))
+        .await
+        .unwrap()
+}
+
+fn cluster_with(bootstrap: &str, security: ClientSecurity) -> Arc<Cluster> {
+    Cluster::new(
+        bootstrap,
+        ClientOptions {
+            security,
+            ..ClientOptions::default()
+        },
+    )
+}
+
+/// Runs a tool as `admin`; returns whether it has succeeded.
+async fn administer(broker: &TestBroker, tool: &'static str, arguments: &str) -> bool {
+    let config = broker.path().join("admin.properties");
+    let lines =
+        format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={USERS}");
+    std::fs::write(&config, lines).unwrap();
+    let (address, config) = (broker.address(), config.display());
+    let all = format!("--bootstrap-server {address} --command-config {config} {arguments}");
+    strandline_tools::run(tool, all.split(' ').map(Into::into).collect()).await == ExitCode::SUCCESS
+}
+
+async fn alter_configs(broker: &TestBroker, arguments: &str) {
+    let arguments = format!("--alter {arguments}");
+    assert!(
+        administer(broker, "kafka-configs", &arguments).await,
+        "{arguments}"
+    );
+}
+
+/// Whether the broker answers a request that needs a login.
+async fn is_answered(connection: &mut Connection) -> bool {
+    let request = kafka_protocol::messages::MetadataRequest::default();
+    connection
+        .call::<apis::Raw>(strandline_wire::ApiKey::Metadata, 1, &request)
+        .await
+        .is_ok()
+}
+
+/// With TLS 1.3 a client learns only by its first request that the server has refused it.
+async fn is_admitted(address: &str, security: &ClientSecurity) -> bool {
+    match Connection::open_secured(address, security).await {
+        Ok(mut connection) => is_answered(&mut connection).await,
+        Err(_) => false,
+    }
+}
+
+/// Waits for the line about a closed connection.
+async fn expect_disconnect(reason: &str) {
+    eventually(reason, || async {
+        logged(&["closes a connection", "peer=127.", reason]).pop()
+    })
+    .await;
 }

@@ -19,12 +19,15 @@ fn files_with_mark(directory: &Path, found: &mut Vec<String>) {
         let path = entry.unwrap().path();
         if path.is_dir() {
             files_with_mark(&path, found);
-        } else if let Ok(bytes) = std::fs::read(&path)
-            && bytes
-                .windows(MARK.len())
-                .any(|part| part == MARK.as_bytes())
-        {
-            found.push(path.display().to_string());
+        } else if let Ok(bytes) = std::fs::read(&path) {
+            let mut text = String::from_utf8_lossy(&bytes).into_owned();
+            // Settings of run time are in the metadata, as in Kafka, and are the one thing that a disk may tell.
+            if path.to_string_lossy().contains("__cluster_metadata") {
+                text = text.replace(&planted("dynamic"), "");
+            }
+            if text.contains(MARK) {
+                found.push(path.display().to_string());
+            }
         }
     }
 }
@@ -45,7 +48,10 @@ async fn planted_secrets_are_found_nowhere() {
         r#"a.PlainLoginModule required username="admin" password="{admin}" user_admin="{admin}";"#
     );
     let tokens = format!("${{file:{}}}", in_a_file.display());
-    let broker = TestBroker::start(&[
+    let audit = files.path("audit.log");
+    let mut broker = TestBroker::start(&[
+        ("strandline.audit.log", audit.to_str().unwrap()),
+        ("strandline.audit.grants", "true"),
         ("listeners", "SASL_SSL://127.0.0.1:0"),
         ("ssl.keystore.location", &key),
         ("ssl.truststore.location", &trusted),
@@ -167,13 +173,18 @@ async fn planted_secrets_are_found_nowhere() {
         }
     }
     told.push(format!("{:?}", broker.settings()));
+    assert!(
+        told.concat()
+            .contains("listener.name.sasl_ssl.ssl.key.password"),
+        "settings of listeners are described"
+    );
+    broker.stop().await;
+    told.push(std::fs::read_to_string(audit).unwrap());
     told.extend(logged(&[MARK]));
     let wrong: Vec<_> = told.iter().filter(|text| text.contains(MARK)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 
-    // Settings of run time are in the metadata, as in Kafka, and are the one thing that a disk may tell.
     let mut found = Vec::new();
     files_with_mark(broker.path(), &mut found);
-    found.retain(|path| !path.contains("__cluster_metadata"));
     assert!(found.is_empty(), "{found:#?}");
 }

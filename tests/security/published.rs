@@ -4,6 +4,7 @@
 //! |---|---|
 //! | CVE-2024-27309, one of two entries is removed | `rights.rs` |
 //! | CVE-2025-27817, a setting from afar reads a file | `src/broker/src/settings/secrets.rs` |
+//! | CVE-2021-38153, the time of a comparison tells a password | `tests/tidy/comparisons.rs` |
 //! | CVE-2026-33557, tokens that nobody has signed | `src/security/src/token/tests.rs` |
 //! | CVE-2026-10143, a server asks a client for endless rounds | `src/security/src/sasl/tests.rs` |
 
@@ -17,6 +18,8 @@ use strandline_wire::batch::crc32c;
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+use super::{administer, alter_configs, client_of, start_with_users};
 
 const PLAIN: &str =
     r#"a.PlainLoginModule required username="admin" password="a" user_admin="a" user_alice="b";"#;
@@ -45,7 +48,7 @@ async fn exchange(broker: &TestBroker, bytes: &[u8]) -> Vec<u8> {
 
 /// CVE-2026-110985: without keys, Kafka took tokens that nobody had signed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_cannot_check_tokens_does_not_start() {
+async fn cve_2026_110985_a_broker_that_cannot_check_tokens_does_not_start() {
     let mut broker = TestBroker::prepare(&[
         ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
@@ -59,7 +62,7 @@ async fn a_broker_that_cannot_check_tokens_does_not_start() {
 
 /// CVE-2022-34917, CVE-2026-111108, CVE-2026-111115: a few bytes made a broker take memory, before any login.
 #[tokio::test(flavor = "multi_thread")]
-async fn lengths_and_counts_before_a_login_take_no_memory() {
+async fn cve_2022_34917_2026_111108_2026_111115_lengths_and_counts_before_a_login_take_no_memory() {
     let broker = start().await;
     let too_long = exchange(&broker, &(524_289_i32).to_be_bytes()).await;
     assert!(too_long.is_empty(), "the frame is refused by its length");
@@ -89,7 +92,7 @@ async fn lengths_and_counts_before_a_login_take_no_memory() {
 
 /// CVE-2017-12610: with PLAIN or SCRAM, a user could act as another.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_acts_as_nobody_else() {
+async fn cve_2017_12610_a_user_acts_as_nobody_else() {
     let broker = start().await;
     let attempts: [(&str, &[u8]); 2] =
         [("PLAIN", b"admin\0alice\0b"), ("PLAIN", b"alice\0alice\0b")];
@@ -112,7 +115,7 @@ async fn a_user_acts_as_nobody_else() {
 
 /// CVE-2024-56128: the last message of SCRAM was not bound to its exchange.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_message_of_scram_belongs_to_its_exchange() {
+async fn cve_2024_56128_the_last_message_of_scram_belongs_to_its_exchange() {
     let broker = start().await;
     let mut connection = Connection::open(&broker.address()).await.unwrap();
     let name = StrBytes::from_static_str("SCRAM-SHA-256");
@@ -133,7 +136,7 @@ async fn the_last_message_of_scram_belongs_to_its_exchange() {
 
 /// Nisshi 696: a handshake counted as a login.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handshake_is_no_login() {
+async fn nisshi_696_a_handshake_is_no_login() {
     let broker = start().await;
     let name = StrBytes::from_static_str("PLAIN");
     let handshake = m::SaslHandshakeRequest::default().with_mechanism(name);
@@ -146,7 +149,7 @@ async fn a_handshake_is_no_login() {
 
 /// CVE-2026-10142 was in a client of Python: a server's length made it take memory. This is ours.
 #[tokio::test(flavor = "multi_thread")]
-async fn our_client_takes_no_memory_for_a_length_alone() {
+async fn cve_2026_10142_our_client_takes_no_memory_for_a_length_alone() {
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = server.local_addr().unwrap().to_string();
     let serving = tokio::spawn(async move {
@@ -166,7 +169,7 @@ async fn our_client_takes_no_memory_for_a_length_alone() {
 
 /// CVE-2018-17196: a batch of a transaction passed without the right to its transactional id, because the request named none.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transactional_batch_needs_a_transactional_id() {
+async fn cve_2018_17196_a_transactional_batch_needs_a_transactional_id() {
     let broker = TestBroker::start(&[]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();
@@ -182,4 +185,75 @@ async fn a_transactional_batch_needs_a_transactional_id() {
     let answer: m::ProduceResponse = answer.await.unwrap();
     let code = answer.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::TransactionalIdAuthorizationFailed.code());
+}
+
+/// CVE-2025-27817, CVE-2023-25194: settings that a client can change made a server open URLs and load classes.
+#[tokio::test(flavor = "multi_thread")]
+async fn cve_2025_27817_2023_25194_no_client_sets_a_url_or_a_class_under_any_prefix() {
+    let broker = start_with_users(&[]).await;
+    for prefix in [
+        "",
+        "listener.name.sasl_plaintext.",
+        "listener.name.sasl_plaintext.oauthbearer.",
+    ] {
+        for setting in [
+            "sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1/keys",
+            "sasl.oauthbearer.token.endpoint.url=file:///etc/passwd",
+            "sasl.server.callback.handler.class=com.example.Handler",
+            "ssl.principal.mapping.rules=RULE:.*/admin/",
+        ] {
+            let arguments = format!("--alter --broker 1 --add-config {prefix}{setting}");
+            assert!(
+                !administer(&broker, "kafka-configs", &arguments).await,
+                "{arguments}"
+            );
+        }
+        alter_configs(
+            &broker,
+            &format!("--broker 1 --add-config {prefix}ssl.client.auth=none"),
+        )
+        .await;
+    }
+}
+
+/// CVE-2026-111073: a broker decompressed telemetry without a limit. This test fails when the API is added: it needs a cap then.
+#[tokio::test(flavor = "multi_thread")]
+async fn cve_2026_111073_telemetry_is_not_decompressed() {
+    let broker = TestBroker::start(&[]).await;
+    // A frame of zstd whose blocks repeat one byte: 8 GiB.
+    let bomb = [
+        &b"\x28\xb5\x2f\xfd\0\x58"[..],
+        &b"\x02\0\x10\0".repeat(1 << 16),
+        b"\x01\0\0",
+    ]
+    .concat();
+    let request = m::PushTelemetryRequest::default()
+        .with_compression_type(4)
+        .with_metrics(bomb.into());
+    assert!(
+        exchange(&broker, &frame(ApiKey::PushTelemetry, 0, &request))
+            .await
+            .is_empty()
+    );
+}
+
+/// Redpanda 29674: tiering that was switched on at run time let local retention delete records that were not uploaded.
+#[tokio::test(flavor = "multi_thread")]
+async fn redpanda_29674_a_cold_tier_that_is_switched_on_later_loses_no_record() {
+    let tier = strandline_tests::SharedTier::default();
+    let broker = start_with_users(&tier.properties(&[
+        // Retention has many turns before the first copy.
+        ("remote.log.manager.task.interval.ms", "1000"),
+        ("log.retention.check.interval.ms", "10"),
+    ]))
+    .await;
+    let mut client = client_of(&broker, "admin").await;
+    client
+        .create_topic("t", 1, &crate::TIERED[1..])
+        .await
+        .unwrap();
+    let values = crate::produce(&mut client, "t", 1000, 200).await;
+    alter_configs(&broker, "--topic t --add-config remote.storage.enable=true").await;
+    assert!(crate::offloaded(&mut client, "t").await > 0);
+    assert_eq!(crate::read_all(&mut client, "t", 0).await, values);
 }

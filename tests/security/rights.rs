@@ -1,4 +1,4 @@
-use strandline_client::{ClientError, ClientOptions, Cluster, Producer, ProducerOptions};
+use strandline_client::{ClientError, Producer, ProducerOptions};
 use strandline_tests::TestBroker;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::RecordToWrite;
@@ -7,50 +7,11 @@ use strandline_wire::special_timestamp::LATEST;
 use super::*;
 use crate::{produce, read_all};
 
-const PLAIN: &str = r#"a.PlainLoginModule required username="admin" password="a" user_admin="a" user_alice="b" user_bob="c";"#;
-
-async fn start() -> TestBroker {
-    TestBroker::start(&[
-        ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
-        ("sasl.enabled.mechanisms", "PLAIN"),
-        ("listener.name.sasl_plaintext.plain.sasl.jaas.config", PLAIN),
-        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
-        AUTHORIZER,
-        ("super.users", "User:admin"),
-    ])
-    .await
-}
-
-fn properties(user: &str, password: &str) -> [(&'static str, String); 3] {
-    [
-        ("security.protocol", "SASL_PLAINTEXT".into()),
-        ("sasl.mechanism", "PLAIN".into()),
-        ("sasl.jaas.config", login("a.Module", user, password)),
-    ]
-}
-
-async fn client(broker: &TestBroker, user: &str, password: &str) -> Client {
-    let properties = properties(user, password);
-    let properties: Vec<(&str, &str)> = properties.iter().map(|(k, v)| (*k, v.as_str())).collect();
-    connect(broker, &properties).await.unwrap()
-}
-
-/// Runs `kafka-acls` as the administrator.
 async fn kafka_acls(broker: &TestBroker, arguments: &str) {
-    let config = broker.path().join("admin.properties");
-    let lines: String = properties("admin", "a")
-        .map(|(k, v)| format!("{k}={v}\n"))
-        .concat();
-    std::fs::write(&config, lines).unwrap();
-    let first = format!(
-        "--bootstrap-server {} --command-config {}",
-        broker.address(),
-        config.display()
+    assert!(
+        administer(broker, "kafka-acls", arguments).await,
+        "{arguments}"
     );
-    let all = first.split(' ').chain(arguments.split(' '));
-    let status = strandline_tools::run("kafka-acls", all.map(Into::into).collect()).await;
-    let done = std::process::ExitCode::SUCCESS;
-    assert_eq!(format!("{status:?}"), format!("{done:?}"), "{arguments}");
 }
 
 fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> Option<ErrorCode> {
@@ -58,12 +19,12 @@ fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> Option<ErrorCode>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_count_at_once_and_the_last_one_that_stays_decides() {
-    let broker = start().await;
-    let mut admin = client(&broker, "admin", "a").await;
+async fn cve_2024_27309_entries_count_at_once_and_the_last_one_that_stays_decides() {
+    let broker = start_with_users(&[]).await;
+    let mut admin = client_of(&broker, "admin").await;
     admin.create_topic("t", 1, &[]).await.unwrap();
     let values = produce(&mut admin, "t", 10, 100).await;
-    let mut alice = client(&broker, "alice", "b").await;
+    let mut alice = client_of(&broker, "alice").await;
     let fetch = async |client: &mut Client| {
         let answer = client.fetch("t", 0, 0, 1 << 20, std::time::Duration::ZERO);
         code(answer.await)
@@ -82,22 +43,22 @@ async fn entries_count_at_once_and_the_last_one_that_stays_decides() {
     )
     .await;
     assert_eq!(read_all(&mut alice, "t", 0).await, values);
-    assert_eq!(fetch(&mut client(&broker, "bob", "c").await).await, denied);
+    assert_eq!(fetch(&mut client_of(&broker, "bob").await).await, denied);
     kafka_acls(
         &broker,
         "--remove --force --allow-principal User:alice --operation Read --topic t",
     )
     .await;
     assert_eq!(fetch(&mut alice).await, denied);
-    assert_eq!(fetch(&mut client(&broker, "bob", "c").await).await, denied);
+    assert_eq!(fetch(&mut client_of(&broker, "bob").await).await, denied);
     kafka_acls(&broker, "--remove --force --topic t").await;
-    assert_eq!(fetch(&mut client(&broker, "bob", "c").await).await, denied);
+    assert_eq!(fetch(&mut client_of(&broker, "bob").await).await, denied);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_leaves_no_marker_where_its_producer_may_not_write() {
-    let broker = start().await;
-    let mut admin = client(&broker, "admin", "a").await;
+    let broker = start_with_users(&[]).await;
+    let mut admin = client_of(&broker, "admin").await;
     for topic in ["own", "foreign"] {
         admin.create_topic(topic, 1, &[]).await.unwrap();
     }
@@ -113,13 +74,7 @@ async fn a_transaction_leaves_no_marker_where_its_producer_may_not_write() {
         &format!("{add} --operation Describe --topic foreign"),
     )
     .await;
-    let properties = properties("alice", "b");
-    let properties: Vec<(&str, &str)> = properties.iter().map(|(k, v)| (*k, v.as_str())).collect();
-    let cluster = ClientOptions {
-        security: security(&properties),
-        ..ClientOptions::default()
-    };
-    let cluster = Cluster::new(&broker.address(), cluster);
+    let cluster = cluster_with(&broker.address(), user("alice"));
     let options = ProducerOptions {
         transactional_id: Some("x".into()),
         ..ProducerOptions::default()
@@ -141,4 +96,49 @@ async fn a_transaction_leaves_no_marker_where_its_producer_may_not_write() {
     producer.send("own", Some(0), &record, 0).await.unwrap();
     producer.commit_transaction().await.unwrap();
     assert_eq!(admin.list_offset("foreign", 0, LATEST).await.unwrap(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn authorized_operations_are_those_of_the_entries() {
+    use kafka_protocol::messages as m;
+    use strandline_wire::{ApiKey, text};
+    let broker = start_with_users(&[]).await;
+    let cluster = cluster_with(&broker.address(), user("admin"));
+    cluster.create_topic("t", 1, &[]).await.unwrap();
+    let position = [(("t".into(), 0), 0)].into();
+    strandline_client::commit_offsets(&cluster, "g", ("", -1), &position)
+        .await
+        .unwrap();
+    for right in ["Write --topic t", "Read --group g", "Alter --cluster"] {
+        kafka_acls(
+            &broker,
+            &format!("--add --allow-principal User:alice --operation {right}"),
+        )
+        .await;
+    }
+    let (read, write, alter, describe) = (1 << 3, 1 << 4, 1 << 7, 1 << 8);
+    let mut alice = connection_of(&broker, "alice").await;
+    let request = m::MetadataRequest::default()
+        .with_topics(None)
+        .with_include_topic_authorized_operations(true);
+    let answer: m::MetadataResponse = alice.call(ApiKey::Metadata, 9, &request).await.unwrap();
+    assert_eq!(
+        answer.topics[0].topic_authorized_operations,
+        write | describe
+    );
+    let request = m::DescribeGroupsRequest::default()
+        .with_groups(vec![m::GroupId(text("g"))])
+        .with_include_authorized_operations(true);
+    let answer: m::DescribeGroupsResponse = alice
+        .call(ApiKey::DescribeGroups, 5, &request)
+        .await
+        .unwrap();
+    assert_eq!(answer.groups[0].authorized_operations, read | describe);
+    let request =
+        m::DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let answer: m::DescribeClusterResponse = alice
+        .call(ApiKey::DescribeCluster, 0, &request)
+        .await
+        .unwrap();
+    assert_eq!(answer.cluster_authorized_operations, alter | describe);
 }

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use strandline_client::{Client, ClientError};
 use strandline_security::Secret;
-use strandline_tests::{TestBroker, eventually, logged};
+use strandline_tests::TestBroker;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -197,10 +197,56 @@ async fn either_side_that_does_not_speak_tls_is_named_in_the_log() {
         "does not speak TLS",
         "speaks TLS, and this listener does not",
     ] {
-        eventually("the log says why", || async {
-            let told = logged(&["closes a connection", reason]);
-            (!told.is_empty()).then_some(())
-        })
-        .await;
+        expect_disconnect(reason).await;
     }
+    // The beginning of a ClientHello, and nothing more.
+    ends(b"\x16\x03\x01\x02\x00\x01").await;
+    expect_disconnect("no handshake within").await;
+}
+
+/// The broker asks the kernel to wake it when a large frame is complete. A frame that it overestimates would wait for a second.
+#[tokio::test(flavor = "multi_thread")]
+async fn frames_are_answered_at_once_wherever_the_network_cuts_their_records() {
+    let files = Certificates::new();
+    let broker = TestBroker::start(&[
+        ("listeners", "SSL://127.0.0.1:0"),
+        ("ssl.keystore.location", &files.issue("broker")),
+        ("log.flush.interval.messages", "1000000"),
+    ])
+    .await;
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = proxy.local_addr().unwrap().to_string();
+    let cutting = async {
+        let (mut client, _) = proxy.accept().await.unwrap();
+        let mut server = TcpStream::connect(broker.address()).await.unwrap();
+        server.set_nodelay(true).unwrap();
+        let ((mut requests, mut to_client), (mut answers, mut to_server)) =
+            (client.split(), server.split());
+        let forward = async {
+            let mut piece = vec![0; 9973];
+            while let Ok(read @ 1..) = requests.read(&mut piece).await {
+                to_server.write_all(&piece[..read]).await.unwrap();
+                // The delay of a network.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            to_server.shutdown().await.unwrap();
+        };
+        let _ = tokio::join!(forward, tokio::io::copy(&mut answers, &mut to_client));
+    };
+    let producing = async {
+        let mut client = Client::connect_secured(&address, &files.client(""))
+            .await
+            .unwrap();
+        client.create_topic("t", 1, &[]).await.unwrap();
+        let (mut values, mut late) = (Vec::new(), 0);
+        for size in (1600..36_000).step_by(1637) {
+            let began = std::time::Instant::now();
+            values.extend(produce(&mut client, "t", 10, size).await);
+            late += usize::from(began.elapsed() >= Duration::from_secs(1));
+            values.extend(produce(&mut client, "t", 10, 10).await);
+        }
+        assert!(late < 3, "{late} frames waited");
+        assert!(read_all(&mut client, "t", 0).await == values);
+    };
+    tokio::join!(cutting, producing);
 }

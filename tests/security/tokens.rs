@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use strandline_client::{ClientError, Connection};
 use strandline_tests::{TestBroker, eventually};
@@ -113,6 +114,51 @@ async fn a_signed_token_logs_its_user_in_until_it_ends_and_keys_may_change() {
             "the token has ended"
         );
     }
+}
+
+/// The settings have the prefix of their mechanism, as in Kafka's documentation.
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_with_unknown_keys_do_not_flood_their_issuer_and_the_audience_of_a_mechanism_counts()
+{
+    let files = tempfile::TempDir::new().unwrap();
+    let (keys, shown) = (files.path().join("keys.json"), files.path().join("token"));
+    let issuer = Issuer::new("known");
+    issuer.publish(&keys);
+    let asked = Arc::new(AtomicU64::new(0));
+    let counter = asked.clone();
+    let page = axum::Router::new().fallback(async move || {
+        counter.fetch_add(1, Ordering::Relaxed);
+        std::fs::read(keys).unwrap()
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/keys", listener.local_addr().unwrap());
+    let serving = tokio::spawn(axum::serve(listener, page).into_future());
+    let began = std::time::Instant::now();
+    let own =
+        |key: &str| format!("listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.{key}");
+    let broker = start_with_users(&[
+        ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"),
+        (&own("jwks.endpoint.url"), &url),
+        (&own("expected.audience"), "another"),
+        ("connection.failed.authentication.delay.ms", "0"),
+    ])
+    .await;
+    let tokens = (0..200).map(|_| Issuer::new("unknown").token(600));
+    for token in [issuer.token(600)].into_iter().chain(tokens) {
+        std::fs::write(&shown, token).unwrap();
+        let bearer = security(&[
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "OAUTHBEARER"),
+            (
+                "sasl.oauthbearer.token.endpoint.url",
+                &format!("file://{}", shown.display()),
+            ),
+        ]);
+        assert!(!is_admitted(&broker.address(), &bearer).await);
+    }
+    expect_disconnect("InvalidAudience").await;
+    assert!(asked.load(Ordering::Relaxed) <= 1 + began.elapsed().as_secs() / 10);
+    serving.abort();
 }
 
 const PLAIN: &str = r#"a.PlainLoginModule required username="admin" password="a" user_admin="a" user_alice="b" user_bob="c";"#;
@@ -238,6 +284,10 @@ async fn a_delegation_token_logs_in_for_its_owner_until_it_is_ended() {
     let ended = alice.call(ApiKey::ExpireDelegationToken, 2, &request);
     let ended: m::ExpireDelegationTokenResponse = ended.await.unwrap();
     assert_eq!(ended.error_code, 0);
+    assert!(
+        !is_answered(&mut worker).await,
+        "connections end with their token"
+    );
     assert!(
         open(&broker, &by_token).await.is_err(),
         "the token has ended"

@@ -25,6 +25,8 @@ mod circles;
 #[cfg(test)]
 mod clocks;
 #[cfg(test)]
+mod comparisons;
+#[cfg(test)]
 mod fields;
 #[cfg(test)]
 mod formats;

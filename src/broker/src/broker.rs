@@ -37,7 +37,8 @@ use crate::producer_ids::ProducerIds;
 use crate::quotas::ClientQuotas;
 use crate::retention::retention;
 use crate::security::{
-    Audit, Authorization, follow_security, inter_broker_security, token_secret, write_audit,
+    Audit, Authorization, flush_audit, follow_security, inter_broker_security, token_secret,
+    write_audit,
 };
 use crate::settings::Settings;
 use crate::start_error::StartError;
@@ -70,6 +71,7 @@ impl Broker {
     ) -> Result<Self, StartError> {
         let inter_broker = inter_broker_security(&settings, &file)?;
         let token_secret = token_secret(&file)?;
+        let audit = Arc::new(Audit::of(&file)?);
         let advertised = advertised(&settings, &listeners);
         let lifecycle = Lifecycle::register(
             &settings,
@@ -102,7 +104,7 @@ impl Broker {
             follower_throttle: Throttle::default(),
             quotas: ClientQuotas::default(),
             authorization: Authorization::default(),
-            audit: Arc::new(Audit::of(&file)),
+            audit,
             inter_broker: ArcSwap::new(inter_broker),
             listeners: listeners
                 .iter()
@@ -146,6 +148,7 @@ impl Broker {
 
     pub async fn shutdown(self) {
         let context = &self.context;
+        flush_audit(context).await;
         let handing_over = context.lifecycle.say_goodbye();
         within(stop::HANDOVER, "handing over leaderships", handing_over).await;
         context.stopping.cancel();

@@ -106,6 +106,15 @@ pub struct Disconnect {
     pub reason: String,
 }
 
+impl Disconnect {
+    /// The reason for a log. A reason may quote a client, so it is cut.
+    pub fn short_reason(&self) -> &str {
+        const REASON_BYTES: usize = 1000;
+        let end = self.reason.floor_char_boundary(REASON_BYTES);
+        self.reason.get(..end).unwrap_or_default()
+    }
+}
+
 /// Counts of all causes, and of the lines that the log has of each.
 #[derive(Default)]
 pub struct Disconnects {
@@ -129,7 +138,8 @@ impl Default for OneCause {
 impl Disconnects {
     /// Notes that the broker closes the connection of `peer`.
     pub fn note(&self, peer: SocketAddr, listener: &str, disconnect: &Disconnect) {
-        let Disconnect { cause, api, reason } = disconnect;
+        let Disconnect { cause, api, .. } = disconnect;
+        let reason = disconnect.short_reason();
         let Some(one) = self.causes.get(*cause as usize) else {
             return;
         };

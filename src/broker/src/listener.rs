@@ -15,6 +15,7 @@ use crate::connection;
 use crate::context::BrokerContext;
 use crate::descriptors;
 use crate::disconnects::{Cause, Disconnect};
+use crate::quotas::CreationRate;
 use crate::security::ListenerSecurity;
 
 /// Largest number of connections served at once, whatever `max.connections` allows: descriptors are finite.
@@ -90,11 +91,10 @@ impl Connections {
     fn take(self: &Arc<Self>, address: IpAddr, config: &BrokerConfig) -> Option<Place> {
         let limit = limit_of(address, config);
         let mut counts = self.0.lock().expect("no holder panics");
-        let count = counts.entry(address).or_default();
-        if *count as i64 >= limit {
+        if counts.get(&address).map_or(0, |count| *count as i64) >= limit {
             return None;
         }
-        *count += 1;
+        *counts.entry(address).or_default() += 1;
         Some(Place {
             all: self.clone(),
             address,
@@ -112,6 +112,26 @@ fn limit_of(address: IpAddr, config: &BrokerConfig) -> i64 {
     own.unwrap_or_else(|| config.number("max.connections.per.ip"))
 }
 
+/// A limit that one listener has beside the limit of the broker.
+fn own_limit(config: &BrokerConfig, listener: &str, key: &str) -> Option<usize> {
+    config.of_listener_alone(listener, key)?.trim().parse().ok()
+}
+
+/// Counts a new connection; returns how long its listener pauses. Clients of other listeners must not delay replication, so the
+/// broker's rate spares the listener between brokers, unless that is the only one.
+fn creation_pause(context: &BrokerContext, listener: &str, own: &CreationRate) -> Duration {
+    const KEY: &str = "max.connection.creation.rate";
+    let (config, quotas) = (context.config(), &context.quotas);
+    let is_spared =
+        context.listeners.len() > 1 && context.settings.inter_broker_listener == listener;
+    let of_broker = (config.is_set(KEY) && !is_spared).then(|| config.number(KEY) as f64);
+    let of_listener = own_limit(&config, listener, KEY).map(|rate| rate as f64);
+    let windows = quotas.windows.load();
+    let broker = of_broker.map(|rate| quotas.creation_rate.charge(rate, &windows));
+    let listener = of_listener.map(|rate| own.charge(rate, &windows));
+    broker.max(listener).unwrap_or_default()
+}
+
 /// Accepts and serves connections until the broker stops.
 pub async fn accept(
     context: Arc<BrokerContext>,
@@ -122,6 +142,7 @@ pub async fn accept(
 ) {
     let name = security.name.clone();
     let connections = Arc::<Connections>::default();
+    let creation_rate = CreationRate::default();
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => {
@@ -144,6 +165,11 @@ pub async fn accept(
                 continue;
             }
         };
+        let pause = creation_pause(&context, &name, &creation_rate);
+        if !pause.is_zero() {
+            // Further clients wait in the socket's backlog.
+            stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        }
         let config = context.config();
         let most = context.hot().max_connections;
         let refuse = |cause, reason: String| {
@@ -168,6 +194,13 @@ pub async fn accept(
             continue;
         };
         let open = context.metrics.connections.opened(&name);
+        if let Some(most) = own_limit(&config, &name, "max.connections")
+            && open.of_listener() > most
+        {
+            let reason = format!("{most} connections are open (max.connections of the listener)");
+            refuse(Cause::TooMany, reason);
+            continue;
+        }
         // A future that another one takes has its place twice, and there are thousands of these.
         let served = Box::pin(connection::serve(
             context.clone(),
@@ -181,7 +214,7 @@ pub async fn accept(
         serving.spawn(async move {
             // A quota on connections may delay the connection.
             let waiting = stopped.run_until_cancelled(tokio::time::sleep(wait));
-            if waiting.await.is_some() {
+            if wait.is_zero() || waiting.await.is_some() {
                 served.await;
             }
             drop((place, open));

@@ -155,7 +155,7 @@ fn a_bucket_that_cannot_be_reached_or_without_credentials_names_the_property() {
 #[test]
 fn a_property_without_effect_is_a_warning_at_the_end_and_strict_fails_on_it() {
     let directory = tempfile::tempdir().unwrap();
-    let lines = "log.cleaner.io.buffer.size=2\nlog.retention.huors=5\nlistener.name.plaintext.max.connections=9";
+    let lines = "log.cleaner.io.buffer.size=2\nlog.retention.huors=5\nlistener.name.plaintext.num.io.threads=9";
     let file = properties(directory.path(), lines);
     let output = strandline(&["check", &file]).output().unwrap();
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -164,7 +164,7 @@ fn a_property_without_effect_is_a_warning_at_the_end_and_strict_fails_on_it() {
     for part in [
         "log.cleaner.io.buffer.size: has no effect: the log cleaner reads",
         "log.retention.huors: unknown property, ignored; did you mean log.retention.hours?",
-        "listener.name.plaintext.max.connections: has no effect: only settings of TLS and SASL",
+        "listener.name.plaintext.num.io.threads: has no effect: only settings of TLS and SASL",
         "3 properties have no effect",
     ] {
         assert!(
@@ -267,4 +267,28 @@ fn completions_and_manual_pages_cover_commands_and_tools() {
         let text = std::fs::read_to_string(directory.path().join(page)).unwrap();
         assert!(text.contains(part), "{page}: {text}");
     }
+}
+
+#[test]
+fn a_server_that_aborts_leaves_no_core_file_with_its_secrets() {
+    use rustix::process::{Pid, Signal, kill_process};
+    use std::os::unix::process::ExitStatusExt;
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = Command::new("bash")
+        .args([
+            "-c",
+            r#"ulimit -c hard; exec "$0" server "$1" 2>&1"#,
+            env!("CARGO_BIN_EXE_strandline"),
+            &properties(directory.path(), ""),
+        ])
+        .current_dir(&directory)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("started")));
+    kill_process(Pid::from_child(&server), Signal::ABORT).unwrap();
+    let status = server.wait().unwrap();
+    assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()));
+    assert!(!status.core_dumped());
 }

@@ -7,10 +7,8 @@ use std::sync::Arc;
 use strandline_types::Secret;
 use thiserror::Error;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::jaas::JaasConfig;
-use crate::links::server_name;
 use crate::protocol::SecurityProtocol;
 use crate::sasl::Mechanism;
 use crate::sasl::client::Login;
@@ -132,10 +130,7 @@ impl ClientSecurity {
         let Some(tls) = &self.tls else {
             return Ok(Stream::Plain(stream));
         };
-        let name = server_name(host)?;
-        let connector = TlsConnector::from(tls.config());
-        let stream = connector.connect(name, stream).await?;
-        Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
+        tls.connect(stream, host).await
     }
 }
 

@@ -6,13 +6,11 @@ use std::io;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::stream::Stream;
 use crate::tls::client::ClientTls;
-use crate::tls::server::ServerTls;
+use crate::tls::server::{Accepted, ServerTls};
 use crate::tls::{Properties, TlsError, TlsSource};
 
 /// Both sides of every link, by the controllers' listener.
@@ -78,7 +76,9 @@ impl LinkSecurity {
         let Some(tls) = self.tls.load_full() else {
             return Ok(Stream::Plain(stream));
         };
-        let (stream, principal) = tls.server.accept(stream).await?;
+        let Accepted {
+            stream, principal, ..
+        } = tls.server.accept(stream).await?;
         let principal = principal
             .as_ref()
             .map_or("", |principal| principal.as_str());
@@ -98,16 +98,6 @@ impl LinkSecurity {
         let Some(tls) = self.tls.load_full() else {
             return Ok(Stream::Plain(stream));
         };
-        let name = server_name(host)?;
-        let connector = TlsConnector::from(tls.client.config());
-        let stream = connector.connect(name, stream).await?;
-        Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
+        tls.client.connect(stream, host).await
     }
-}
-
-/// The name that a server's certificate must have: a host, or an address with or without brackets.
-pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let name = ServerName::try_from(host.to_owned());
-    name.map_err(|_| io::Error::other(format!("{host} is no name of a host")))
 }

@@ -7,27 +7,28 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio_rustls::TlsStream;
+
+use crate::tls::{TlsConnection, Wake};
 
 /// A connection. Without TLS it is the socket itself.
 #[derive(Debug)]
 pub enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(TlsConnection),
 }
 
 /// The side that is read from.
 #[derive(Debug)]
 pub enum ReadHalf {
     Plain(OwnedReadHalf),
-    Tls(tokio::io::ReadHalf<Box<TlsStream<TcpStream>>>),
+    Tls(TlsConnection),
 }
 
 /// The side that is written to.
 #[derive(Debug)]
 pub enum WriteHalf {
     Plain(OwnedWriteHalf),
-    Tls(tokio::io::WriteHalf<Box<TlsStream<TcpStream>>>),
+    Tls(TlsConnection),
 }
 
 impl Stream {
@@ -38,9 +39,18 @@ impl Stream {
                 (ReadHalf::Plain(read), WriteHalf::Plain(write))
             }
             Self::Tls(stream) => {
-                let (read, write) = tokio::io::split(stream);
+                let (read, write) = stream.into_split();
                 (ReadHalf::Tls(read), WriteHalf::Tls(write))
             }
+        }
+    }
+}
+
+impl ReadHalf {
+    /// Applies to the following reads. Without TLS a client writes a frame at once, and any byte wakes the reader.
+    pub fn set_wake(&mut self, wake: Wake) {
+        if let Self::Tls(connection) = self {
+            connection.wake = wake;
         }
     }
 }

@@ -188,6 +188,8 @@ pub async fn create_acls(call: &Call, request: m::CreateAclsRequest) -> m::Creat
         Ok(())
     } else {
         let submitted = call.context.submit(Command::CreateAcls(acls), false).await;
+        // The entries count for the next request.
+        call.context.wait_until_applied().await;
         submitted.map(|_| ()).map_err(|e| submit_error(&e))
     };
     let results = checked.into_iter().map(|entry| {
@@ -232,11 +234,10 @@ pub async fn delete_acls(call: &Call, request: m::DeleteAclsRequest) -> m::Delet
     let matched = if filters.is_empty() {
         Ok(Vec::new())
     } else {
-        match call
-            .context
-            .submit(Command::DeleteAcls(filters), false)
-            .await
-        {
+        let command = Command::DeleteAcls(filters);
+        let submitted = call.context.submit(command, false).await;
+        call.context.wait_until_applied().await;
+        match submitted {
             Ok(change) => match change.answer {
                 Answer::Acls(matched) => Ok(matched),
                 _ => Err((ErrorCode::UnknownServerError, String::new())),

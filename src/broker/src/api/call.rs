@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_security::authorizer::Resource;
 use strandline_types::acl::AclOperation;
 use strandline_wire::api::codec_version;
 use strandline_wire::frame::{finish_response, start_response};
 use strandline_wire::primitive::{DecodeError, Writer};
 use strandline_wire::produce::TopicKey;
-use strandline_wire::{ApiKey, StrBytes};
+use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
 use super::access::Rights;
 use super::error_codes::ErrorCodes;
@@ -40,15 +39,19 @@ pub(crate) struct Call {
 
 impl Call {
     /// Whether the client may do something with a topic. Requests that are decoded by hand ask for each partition.
-    pub(super) fn may(&self, operation: AclOperation, topic: &TopicKey) -> bool {
+    pub(super) fn authorize(
+        &self,
+        operation: AclOperation,
+        topic: &TopicKey,
+    ) -> Result<(), ErrorCode> {
         let rights = self.rights.as_ref();
-        rights.is_none_or(|rights| rights.topic_key(operation, topic))
+        rights.map_or(Ok(()), |rights| rights.topic_key(operation, topic))
     }
 
-    /// Whether a list of everything has this topic for the client.
+    /// Whether the client may learn of a topic that it has not named: in a list of everything, or by the topic's id.
     pub(super) fn sees_topic(&self, name: &str) -> bool {
         let rights = self.rights.as_ref();
-        rights.is_none_or(|rights| rights.sees(AclOperation::Describe, Resource::topic(name)))
+        rights.is_none_or(|rights| rights.sees_topic(name))
     }
 
     /// The client, for its quotas.

@@ -23,15 +23,17 @@ use super::message::AnswerRoom;
 use super::{Call, submit_error, text, times_named};
 
 pub(super) const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
-const CLIENT_METRICS: i8 = 16;
+pub(super) const BROKER: i8 = 4;
+pub(super) const BROKER_LOGGER: i8 = 8;
+pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 /// `DYNAMIC_BROKER_LOGGER_CONFIG`
 const BROKER_LOGGER_SOURCE: i8 = 6;
 
 type Failure = (ErrorCode, String);
+/// An entry with its key. The key of a single listener is longer than the name of its definition.
+type Named = (String, ConfigEntry);
 
 pub async fn describe_configs(
     call: &Call,
@@ -69,8 +71,7 @@ pub async fn describe_configs(
                 answer.clone().with_configs(describe_loggers(keys.as_ref()))
             }
             Ok(entries) => {
-                let wanted =
-                    |e: &ConfigEntry| keys.as_ref().is_none_or(|k| k.contains(&e.def.name));
+                let wanted = |(key, _): &Named| keys.as_ref().is_none_or(|k| k.contains(key));
                 let shown = entries
                     .into_iter()
                     .filter(wanted)
@@ -102,7 +103,17 @@ fn refused(request: m::DescribeConfigsRequest, unknown: i8) -> m::DescribeConfig
     m::DescribeConfigsResponse::default().with_results(results.collect())
 }
 
-fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<ConfigEntry>, Failure> {
+fn named(entry: ConfigEntry) -> Named {
+    (entry.def.name.clone(), entry)
+}
+
+fn of_broker(config: &BrokerConfig) -> impl Iterator<Item = Named> {
+    let listeners = config.describe_listeners();
+    let listeners = listeners.map(|(key, entry)| (key.to_owned(), entry));
+    config.describe_all().map(named).chain(listeners)
+}
+
+fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Failure> {
     let invalid = |reason: String| Err((ErrorCode::InvalidRequest, reason));
     match resource_type {
         TOPIC => {
@@ -116,7 +127,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<ConfigEntry
             let (overrides, broker) = (image.topic_configs(name), call.context.config());
             Ok(topic_defs()
                 .filter(|d| !d.internal)
-                .map(|d| describe_topic(d, overrides, &broker))
+                .map(|d| named(describe_topic(d, overrides, &broker)))
                 .collect())
         }
         BROKER if name.is_empty() => {
@@ -125,20 +136,19 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<ConfigEntry
                 dynamic_default: call.context.config().dynamic_default.clone(),
                 ..BrokerConfig::default()
             };
-            let set = config
-                .describe_all()
-                .filter(|e| e.source == ConfigSource::DynamicDefaultBroker);
+            let set =
+                of_broker(&config).filter(|(_, e)| e.source == ConfigSource::DynamicDefaultBroker);
             Ok(set
-                .map(|mut entry| {
+                .map(|(key, mut entry)| {
                     let synonyms = &mut entry.synonyms;
                     synonyms.retain(|s| s.source == ConfigSource::DynamicDefaultBroker);
-                    entry
+                    (key, entry)
                 })
                 .collect())
         }
         BROKER => match name.parse::<i32>() {
             Ok(id) if id == call.context.node_id() => {
-                Ok(call.context.config().describe_all().collect())
+                Ok(of_broker(&call.context.config()).collect())
             }
             Ok(id) => invalid(format!(
                 "Unexpected broker id, expected {} or empty string, but received {id}",
@@ -164,7 +174,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<ConfigEntry
             let described = defs
                 .into_iter()
                 .map(|def| describe_resource(def, own, source, &broker));
-            Ok(described.collect())
+            Ok(described.map(named).collect())
         }
         BROKER_LOGGER => {
             check_own_logger(call, name)?;
@@ -175,7 +185,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<ConfigEntry
 }
 
 fn shown(
-    entry: ConfigEntry,
+    (key, entry): Named,
     resource_type: i8,
     with_synonyms: bool,
 ) -> DescribeConfigsResourceResult {
@@ -193,7 +203,7 @@ fn shown(
         Vec::new()
     };
     DescribeConfigsResourceResult::default()
-        .with_name(text(entry.def.name.clone()))
+        .with_name(text(key))
         .with_value(hide(entry.value))
         .with_read_only(resource_type == BROKER && entry.def.dynamic == DynamicMode::ReadOnly)
         .with_config_source(entry.source as i8)

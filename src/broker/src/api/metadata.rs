@@ -16,6 +16,7 @@ use strandline_types::{BrokerId, TopicId, is_internal_topic, validate_topic_name
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
+use super::changes::Changes;
 use super::{Call, operations, text};
 
 fn ids(brokers: &[BrokerId]) -> Vec<m::BrokerId> {
@@ -120,8 +121,10 @@ async fn asked_topic(
     let Some(name) = &asked.name else {
         let image = call.context.quorum.image();
         return match image.topic_by_id(TopicId(asked.topic_id)) {
-            Some(topic) => known_topic(call, topic, operations_asked),
-            None => failed(ErrorCode::UnknownTopicId),
+            Some(topic) if call.sees_topic(&topic.name) => {
+                known_topic(call, topic, operations_asked)
+            }
+            _ => failed(ErrorCode::UnknownTopicId),
         };
     };
     if validate_topic_name(name).is_err() {
@@ -134,6 +137,7 @@ async fn asked_topic(
         if let Err(code) = call.context.create_automatically(name).await {
             return failed(code);
         }
+        Changes::note_created(call, name);
     }
     match call.context.quorum.image().topic(name) {
         Some(topic) => known_topic(call, topic, operations_asked),

@@ -5,6 +5,7 @@ mod access;
 mod acls;
 mod by_timestamp;
 mod call;
+mod changes;
 mod cluster;
 mod codec_threads;
 mod configs;

@@ -96,8 +96,8 @@ async fn append(
     let fail = |code, message: Option<String>| {
         Outcome::Failed(ProducePartitionResponse::error(index, code, message))
     };
-    if !call.may(AclOperation::Write, topic) {
-        return fail(ErrorCode::TopicAuthorizationFailed, None);
+    if let Err(code) = call.authorize(AclOperation::Write, topic) {
+        return fail(code, None);
     }
     let found = match find(call, topic, index) {
         Ok(found) => found,

@@ -14,6 +14,7 @@ use strandline_wire::txn_markers;
 
 use super::access::{Guarded, Verdict};
 use super::call::Call;
+use super::changes::Changes;
 use super::message::Begin;
 use super::{
     acls, cluster, configs, delegation_tokens, groups, list_offsets, log_dirs, metadata, moves,
@@ -77,6 +78,8 @@ macro_rules! answer {
             None => Verdict::Granted,
         };
         async move {
+            let is_served = !matches!(verdict, Verdict::Refused(_));
+            let changes = is_served.then(|| Changes::of(&$call, &request)).flatten();
             let mut response = match verdict {
                 Verdict::Granted => $handler(&$call, request).await,
                 Verdict::Partly(refuse) => {
@@ -86,6 +89,9 @@ macro_rules! answer {
                 }
                 Verdict::Refused(response) => *response,
             };
+            if let Some(changes) = changes {
+                changes.note(&$call, &response);
+            }
             let wait = $call.spend_time().as_millis() as i32;
             response.throttle_time_ms = response.throttle_time_ms.max(wait);
             $call.count_errors(&response);

@@ -11,6 +11,8 @@ use kafka_protocol::messages::create_topics_response::{
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use strandline_metadata::config::{describe_topic, topic_defs};
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
+use strandline_security::authorizer::Resource;
+use strandline_types::acl::AclOperation;
 use strandline_types::{BrokerId, TopicId};
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
@@ -211,11 +213,15 @@ pub async fn delete_topics(
     let (named, mut results) = deletion::named(request);
     let enabled = call.context.config().boolean("delete.topic.enable");
     let mut mutations = MutationQuota::of(call);
+    let rights = call.rights.as_ref();
+    let deletes_all = rights.is_none_or(|r| r.sees(AclOperation::Delete, Resource::CLUSTER));
     for (name, id) in named {
         let image = call.context.quorum.image();
         let found = match &name {
             Some(name) => image.topic(name),
-            None => image.topic_by_id(TopicId(id)),
+            None => image
+                .topic_by_id(TopicId(id))
+                .filter(|topic| deletes_all || call.sees_topic(&topic.name)),
         };
         let unknown = if name.is_some() {
             ErrorCode::UnknownTopicOrPartition

@@ -13,7 +13,11 @@ pub(super) enum End {
 
 impl From<io::Error> for End {
     fn from(error: io::Error) -> Self {
-        Self::ByClient(error)
+        match error.kind() {
+            // No socket has this error: the client has broken the rules of TLS.
+            io::ErrorKind::InvalidData => close(Cause::Tls, None, error),
+            _ => Self::ByClient(error),
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_security::Principal;
 use strandline_security::sasl::{Exchange, Mechanism, Reply, SaslError};
+use strandline_security::tls::ClientCertificate;
 use strandline_types::Piece;
 use strandline_wire::frame::{RequestFrame, ResponseFrame, finish_response, start_response};
 use strandline_wire::schema::check_request;
@@ -19,6 +19,7 @@ use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::Instant;
 
 use super::end::{End, close};
+use super::session::Session;
 use crate::answer::{Answer, PendingResponse};
 use crate::context::BrokerContext;
 use crate::disconnects::{Cause, Disconnect, RequestedApi};
@@ -42,26 +43,11 @@ enum State {
     },
 }
 
-/// The last login of a connection.
-struct Last {
-    mechanism: Mechanism,
-    principal: Principal,
-    at: Instant,
-    /// How long the login counts, if it ends.
-    lifetime: Option<Duration>,
-}
-
-impl Last {
-    fn has_ended(&self) -> bool {
-        self.lifetime
-            .is_some_and(|lifetime| self.at.elapsed() >= lifetime)
-    }
-}
-
 pub(super) struct Login {
     listener: Arc<ListenerSecurity>,
     state: State,
-    last: Option<Last>,
+    last: Option<Session>,
+    certificate: Option<Arc<ClientCertificate>>,
 }
 
 /// The fate of a frame.
@@ -74,7 +60,10 @@ pub(super) enum Passage {
 }
 
 impl Login {
-    pub fn new(listener: Arc<ListenerSecurity>) -> Self {
+    pub fn new(
+        listener: Arc<ListenerSecurity>,
+        certificate: Option<Arc<ClientCertificate>>,
+    ) -> Self {
         let state = if listener.protocol.has_sasl() {
             State::Begins
         } else {
@@ -84,14 +73,20 @@ impl Login {
             listener,
             state,
             last: None,
+            certificate,
         }
     }
 
-    /// The largest frame that is read now.
-    pub fn most_frame_bytes(&self, most: usize) -> usize {
-        match self.state {
+    /// The setting that limits the next frame, with its bytes.
+    pub fn most_frame_bytes(&self, most: usize) -> (&'static str, usize) {
+        let before_login = match self.state {
             State::LoggedIn => most,
-            _ => most.min(self.listener.sasl().most_frame_bytes),
+            _ => self.listener.sasl().most_frame_bytes,
+        };
+        if before_login < most {
+            ("sasl.server.max.receive.size", before_login)
+        } else {
+            ("socket.request.max.bytes", most)
         }
     }
 
@@ -103,6 +98,8 @@ impl Login {
         frame: &Bytes,
         api: Option<RequestedApi>,
     ) -> Result<Passage, End> {
+        let certified = self.listener.check(self.certificate.as_deref());
+        certified.map_err(|reason| close(Cause::Tls, api, reason))?;
         if let State::Exchange { is_bare: true, .. } = self.state {
             return Ok(self.bare(context, peer, frame));
         }
@@ -119,10 +116,9 @@ impl Login {
                 self.authenticate(context, peer, frame, api)
             }
             (_, State::LoggedIn) => {
-                if self.last.as_ref().is_some_and(Last::has_ended) {
-                    let reason =
-                        "the login has ended (connections.max.reauth.ms, or the end of a token)";
-                    return Err(close(Cause::Authentication, api, reason));
+                if let Some(session) = &self.last {
+                    let checked = session.check(context, &self.listener);
+                    checked.map_err(|reason| close(Cause::Authentication, api, reason))?;
                 }
                 Ok(Passage::Handler)
             }
@@ -180,9 +176,7 @@ impl Login {
         let (head, request): (_, m::SaslAuthenticateRequest) = decode(frame, api)?;
         let sasl = self.listener.sasl();
         let mut response = m::SaslAuthenticateResponse::default();
-        // Clients of version 0 do not know that a login can end. A token's end counts for them, too.
-        let most = sasl.lifetime.filter(|_| head.version > 0);
-        match self.step(context, &sasl, peer, &request.auth_bytes, most) {
+        match self.step(context, &sasl, peer, &request.auth_bytes) {
             Ok(message) => {
                 response.auth_bytes = message;
                 if matches!(self.state, State::LoggedIn) && head.version > 0 {
@@ -204,7 +198,7 @@ impl Login {
     /// A message without headers, and its answer of the same kind. There is no way to say that it was refused.
     fn bare(&mut self, context: &BrokerContext, peer: &mut Peer, message: &Bytes) -> Passage {
         let sasl = self.listener.sasl();
-        match self.step(context, &sasl, peer, message, None) {
+        match self.step(context, &sasl, peer, message) {
             Ok(message) => {
                 let mut frame = BytesMut::with_capacity(4 + message.len());
                 frame.put_i32(message.len() as i32);
@@ -216,14 +210,13 @@ impl Login {
         }
     }
 
-    /// One message of the mechanism. The login counts for `most`, or less. `Err` has the reason for the log.
+    /// One message of the mechanism. `Err` has the reason for the log.
     fn step(
         &mut self,
         context: &BrokerContext,
         settings: &SaslSettings,
         peer: &mut Peer,
         message: &[u8],
-        most: Option<Duration>,
     ) -> Result<Bytes, (Mechanism, String)> {
         let state = std::mem::replace(&mut self.state, State::Begins);
         let State::Exchange {
@@ -260,7 +253,11 @@ impl Login {
                     let reason = format!("{principal} logs in where {} was", last.principal);
                     return Err((mechanism, reason));
                 }
-                self.last = Some(Last {
+                // Also for old clients, which cannot log in again: otherwise any client could choose a session without an end.
+                let most = settings.lifetimes.get(&mechanism).copied();
+                peer.by_delegation_token = authenticated.delegation_token.is_some();
+                self.last = Some(Session {
+                    delegation_token: authenticated.delegation_token,
                     mechanism,
                     principal: principal.clone(),
                     at: Instant::now(),
@@ -268,7 +265,6 @@ impl Login {
                 });
                 self.state = State::LoggedIn;
                 peer.principal = principal;
-                peer.by_delegation_token = authenticated.by_delegation_token;
                 Ok(authenticated.last.into())
             }
         }

@@ -10,16 +10,15 @@ mod end;
 mod login;
 mod reading;
 mod sending;
+mod session;
 mod writing;
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use strandline_security::{ReadHalf, Stream};
+use strandline_security::ReadHalf;
 use strandline_wire::ApiKey;
 use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
@@ -44,9 +43,6 @@ use writing::{Queued, write_answers};
 /// Requests of one connection whose answers are outstanding.
 const PIPELINE: usize = 16;
 
-/// How long a client may take to begin TLS.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-
 /// Serves a connection until either side ends it.
 pub async fn serve(
     context: Arc<BrokerContext>,
@@ -63,17 +59,22 @@ pub async fn serve(
         }
         End::ByBroker(disconnect) => {
             (context.disconnects).note(address, &listener.name, &disconnect);
+            (context.audit).note_disconnect(address, &listener.name, &disconnect);
         }
     };
     // Boxed, as all large parts here: an idle connection has memory for what it waits for, and for nothing else.
-    let securing = Box::pin(secure(&listener, stream, &mut peer));
-    let securing = stop.run_until_cancelled(securing);
-    let stream = match securing.await {
-        Some(Ok(stream)) => stream,
-        Some(Err(end)) => return note(end),
+    let accepting = Box::pin(listener.accept(stream));
+    let accepted = match stop.run_until_cancelled(accepting).await {
+        Some(Ok(accepted)) => accepted,
+        Some(Err(error)) => return note(error.into()),
         None => return,
     };
-    let (mut reader, writer) = stream.into_split();
+    let Some(principal) = accepted.principal else {
+        let reason = "no rule has a user for the certificate (ssl.principal.mapping.rules)";
+        return note(close(Cause::Tls, None, reason));
+    };
+    peer.principal = principal;
+    let (mut reader, writer) = accepted.stream.into_split();
     let (queue, answers) = mpsc::channel(PIPELINE);
     let closed = stop.child_token();
     let writing = Box::pin(async {
@@ -86,7 +87,7 @@ pub async fn serve(
             closed.cancel();
         }
     });
-    let login = Login::new(listener.clone());
+    let login = Login::new(listener.clone(), accepted.certificate);
     let reading = Box::pin(async {
         let reading = read_requests(&context, peer, login, &mut reader, queue);
         let result = tokio::select! {
@@ -100,29 +101,6 @@ pub async fn serve(
     // The writer outlives the reader by the answers that are under way.
     tokio::join!(reading, writing);
     drop_unread(&mut reader);
-}
-
-/// Begins TLS, where the listener has it; the client's certificate says who the client is.
-async fn secure(
-    listener: &ListenerSecurity,
-    stream: TcpStream,
-    peer: &mut Peer,
-) -> Result<Stream, End> {
-    let Some(tls) = listener.tls() else {
-        return Ok(Stream::Plain(stream));
-    };
-    let refused = |reason: String| close(Cause::Tls, None, reason);
-    let accepted = tokio::time::timeout(HANDSHAKE, tls.accept(stream)).await;
-    let accepted = accepted.map_err(|_| refused(format!("no handshake within {HANDSHAKE:?}")))?;
-    let (stream, principal) = accepted.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => refused(error.to_string()),
-        _ => End::ByClient(error),
-    })?;
-    let principal = principal.ok_or_else(|| {
-        refused("no rule has a user for the certificate (ssl.principal.mapping.rules)".into())
-    });
-    peer.principal = principal?;
-    Ok(stream)
 }
 
 /// Reads and drops requests that will not be answered: a connection that is closed with unread bytes ends with a reset,

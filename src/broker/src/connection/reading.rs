@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use strandline_security::ReadHalf;
+use strandline_security::tls::Wake;
 use strandline_wire::frame::frame_length;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
@@ -34,7 +35,11 @@ pub(super) struct FrameReader<'a> {
 
 impl FrameReader<'_> {
     /// The next frame without its size prefix; `None` when the client has closed.
-    pub async fn next(&mut self, max_bytes: usize, idle: Duration) -> Result<Option<Bytes>, End> {
+    pub async fn next(
+        &mut self,
+        (setting, max_bytes): (&str, usize),
+        idle: Duration,
+    ) -> Result<Option<Bytes>, End> {
         let prefixed = tokio::time::timeout(idle, self.prefix()).await;
         let prefix = prefixed.map_err(|_| {
             let reason = format!("no request for {idle:?} (connections.max.idle.ms)");
@@ -48,9 +53,7 @@ impl FrameReader<'_> {
             let reason = match prefix {
                 // The record of a TLS handshake.
                 [22, 3, ..] => "the client speaks TLS, and this listener does not".into(),
-                _ => format!(
-                    "a frame cannot have {announced} bytes (socket.request.max.bytes = {max_bytes})"
-                ),
+                _ => format!("a frame cannot have {announced} bytes ({setting} = {max_bytes})"),
             };
             close(Cause::FrameSize, None, reason)
         })?;
@@ -104,12 +107,15 @@ impl FrameReader<'_> {
         self.buffer = BytesMut::from(&self.buffer[..]);
         let began = Instant::now();
         let memory = self.memory;
+        self.socket.set_wake(Wake::ForFullBuffer);
         let reading = async {
             loop {
                 let piece = read_to(self.socket, &mut body, length);
                 if let Ok(done) = tokio::time::timeout(LOOK, piece).await {
                     return done.map_err(End::from);
                 }
+                // The rate of a slow frame is judged by all bytes that have arrived.
+                self.socket.set_wake(Wake::ForAnyByte);
                 let ms = began.elapsed().saturating_sub(FRAME_GRACE).as_millis() as u64;
                 if memory.is_too_slow(length, body.len(), ms) {
                     let arrived = body.len();
@@ -124,6 +130,7 @@ impl FrameReader<'_> {
         };
         let read = in_time(length, async { Ok(reading.await) }).await?;
         read?;
+        self.socket.set_wake(Wake::ForAnyByte);
         Ok(body.freeze())
     }
 }

@@ -68,6 +68,8 @@ impl Door {
     }
 
     async fn look(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Response> {
+        let certified = self.security.check(caller.certificate.as_deref());
+        certified.map_err(|reason| refused(StatusCode::FORBIDDEN, reason.into()))?;
         let config = self.config();
         let reason = "no rule has a user for the certificate (ssl.principal.mapping.rules)";
         let known = caller.principal.clone();
@@ -181,6 +183,11 @@ impl Door {
                 };
                 let name = &self.security.name;
                 self.disconnects.note(caller.address, name, &disconnect);
+                if let Some(broker) = self.pages.broker.get() {
+                    broker
+                        .audit
+                        .note_disconnect(caller.address, name, &disconnect);
+                }
                 tokio::time::sleep(self.security.sasl().refusal_delay).await;
                 Err(unknown("the login has failed"))
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::IncomingStream;
+use strandline_security::tls::ClientCertificate;
 use strandline_security::{Principal, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -14,8 +15,6 @@ use tokio::task::JoinSet;
 use crate::disconnects::{Cause, Disconnect, Disconnects};
 use crate::security::ListenerSecurity;
 
-/// How long a handshake may take.
-const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Handshakes at the same time. More clients wait in the socket's backlog.
 const MOST_HANDSHAKES: usize = 1024;
 /// After an accept that failed: out of descriptors, most likely.
@@ -27,6 +26,7 @@ pub(super) struct Caller {
     pub address: SocketAddr,
     /// By its certificate; `None`: no rule has a user for that.
     pub principal: Option<Principal>,
+    pub certificate: Option<Arc<ClientCertificate>>,
 }
 
 pub(super) struct HttpListener {
@@ -67,6 +67,7 @@ impl axum::serve::Listener for HttpListener {
         Ok(Caller {
             address: self.listener.local_addr()?,
             principal: None,
+            certificate: None,
         })
     }
 }
@@ -84,14 +85,16 @@ async fn secure(
     stream: TcpStream,
     address: SocketAddr,
 ) -> Option<(Stream, Caller)> {
-    let Some(tls) = security.tls() else {
-        let principal = Some(Principal::anonymous());
-        return Some((Stream::Plain(stream), Caller { address, principal }));
-    };
-    let reason = match tokio::time::timeout(HANDSHAKE, tls.accept(stream)).await {
-        Ok(Ok((stream, principal))) => return Some((stream, Caller { address, principal })),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no handshake within {HANDSHAKE:?}"),
+    let reason = match security.accept(stream).await {
+        Ok(accepted) => {
+            let caller = Caller {
+                address,
+                principal: accepted.principal,
+                certificate: accepted.certificate,
+            };
+            return Some((accepted.stream, caller));
+        }
+        Err(error) => error.to_string(),
     };
     let disconnect = Disconnect {
         cause: Cause::Tls,

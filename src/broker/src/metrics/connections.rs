@@ -13,6 +13,13 @@ pub(crate) struct OpenConnections(Mutex<BTreeMap<Arc<str>, Arc<AtomicUsize>>>);
 /// Counts as one open connection as long as it lives.
 pub(crate) struct OpenConnection(Arc<AtomicUsize>);
 
+impl OpenConnection {
+    /// The open connections of the same listener, this one included.
+    pub fn of_listener(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);

@@ -12,6 +12,7 @@ mod partitions;
 mod process;
 mod quorum;
 mod requests;
+mod security;
 mod tier;
 mod topics;
 
@@ -56,6 +57,7 @@ pub async fn render(context: &BrokerContext) -> String {
     errors::render(&mut page, &context.metrics.errors);
     connections::render(&mut page, &context.metrics.connections);
     requests::render_disconnects(&mut page, &context.disconnects);
+    security::render(&mut page, context);
     memory::render(&mut page, &context.memory, &context.fetch_sessions);
     partitions::render(&mut page, context, &partitions);
     disks::render(&mut page, context, &partitions);

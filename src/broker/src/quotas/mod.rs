@@ -7,7 +7,9 @@
 
 mod account;
 mod accounts;
+mod creation_rate;
 mod kind;
+mod throttled;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +20,9 @@ use arc_swap::ArcSwap;
 use strandline_metadata::quota::{QuotaEntity, QuotaName, Quotas, effective};
 
 use accounts::{Accounts, Charge};
+pub use creation_rate::CreationRate;
 pub use kind::QuotaKind;
+use throttled::Throttled;
 
 /// Length and number of the windows that are looked at, the one that is being filled included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,8 +48,11 @@ pub struct ClientQuotas {
     /// Whether any client has a quota of the time of threads.
     times_requests: AtomicBool,
     rules: ArcSwap<Quotas>,
-    windows: ArcSwap<QuotaWindows>,
+    pub windows: ArcSwap<QuotaWindows>,
     accounts: Accounts,
+    /// New connections of all listeners together.
+    pub creation_rate: CreationRate,
+    pub throttled: Throttled,
 }
 
 impl ClientQuotas {
@@ -80,9 +87,13 @@ impl ClientQuotas {
             client.user,
             client.client_id,
         );
-        owner.map_or(Duration::ZERO, |(owner, rate)| {
+        let wait = owner.map_or(Duration::ZERO, |(owner, rate)| {
             self.charge(kind, owner, rate, amount)
-        })
+        });
+        if !wait.is_zero() {
+            self.throttled.note(kind, client.user, wait);
+        }
+        wait
     }
 
     /// Counts a connection from an address; gives how long it has to wait before it is served.

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::ClientSecurity;
-use strandline_security::sasl::Mechanism;
 
-use super::sasl::jaas;
 use crate::settings::{Settings, SettingsError, with_secrets};
 
 const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
@@ -21,14 +19,8 @@ pub(crate) fn inter_broker_security(
 ) -> Result<Arc<ClientSecurity>, SettingsError> {
     let config = &with_secrets(config)?;
     let listener = &settings.inter_broker_listener;
-    let property = |key: &str| match key {
-        "sasl.jaas.config" => {
-            let mechanism = config.of_listener(listener, MECHANISM)?;
-            let (_, text) = jaas(listener, Mechanism::from_name(&mechanism)?, config)?;
-            Some(text)
-        }
-        _ => config.of_listener(listener, key),
-    };
+    let mechanism = config.of_listener(listener, MECHANISM).unwrap_or_default();
+    let property = |key: &str| config.of_mechanism(listener, mechanism.trim(), key);
     let protocol = settings.protocol(listener);
     let made = ClientSecurity::new(protocol, MECHANISM, &property);
     made.map(Arc::new).map_err(|error| SettingsError::Property {

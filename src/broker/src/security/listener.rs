@@ -1,16 +1,22 @@
 //! One listener's demands. They follow the configuration, and the files that it names, while connections stay.
 
+use std::io;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use strandline_metadata::config::BrokerConfig;
-use strandline_security::SecurityProtocol;
-use strandline_security::tls::server::{NameChanges, ServerTls};
-use strandline_security::tls::{TlsError, TlsSource};
+use strandline_security::tls::server::{Accepted, NameChanges, ServerTls};
+use strandline_security::tls::{ClientCertificate, TlsError, TlsSource};
+use strandline_security::{Principal, SecurityProtocol, Stream};
+use tokio::net::TcpStream;
 
 use super::SaslSettings;
 use super::token_keys::KnownKeys;
 use crate::settings::{Settings, SettingsError, with_secrets};
+
+/// How long a client may take to begin TLS.
+const HANDSHAKE: Duration = Duration::from_secs(10);
 
 pub(crate) struct ListenerSecurity {
     pub name: Arc<str>,
@@ -68,8 +74,29 @@ impl ListenerSecurity {
         })
     }
 
-    pub fn tls(&self) -> Option<Arc<ServerTls>> {
-        self.tls.load_full()
+    /// Begins TLS, where the listener has it. The kind of an error is `InvalidData` where the listener refuses the client.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+        let Some(tls) = self.tls.load_full() else {
+            return Ok(Accepted {
+                stream: Stream::Plain(stream),
+                principal: Some(Principal::anonymous()),
+                certificate: None,
+            });
+        };
+        let accepted = tokio::time::timeout(HANDSHAKE, tls.accept(stream)).await;
+        accepted.map_err(|_| {
+            let reason = format!("no handshake within {HANDSHAKE:?}");
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        })?
+    }
+
+    /// Fails, with the reason, if a client's certificate has expired or was revoked since its handshake.
+    pub fn check(&self, certificate: Option<&ClientCertificate>) -> Result<(), &'static str> {
+        let Some(certificate) = certificate else {
+            return Ok(());
+        };
+        let tls = self.tls.load();
+        tls.as_ref().map_or(Ok(()), |tls| tls.check(certificate))
     }
 
     pub fn sasl(&self) -> Arc<SaslSettings> {

@@ -12,7 +12,7 @@ mod listener;
 mod sasl;
 mod token_keys;
 
-pub(crate) use audit::{Audit, Event, write_audit};
+pub(crate) use audit::{Audit, Event, flush_audit, write_audit};
 pub(crate) use authorization::{Authorization, has_authorizer};
 pub(crate) use follow::follow_security;
 pub(crate) use inter_broker::{InterBroker, inter_broker_security};
@@ -42,5 +42,6 @@ pub fn check_security(settings: &Settings) -> Result<(), SettingsError> {
     inter_broker_security(settings, config)?;
     link_security(settings, config)?;
     token_secret(config)?;
+    Audit::of(config)?;
     Ok(())
 }

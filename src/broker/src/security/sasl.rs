@@ -27,8 +27,8 @@ pub(crate) struct SaslSettings {
     pub mechanisms: Vec<Mechanism>,
     /// Users of PLAIN, from the options `user_NAME="password"`.
     plain: BTreeMap<String, Secret>,
-    /// `connections.max.reauth.ms`: how long a login counts. `None`: as long as the connection.
-    pub lifetime: Option<Duration>,
+    /// `connections.max.reauth.ms`: how long a login counts. Without an entry, as long as the connection.
+    pub lifetimes: BTreeMap<Mechanism, Duration>,
     /// `connection.failed.authentication.delay.ms`: how long a client that was refused waits for the answer.
     pub refusal_delay: Duration,
     /// `sasl.server.max.receive.size`: the largest frame of a client that has not logged in.
@@ -82,7 +82,7 @@ impl SaslSettings {
             plain.extend(users.map(|(name, password)| (name.to_owned(), password.clone())));
         }
         let tokens = mechanisms.contains(&Mechanism::Bearer).then(|| {
-            let own = |key: &str| config.of_listener(listener, key);
+            let own = |key: &str| config.of_mechanism(listener, Mechanism::Bearer.name(), key);
             TokenSettings::of(&own).map_err(|(property, reason)| invalid(property, reason))
         });
         let tokens = tokens.transpose()?;
@@ -91,17 +91,27 @@ impl SaslSettings {
             let value = value.and_then(|value| value.trim().parse::<u64>().ok());
             value.unwrap_or_default()
         };
-        let lifetime = number("connections.max.reauth.ms");
+        let lifetimes = mechanisms.iter().filter_map(|mechanism| {
+            let ms =
+                config.of_mechanism(listener, mechanism.name(), "connections.max.reauth.ms")?;
+            let ms = ms.trim().parse().ok().filter(|ms| *ms > 0)?;
+            Some((*mechanism, Duration::from_millis(ms)))
+        });
+        let lifetimes = lifetimes.collect();
         Ok(Self {
             mechanisms,
             plain,
-            lifetime: (lifetime > 0).then(|| Duration::from_millis(lifetime)),
+            lifetimes,
             refusal_delay: Duration::from_millis(number(
                 "connection.failed.authentication.delay.ms",
             )),
             most_frame_bytes: usize::try_from(number("sasl.server.max.receive.size")).unwrap_or(0),
             tokens,
         })
+    }
+
+    pub fn has_plain_user(&self, user: &str) -> bool {
+        self.plain.contains_key(user)
     }
 }
 
@@ -143,11 +153,7 @@ impl TokenSettings {
 
 /// The login module of a listener's mechanism, with the key that has it:
 /// `listener.name.<listener>.<mechanism>.sasl.jaas.config`, or without the mechanism, or without both.
-pub(super) fn jaas(
-    listener: &str,
-    mechanism: Mechanism,
-    config: &BrokerConfig,
-) -> Option<(String, String)> {
+fn jaas(listener: &str, mechanism: Mechanism, config: &BrokerConfig) -> Option<(String, String)> {
     let own = format!("{}.sasl.jaas.config", mechanism.name().to_lowercase());
     [own.as_str(), "sasl.jaas.config"]
         .into_iter()

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use strandline_metadata::config::{
     BrokerConfig, broker_def, contradictions, nearest_broker_key, reason_without_effect,
-    reason_without_protection,
+    reason_without_protection, without_listener,
 };
 use strandline_types::parse_properties;
 
@@ -47,22 +47,17 @@ const HANDED_ON: &[(&str, &str)] = &[
 const BUILT_IN: &str = "the cold tier is built in (strandline.remote.store.url)";
 const A_CLIENTS: &str = "a client's property";
 
-/// Beginnings of keys that a single listener can have.
-const OF_ONE_LISTENER: [&str; 4] = [
-    "ssl.",
-    "sasl.",
-    "connections.max.reauth.ms",
-    "connection.failed.authentication.delay.ms",
-];
-
-/// The key of a listener or of one of its mechanisms, without them: `listener.name.internal.plain.sasl.jaas.config`.
-fn of_one_listener(key: &str) -> Option<&str> {
-    let (_, own) = key.strip_prefix("listener.name.")?.split_once('.')?;
-    let mechanisms = ["plain.", "scram-sha-256.", "scram-sha-512."];
-    let bare = mechanisms
-        .iter()
-        .find_map(|mechanism| own.strip_prefix(mechanism));
-    Some(bare.unwrap_or(own))
+/// Whether a single listener can have a key.
+fn fits_one_listener(key: &str) -> bool {
+    let families = ["ssl.", "sasl.", "strandline.ssl."];
+    families.iter().any(|family| key.starts_with(family))
+        || matches!(
+            key,
+            "connections.max.reauth.ms"
+                | "connection.failed.authentication.delay.ms"
+                | "max.connections"
+                | "max.connection.creation.rate"
+        )
 }
 
 impl Properties {
@@ -115,10 +110,10 @@ impl Properties {
             } else if let Some((_, reason)) = HANDED_ON.iter().find(|(p, _)| key.starts_with(p)) {
                 self.warnings
                     .push(format!("{key}: has no effect: {reason}"));
-            } else if let Some(own) = of_one_listener(key) {
-                if !OF_ONE_LISTENER.iter().any(|known| own.starts_with(known)) {
+            } else if let Some(own) = without_listener(key) {
+                if !fits_one_listener(own) {
                     self.warnings.push(format!(
-                        "{key}: has no effect: only settings of TLS and SASL can be those of a single listener"
+                        "{key}: has no effect: only settings of TLS and SASL, max.connections and max.connection.creation.rate can be those of a single listener"
                     ));
                 } else if let Some(def) = broker_def(own) {
                     def.validate(value).map_err(|reason| invalid(key, reason))?;

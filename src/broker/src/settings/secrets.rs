@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_from_afar_read_no_file() {
+    fn cve_2025_27817_settings_from_afar_read_no_file() {
         let value = || BTreeMap::from([("ssl.key.password".to_owned(), "${env:PATH}".to_owned())]);
         let config = BrokerConfig {
             file: value(),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use strandline_broker::Server;
 use strandline_broker::settings::{Properties, Settings};
 
@@ -29,6 +30,11 @@ pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
     let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
+    if !settings.file().boolean("strandline.core.dump.enable") {
+        forbid_core_dumps().map_err(|e| {
+            format!("core dumps cannot be switched off (strandline.core.dump.enable): {e}")
+        })?;
+    }
     let node_id = settings.node_id;
     let started = Server::start(settings).await;
     // At the end of the start, where they are seen.
@@ -36,4 +42,16 @@ pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
     let broker = started.map_err(|e| e.to_string())?;
     tracing::info!(node_id, listeners = ?broker.addresses(), http = ?broker.http_address(), "started");
     super::serve(broker).await
+}
+
+/// The memory of a server holds keys and passwords. The limit alone would stop neither a `core_pattern` with a pipe nor a debugger.
+fn forbid_core_dumps() -> std::io::Result<()> {
+    // Before Linux 6.4, the first call reads /proc/self/auxv, which only root may open afterwards.
+    let _ = rustix::param::page_size();
+    let nothing = Rlimit {
+        current: Some(0),
+        maximum: Some(0),
+    };
+    setrlimit(Resource::Core, nothing)?;
+    Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }

@@ -165,6 +165,11 @@ fn edit_distance(a: &str, b: &str) -> usize {
 }
 
 impl ConfigDef {
+    /// Whether a value must not be shown.
+    pub fn is_sensitive(&self) -> bool {
+        self.sensitive || self.type_ == ConfigType::Password
+    }
+
     /// The range or the list of legal values, as Kafka writes it.
     pub fn valid_values(&self) -> &str {
         &self.valid_values

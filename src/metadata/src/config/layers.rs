@@ -1,9 +1,10 @@
 //! Where a value comes from: topic, broker at run time, cluster default at run time, properties file, default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, iter};
 
-use super::def::{ConfigDef, ConfigType, broker_def, broker_defs, topic_def};
+use super::def::{ConfigDef, DynamicMode, broker_def, broker_defs, topic_def};
+use super::listener_key::{broker_or_listener_def, without_listener};
 use super::topic::{TIER_BY_DEFAULT, TIER_KEY};
 
 /// Kafka's number for a source in `DescribeConfigs`.
@@ -110,14 +111,49 @@ impl BrokerConfig {
         broker_def(key).and_then(|def| self.describe(def).value)
     }
 
-    /// The value for one listener: its own (`listener.name.<listener>.<key>`), else the broker's. Keys without a definition are those
-    /// that a process has added itself.
-    pub fn of_listener(&self, listener: &str, key: &str) -> Option<String> {
-        let own = format!("listener.name.{}.{key}", listener.to_lowercase());
+    /// The keys of single listeners that have a value, each with its whole name.
+    pub fn describe_listeners(&self) -> impl Iterator<Item = (&str, ConfigEntry)> {
         let layers = [&self.dynamic, &self.dynamic_default, &self.file];
-        let own = layers.iter().find_map(|layer| layer.get(&own)).cloned();
+        let keys: BTreeSet<&String> = layers.into_iter().flat_map(BTreeMap::keys).collect();
+        keys.into_iter().filter_map(|key| {
+            let def = broker_def(without_listener(key)?)?;
+            let mut synonyms = self.places(iter::once(key.as_str()));
+            let ConfigSynonym { value, source, .. } = synonyms.first()?.clone();
+            synonyms.extend(self.describe(def).synonyms);
+            Some((
+                key.as_str(),
+                ConfigEntry {
+                    def,
+                    value,
+                    source,
+                    synonyms,
+                },
+            ))
+        })
+    }
+
+    /// The value of `listener.name.<listener>.<key>`. A key that is read-only counts in the properties file alone, whatever an
+    /// earlier release has let into the metadata.
+    pub fn of_listener_alone(&self, listener: &str, key: &str) -> Option<&String> {
+        let own = format!("listener.name.{}.{key}", listener.to_lowercase());
+        let is_dynamic =
+            broker_or_listener_def(&own).is_some_and(|def| def.dynamic != DynamicMode::ReadOnly);
+        let dynamic = self.dynamic.get(&own).or(self.dynamic_default.get(&own));
+        dynamic.filter(|_| is_dynamic).or(self.file.get(&own))
+    }
+
+    /// The value for one listener: its own, else the broker's. Keys without a definition are those that a process has added itself.
+    pub fn of_listener(&self, listener: &str, key: &str) -> Option<String> {
+        let own = self.of_listener_alone(listener, key).cloned();
         own.or_else(|| self.get(key))
             .or_else(|| self.file.get(key).cloned())
+    }
+
+    /// The value for one SASL mechanism of a listener: its own, else the listener's.
+    pub fn of_mechanism(&self, listener: &str, mechanism: &str, key: &str) -> Option<String> {
+        let own = format!("{}.{key}", mechanism.to_lowercase());
+        let own = self.of_listener_alone(listener, &own).cloned();
+        own.or_else(|| self.of_listener(listener, key))
     }
 
     /// A number. Values are checked when they are set, so a value that does not parse is the default.
@@ -248,7 +284,7 @@ pub(super) fn topic_value(
 impl ConfigEntry {
     /// Whether the value may be shown to a client.
     pub fn is_sensitive(&self) -> bool {
-        self.def.sensitive || self.def.type_ == ConfigType::Password
+        self.def.is_sensitive()
     }
 }
 

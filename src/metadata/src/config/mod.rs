@@ -6,6 +6,7 @@ mod def;
 mod document;
 mod documentation;
 mod layers;
+mod listener_key;
 mod protection;
 mod ranges;
 mod topic;
@@ -22,6 +23,7 @@ pub use documentation::documentation;
 pub use layers::{
     BrokerConfig, ConfigEntry, ConfigSource, ConfigSynonym, describe_resource, describe_topic,
 };
+pub use listener_key::{broker_or_listener_def, without_listener};
 pub use protection::reason_without_protection;
 pub use topic::{
     CleanupPolicy, TIER_BY_DEFAULT, TIER_KEY, ThrottledReplicas, TopicConfig,

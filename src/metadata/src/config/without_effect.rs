@@ -98,7 +98,6 @@ const REASONS: &[(&str, &str)] = &[
         "max.request.partition.size.limit",
         "the client's own limit counts, up to two thousand",
     ),
-    ("max.connection.creation.rate", "not limited"),
     (
         "replica.fetch.backoff.ms",
         "a leader that is gone is asked again after 20 ms",

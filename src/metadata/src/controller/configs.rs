@@ -9,8 +9,8 @@ use super::topics::{is_tiered_by_default, with_default_tier, without_default_tie
 use super::{ControllerContext, Refusal, client_metrics};
 use crate::config::{
     BrokerConfig, ConfigType, Contradiction, DynamicMode, MAX_VALUE_BYTES, TIER_BY_DEFAULT,
-    TIER_KEY, TopicConfig, broker_def, contradictions, group_def, topic_def,
-    validate_topic_configs,
+    TIER_KEY, TopicConfig, broker_def, broker_or_listener_def, contradictions, group_def,
+    topic_def, validate_topic_configs,
 };
 use crate::image::ClusterImage;
 use crate::record::{ConfigResource, MetadataRecord};
@@ -83,7 +83,7 @@ fn check_dynamic<'a>(
     let (mut fixed, mut of_one) = (Vec::new(), Vec::new());
     for key in keys {
         // Kafka allows any name in a broker's dynamic configuration.
-        match broker_def(key).map(|def| def.dynamic) {
+        match broker_or_listener_def(key).map(|def| def.dynamic) {
             Some(DynamicMode::ReadOnly) => fixed.push(key),
             Some(DynamicMode::PerBroker) if id.is_none() => of_one.push(key),
             _ => {}
@@ -111,7 +111,7 @@ fn apply_change(
 ) -> Result<(), Refusal> {
     let def = match resource {
         ConfigResource::Topic(_) => topic_def(&change.key),
-        ConfigResource::Broker(_) => broker_def(&change.key),
+        ConfigResource::Broker(_) => broker_or_listener_def(&change.key),
         ConfigResource::Group(_) => group_def(&change.key),
         // As in Kafka, nothing is appended to these lists, nor subtracted from them.
         ConfigResource::ClientMetrics(_) => None,
@@ -345,7 +345,7 @@ fn validate_broker_configs(
 ) -> Result<(), Refusal> {
     let changed = after.iter().filter(|(k, v)| before.get(*k) != Some(v));
     for (key, value) in changed {
-        if let Some(def) = broker_def(key) {
+        if let Some(def) = broker_or_listener_def(key) {
             def.validate(value).map_err(Refusal::InvalidRequest)?;
         }
     }

@@ -43,7 +43,7 @@ impl BearerServer {
             principal: Principal::user(&bearer.user),
             last: Vec::new(),
             lifetime: Some(bearer.lifetime),
-            by_delegation_token: false,
+            delegation_token: None,
         }))
     }
 }

@@ -112,8 +112,8 @@ pub struct Authenticated {
     pub last: Vec<u8>,
     /// How long the credential counts, if it ends.
     pub lifetime: Option<Duration>,
-    /// A delegation token cannot ask for others.
-    pub by_delegation_token: bool,
+    /// The id of the delegation token that the client has logged in with.
+    pub delegation_token: Option<String>,
 }
 
 /// One exchange with a client, as the server sees it.

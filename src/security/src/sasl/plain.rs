@@ -39,6 +39,6 @@ pub(super) fn answer(message: &[u8], credentials: &impl Credentials) -> Result<R
         principal: Principal::user(user),
         last: Vec::new(),
         lifetime: None,
-        by_delegation_token: false,
+        delegation_token: None,
     }))
 }

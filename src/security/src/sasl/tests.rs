@@ -117,7 +117,7 @@ fn a_token_says_who_its_bearer_is_and_how_long() {
         let known = exchange(mechanism, login).unwrap();
         assert_eq!(known.principal, Principal::user("alice"));
         assert_eq!(known.lifetime, Some(Duration::from_secs(5)));
-        assert_eq!(known.by_delegation_token, mechanism == scram);
+        assert_eq!(known.delegation_token.is_some(), mechanism == scram);
     }
     // A token is no user, and a user no token.
     for (name, password, by_token) in [("token", "hmac", false), ("alice", "a,b=c", true)] {
@@ -166,7 +166,7 @@ fn the_example_of_the_standard() {
         principal: Principal::user("user"),
         last: b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=".to_vec(),
         lifetime: None,
-        by_delegation_token: false,
+        delegation_token: None,
     });
     assert_eq!(server.answer(last.as_bytes(), &User), Ok(authenticated));
 }
@@ -225,7 +225,7 @@ fn messages_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn a_server_cannot_make_a_client_work_for_long() {
+fn cve_2026_10143_a_server_cannot_make_a_client_work_for_long() {
     let begin = || {
         let login = Login {
             user: "alice".into(),

@@ -1,13 +1,19 @@
 //! The client's side of TLS.
 
+use std::io;
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 use super::pinned::{Pinned, ServerCheck};
-use super::source::Trusted;
-use super::{TlsError, TlsSource, options};
+use super::socket::Socket;
+use super::source::{Trusted, unusable_verifier};
+use super::{TlsConnection, TlsError, TlsSource, options};
+use crate::stream::Stream;
 
 /// A client's side of TLS. Clones share the sessions that can be resumed.
 #[derive(Clone)]
@@ -15,15 +21,16 @@ pub struct ClientTls(Arc<ClientConfig>);
 
 impl ClientTls {
     pub fn new(source: &TlsSource) -> Result<Self, TlsError> {
-        const TRUSTED: &str = "ssl.truststore.location";
         let Trusted { roots, pinned } = match source.trusted()? {
             Some(trusted) => trusted,
             None => public_authorities()?,
         };
         let provider = options::suites(source)?;
         let library = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
+            .with_crls(source.revocation_lists()?)
+            .allow_unknown_revocation_status()
             .build()
-            .map_err(|e| TlsError::new(TRUSTED, e))?;
+            .map_err(unusable_verifier)?;
         let check = ServerCheck {
             library,
             pinned,
@@ -43,8 +50,13 @@ impl ClientTls {
         Ok(Self(Arc::new(config)))
     }
 
-    pub fn config(&self) -> Arc<ClientConfig> {
-        self.0.clone()
+    /// Begins TLS. The server's certificate must name `host`: a name, or an address with or without brackets.
+    pub async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<Stream> {
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|_| io::Error::other(format!("{host} is no name of a host")))?;
+        let connecting = TlsConnector::from(self.0.clone()).connect(name, Socket::new(stream));
+        Ok(Stream::Tls(TlsConnection::new(connecting.await?)))
     }
 }
 

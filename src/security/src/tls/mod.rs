@@ -4,12 +4,15 @@
 //! certificate that was renewed is found by reading again. [`server::ServerTls`] and [`client::ClientTls`] are made from a source.
 
 pub mod client;
+mod client_certificate;
+mod connection;
 mod distinguished_name;
 mod options;
 mod pem;
 mod pinned;
 pub mod principal_rules;
 pub mod server;
+mod socket;
 mod source;
 mod stores;
 
@@ -18,6 +21,8 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use thiserror::Error;
 
+pub use client_certificate::ClientCertificate;
+pub use connection::{TlsConnection, Wake};
 pub use distinguished_name::subject_name;
 pub use source::{OWN_AUTHORITY, OWN_CHAIN, OWN_KEY, Properties, TlsSource};
 

@@ -25,7 +25,7 @@ pub(super) fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
         let body: String = body.split_whitespace().collect();
         let der = BASE64_STANDARD
             .decode(body)
-            .map_err(|_| format!("PEM section {number} ({label}) is not base64"))?;
+            .map_err(|_| format!("PEM section {number} is not base64"))?;
         found.push(Section { label, der });
         rest = behind;
     }

@@ -16,9 +16,10 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 pub(super) struct Pinned(pub Arc<[CertificateDer<'static>]>);
 
 impl Pinned {
-    /// Accepts a certificate of the trust store within its time; for any other the library's verdict counts.
+    /// Accepts a certificate of the trust store within its time, unless it is revoked; for any other the library's verdict counts.
     fn or(&self, verdict: Error, certificate: &[u8], now: UnixTime) -> Result<(), Error> {
-        if !self.0.iter().any(|known| known.as_ref() == certificate) {
+        let is_revoked = verdict == CertificateError::Revoked.into();
+        if is_revoked || !self.0.iter().any(|known| known.as_ref() == certificate) {
             return Err(verdict);
         }
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| verdict.clone())?;

@@ -9,12 +9,17 @@ use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_rustls::TlsAcceptor;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::pinned::ClientCheck;
 use super::principal_rules::PrincipalRules;
-use super::{TlsError, TlsSource, distinguished_name, options, subject_name};
+use super::socket::Socket;
+use super::source::unusable_verifier;
+use super::{
+    ClientCertificate, TlsConnection, TlsError, TlsSource, distinguished_name, options,
+    subject_name,
+};
 use crate::principal::Principal;
 use crate::stream::Stream;
 
@@ -30,8 +35,17 @@ enum ClientCertificates {
 #[derive(Clone)]
 pub struct ServerTls {
     config: Arc<ServerConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
     rules: PrincipalRules,
     names: Names,
+}
+
+/// A client after its handshake.
+pub struct Accepted {
+    pub stream: Stream,
+    /// The user of the certificate; `None` if no rule maps the certificate to a user.
+    pub principal: Option<Principal>,
+    pub certificate: Option<Arc<ClientCertificate>>,
 }
 
 /// Names that a certificate may lose when it is replaced (`ssl.allow.dn.changes`, `ssl.allow.san.changes`).
@@ -83,40 +97,64 @@ impl ServerTls {
                 let reason = "missing: ssl.client.auth needs the authorities whose certificates are accepted";
                 TlsError::new(property, reason)
             })?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(trusted.roots, provider);
+            let verifier = WebPkiClientVerifier::builder_with_provider(trusted.roots, provider)
+                .with_crls(source.revocation_lists()?)
+                .allow_unknown_revocation_status();
             let verifier = if certificates == ClientCertificates::Requested {
                 verifier.allow_unauthenticated()
             } else {
                 verifier
             };
-            let library = verifier.build().map_err(|e| TlsError::new(property, e))?;
+            let library = verifier.build().map_err(unusable_verifier)?;
             let pinned = trusted.pinned;
             Arc::new(ClientCheck { library, pinned })
         };
         let names = identity.chain.first().and_then(|c| Names::of(c));
         let names = names.ok_or_else(|| TlsError::new(LOCATION, "the certificate is damaged"))?;
         let mut config = builder
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(verifier.clone())
             .with_single_cert(identity.chain, identity.key)
-            .map_err(|e| TlsError::new(LOCATION, e))?;
+            .map_err(|error| match error {
+                rustls::Error::InconsistentKeys(_) => {
+                    TlsError::new(LOCATION, "the key does not belong to the certificate")
+                }
+                error => TlsError::new(LOCATION, error),
+            })?;
         config.ticketer = Ticketer::new().map_err(|e| TlsError::new(LOCATION, e))?;
         let rules = source.get("ssl.principal.mapping.rules");
         Ok(Self {
             config: Arc::new(config),
+            verifier,
             rules: PrincipalRules::parse(rules.unwrap_or("DEFAULT"))?,
             names,
         })
     }
 
-    /// Begins TLS with a client; gives the user that its certificate stands for, `None` if no rule has one for it. The kind of
-    /// an error is `InvalidData` where the two sides do not agree.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<(Stream, Option<Principal>)> {
-        let accepting = TlsAcceptor::from(self.config.clone()).accept(stream);
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.config.clone()
+    }
+
+    /// Begins TLS with a client. The kind of an error is `InvalidData` where the two sides do not agree.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+        let accepting = TlsAcceptor::from(self.config()).accept(Socket::new(stream));
         let stream = accepting.await.map_err(in_words)?;
         let (_, session) = stream.get_ref();
-        let certificate = session.peer_certificates().and_then(<[_]>::first);
-        let principal = self.principal(certificate.map(AsRef::as_ref));
-        Ok((Stream::Tls(Box::new(TlsStream::Server(stream))), principal))
+        let chain = session.peer_certificates().unwrap_or_default();
+        let certificate = ClientCertificate::new(chain, &self.verifier);
+        // A resumed session may be older than the end of its certificate.
+        if let Some(Err(reason)) = certificate.as_ref().map(|known| self.check(known)) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
+        Ok(Accepted {
+            principal: self.principal(chain.first().map(AsRef::as_ref)),
+            certificate: certificate.map(Arc::new),
+            stream: Stream::Tls(TlsConnection::new(stream)),
+        })
+    }
+
+    /// Fails, with the reason, if the certificate has expired or was revoked since the handshake.
+    pub fn check(&self, certificate: &ClientCertificate) -> Result<(), &'static str> {
+        certificate.check(&self.verifier)
     }
 
     /// Without a certificate, nobody in particular.

@@ -6,6 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::RootCertStore;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::server::VerifierBuilderError;
 use strandline_types::Secret;
 
 use super::TlsError;
@@ -24,7 +26,10 @@ pub const OWN_KEY: &str = "strandline.own.key";
 pub const OWN_CHAIN: &str = "strandline.own.certificate.chain";
 pub const OWN_AUTHORITY: &str = "strandline.own.authority";
 
-const READ: [&str; 17] = [
+/// A file of certificate revocation lists (RFC 5280, 5).
+const REVOKED: &str = "strandline.ssl.crl.location";
+
+const READ: [&str; 18] = [
     "ssl.keystore.location",
     "ssl.keystore.password",
     "ssl.keystore.key",
@@ -39,6 +44,7 @@ const READ: [&str; 17] = [
     "ssl.endpoint.identification.algorithm",
     "ssl.principal.mapping.rules",
     "ssl.engine.factory.class",
+    REVOKED,
     OWN_KEY,
     OWN_CHAIN,
     OWN_AUTHORITY,
@@ -50,6 +56,7 @@ pub struct TlsSource {
     properties: BTreeMap<&'static str, Secret>,
     pub(super) key_store: Option<Vec<u8>>,
     pub(super) trust_store: Option<Vec<u8>>,
+    revoked: Option<Vec<u8>>,
 }
 
 impl fmt::Debug for TlsSource {
@@ -74,6 +81,7 @@ impl TlsSource {
         Ok(Self {
             key_store: file("ssl.keystore.location")?,
             trust_store: file("ssl.truststore.location")?,
+            revoked: file(REVOKED)?,
             properties,
         })
     }
@@ -102,6 +110,10 @@ impl TlsSource {
 fn read_file(property: &str, path: &Path) -> Result<Vec<u8>, TlsError> {
     let failed = |reason: String| TlsError::new(property, format!("{}: {reason}", path.display()));
     let length = std::fs::metadata(path).map_err(|e| failed(e.to_string()))?;
+    // A device or a pipe may never end.
+    if !length.is_file() {
+        return Err(failed("not a regular file".into()));
+    }
     if length.len() > MOST_FILE_BYTES {
         return Err(failed(format!("more than {MOST_FILE_BYTES} bytes")));
     }
@@ -170,6 +182,23 @@ impl TlsSource {
             roots: Arc::new(roots),
             pinned: Pinned(certificates.into()),
         }))
+    }
+
+    /// An authority without a list has revoked nothing. A list stays in force after its `nextUpdate`.
+    pub(super) fn revocation_lists(
+        &self,
+    ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+        let lists = self.revoked.as_deref().map(stores::revocation_lists);
+        let lists = lists.transpose().map_err(|e| TlsError::new(REVOKED, e))?;
+        Ok(lists.unwrap_or_default())
+    }
+}
+
+/// Names the property that a verifier cannot be built from.
+pub(super) fn unusable_verifier(error: VerifierBuilderError) -> TlsError {
+    match error {
+        VerifierBuilderError::InvalidCrl(_) => TlsError::new(REVOKED, error),
+        _ => TlsError::new("ssl.truststore.location", error),
     }
 }
 

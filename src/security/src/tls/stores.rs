@@ -1,8 +1,10 @@
 //! Key stores and trust stores: PEM and PKCS #12, told apart by their first bytes and not by `ssl.keystore.type`, as Java does too.
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use pkcs8::pkcs5::pbes2::Kdf;
 use rustls::pki_types::{
-    CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs1KeyDer,
+    PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 
 use super::pem::{Section, sections};
@@ -27,6 +29,11 @@ impl Clone for Identity {
 const JAVA_STORES: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce, 0xce, 0xce, 0xce]];
 /// The first byte of every PKCS #12 file: a sequence in DER.
 const SEQUENCE: u8 = 0x30;
+
+/// The most memory that scrypt may fill to decrypt a key. OpenSSL's keys need 16 MiB.
+const MOST_SCRYPT_BYTES: u128 = 256 << 20;
+/// The most iterations of PBKDF2: a few seconds. OpenSSL's keys need 2 048.
+const MOST_ITERATIONS: u32 = 10_000_000;
 
 enum Form<'a> {
     Pem(Vec<Section<'a>>),
@@ -105,10 +112,41 @@ fn identity_of(sections: Vec<Section<'_>>, password: Option<&str>) -> Result<Ide
 fn decrypted(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let encrypted = pkcs8::EncryptedPrivateKeyInfoRef::try_from(der)
         .map_err(|_| "the encrypted key is damaged")?;
+    let scheme = encrypted.encryption_algorithm.pbes2();
+    if scheme.is_some_and(|scheme| is_too_costly(&scheme.kdf)) {
+        return Err("the key asks for too much memory or time to be decrypted".into());
+    }
     let key = encrypted
         .decrypt(password)
         .map_err(|_| "the key cannot be decrypted: ssl.key.password is wrong")?;
     Ok(key.as_bytes().to_vec())
+}
+
+fn is_too_costly(derivation: &Kdf) -> bool {
+    let bytes = derivation.scrypt().map_or(0, |scrypt| {
+        let blocks = u128::from(scrypt.block_size) * u128::from(scrypt.parallelization);
+        128 * blocks * u128::from(scrypt.cost_parameter)
+    });
+    let iterations = derivation.pbkdf2().map_or(0, |p| p.iteration_count);
+    bytes > MOST_SCRYPT_BYTES || iterations > MOST_ITERATIONS
+}
+
+/// Reads one revocation list in DER, or any number of them in PEM.
+pub(super) fn revocation_lists(
+    bytes: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+    if bytes.first() == Some(&SEQUENCE) {
+        return Ok(vec![bytes.to_vec().into()]);
+    }
+    let text = std::str::from_utf8(bytes).map_err(|_| "the file is neither PEM nor DER")?;
+    let lists = sections(text)?
+        .into_iter()
+        .filter(|s| s.label == "X509 CRL");
+    let lists: Vec<_> = lists.map(|section| section.der.into()).collect();
+    if lists.is_empty() {
+        return Err("no revocation list".into());
+    }
+    Ok(lists)
 }
 
 /// Reads the certificates that are trusted.

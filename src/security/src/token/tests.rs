@@ -86,7 +86,7 @@ fn a_token_counts_for_its_user_until_its_end() {
 }
 
 #[test]
-fn a_token_with_anything_wrong_is_refused() {
+fn cve_2026_33557_a_token_with_anything_wrong_is_refused() {
     let (issuer, other) = (Issuer::new(), Issuer::new());
     let header = json!({"alg": "ES256", "kid": "k"});
     let wrong_claims = [

@@ -4,7 +4,6 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::offset_commit_response as offset_commit;
 use kafka_protocol::messages::offset_delete_response as offset_delete;
 use kafka_protocol::messages::offset_fetch_response as offset_fetch;
-use strandline_security::authorizer::Resource;
 use strandline_types::TopicId;
 use strandline_types::acl::AclOperation::{self, Delete, Describe, Read};
 use strandline_wire::by_topic_id::{BY_ID, id_of};
@@ -12,24 +11,21 @@ use strandline_wire::{ErrorCode, StrBytes};
 
 use super::{GROUP, Guarded, Rights, TOPIC, Verdict, take_refused};
 
-/// Whether a rule allows a topic of `OffsetCommit` or `OffsetFetch`, whose name is an id from one version on. There is nothing to
-/// refuse where nothing has the id.
-fn named(rights: &Rights, named: &str, rule: impl FnOnce(&str) -> bool) -> bool {
+/// A topic of `OffsetCommit` or `OffsetFetch`, whose name is an id from one version on.
+fn may_topic(rights: &Rights, operation: AclOperation, named: &str) -> bool {
     if rights.version < BY_ID {
-        return rule(named);
+        rights.topic(operation, named)
+    } else {
+        rights.passes_id(operation, id_of(named))
+    }
+}
+
+fn sees_topic(rights: &Rights, named: &str) -> bool {
+    if rights.version < BY_ID {
+        return rights.sees_topic(named);
     }
     let found = rights.image.topic_by_id(TopicId(id_of(named)));
-    found.is_none_or(|topic| rule(&topic.name))
-}
-
-fn may_topic(rights: &Rights, operation: AclOperation, name: &str) -> bool {
-    named(rights, name, |name| rights.topic(operation, name))
-}
-
-fn sees_topic(rights: &Rights, name: &str) -> bool {
-    named(rights, name, |name| {
-        rights.sees(Describe, Resource::topic(name))
-    })
+    found.is_some_and(|topic| rights.sees_topic(&topic.name))
 }
 
 fn refused_commit(

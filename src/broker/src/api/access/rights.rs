@@ -6,8 +6,9 @@ use strandline_metadata::ClusterImage;
 use strandline_security::authorizer::{Authorizer, Requester, Resource};
 use strandline_types::TopicId;
 use strandline_types::acl::{AclOperation, ResourceType};
-use strandline_wire::ApiKey;
 use strandline_wire::produce::TopicKey;
+use strandline_wire::{ApiKey, ErrorCode};
+use uuid::Uuid;
 
 use crate::peer::Peer;
 use crate::security::{Audit, Event};
@@ -61,19 +62,35 @@ impl Rights {
         self.may(operation, Resource::topic(name))
     }
 
-    /// A topic by its name or id. There is nothing to refuse where nothing has the id.
-    pub fn topic_key(&self, operation: AclOperation, topic: &TopicKey) -> bool {
-        // Followers read all topics, or none.
-        if operation == AclOperation::ClusterAction {
-            return self.cluster(operation);
-        }
-        match topic {
+    /// A right on the cluster that other rights can replace: the audit log has its grant, but not its lack.
+    pub fn cluster_suffices(&self, operation: AclOperation) -> bool {
+        self.sees(operation, Resource::CLUSTER) && self.cluster(operation)
+    }
+
+    pub fn sees_topic(&self, name: &str) -> bool {
+        self.sees(AclOperation::Describe, Resource::topic(name))
+    }
+
+    /// A topic by its name or id; `Err` is the answer. To a client that may not describe a topic, no topic has that id.
+    pub fn topic_key(&self, operation: AclOperation, topic: &TopicKey) -> Result<(), ErrorCode> {
+        let is_allowed = match topic {
+            // Followers read all topics, or none.
+            _ if operation == AclOperation::ClusterAction => self.cluster(operation),
             TopicKey::Name(_) => self.topic(operation, topic.name().unwrap_or_default()),
-            TopicKey::Id(id) => {
-                let found = self.image.topic_by_id(TopicId(*id));
-                found.is_none_or(|topic| self.topic(operation, &topic.name))
-            }
-        }
+            TopicKey::Id(id) => match self.image.topic_by_id(TopicId(*id)) {
+                Some(topic) if self.topic(operation, &topic.name) => true,
+                Some(topic) if self.sees_topic(&topic.name) => false,
+                _ => return Err(ErrorCode::UnknownTopicId),
+            },
+        };
+        is_allowed
+            .then_some(())
+            .ok_or(ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// Whether a guard leaves a topic's id to the handler. Handlers find no topic by an id that the client may not describe.
+    pub fn passes_id(&self, operation: AclOperation, id: Uuid) -> bool {
+        self.topic_key(operation, &TopicKey::Id(id)) != Err(ErrorCode::TopicAuthorizationFailed)
     }
 
     pub fn group(&self, operation: AclOperation, name: &str) -> bool {
@@ -96,6 +113,8 @@ impl Rights {
         let topics = ResourceType::Topic;
         self.sees(AclOperation::IdempotentWrite, Resource::CLUSTER)
             || (self.authorizer).authorize_any(self.requester(), AclOperation::Write, topics)
+            // Notes the denial.
+            || self.cluster(AclOperation::IdempotentWrite)
     }
 
     /// The operations that the client may do, as bits of Kafka's numbers.

@@ -116,7 +116,7 @@ impl Guarded for m::CreateTopicsRequest {
     type Response = m::CreateTopicsResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let creates_all = rights.sees(Create, Resource::CLUSTER);
+        let creates_all = rights.cluster_suffices(Create);
         let refused = take_refused(&mut self.topics, |topic| {
             creates_all || rights.topic(Create, &topic.name)
         });
@@ -163,12 +163,12 @@ impl Guarded for m::CreatePartitionsRequest {
     }
 }
 
-/// Topics by name, or by id. The name of an id is in the answer only if the client may describe the topic.
+/// Topics by name, or by id.
 impl Guarded for m::DeleteTopicsRequest {
     type Response = m::DeleteTopicsResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        if rights.sees(Delete, Resource::CLUSTER) {
+        if rights.cluster_suffices(Delete) {
             return Verdict::Granted;
         }
         let refused = |name, id| {
@@ -185,17 +185,15 @@ impl Guarded for m::DeleteTopicsRequest {
         let mut answers: Vec<_> = by_name.collect();
         self.topics.retain(|topic| {
             let name = match &topic.name {
-                Some(name) => name.clone(),
-                None => match rights.image.topic_by_id(TopicId(topic.topic_id)) {
-                    Some(found) => m::TopicName(text(found.name.to_string())),
-                    None => return true,
-                },
+                Some(name) if rights.topic(Delete, name) => return true,
+                None if rights.passes_id(Delete, topic.topic_id) => return true,
+                Some(name) => Some(name.clone()),
+                None => {
+                    let found = rights.image.topic_by_id(TopicId(topic.topic_id));
+                    found.map(|found| m::TopicName(text(found.name.to_string())))
+                }
             };
-            if rights.topic(Delete, &name) {
-                return true;
-            }
-            let shown = topic.name.is_some() || rights.sees(Describe, Resource::topic(&name));
-            answers.push(refused(shown.then_some(name), topic.topic_id));
+            answers.push(refused(name, topic.topic_id));
             false
         });
         Verdict::without(answers, |response: &mut Self::Response, refused| {
@@ -218,8 +216,7 @@ impl Guarded for m::MetadataRequest {
         let refused = take_refused(topics, |topic| {
             let image = &rights.image;
             if !topic.topic_id.is_nil() {
-                let found = image.topic_by_id(TopicId(topic.topic_id));
-                return found.is_none_or(|found| rights.topic(Describe, &found.name));
+                return rights.passes_id(Describe, topic.topic_id);
             }
             let Some(name) = &topic.name else { return true };
             let is_new = || may_create && image.topic(name).is_none();
@@ -232,11 +229,9 @@ impl Guarded for m::MetadataRequest {
                 response.topics.clear();
             }
             let refused = refused.into_iter().map(|topic| {
-                let by_id = !topic.topic_id.is_nil();
                 MetadataResponseTopic::default()
                     .with_error_code(TOPIC)
-                    .with_topic_id(topic.topic_id)
-                    .with_name(topic.name.filter(|_| !by_id))
+                    .with_name(topic.name)
                     .with_topic_authorized_operations(operations::NOT_ASKED)
             });
             response.topics.extend(refused);

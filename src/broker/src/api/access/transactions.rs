@@ -86,7 +86,8 @@ impl Guarded for m::WriteTxnMarkersRequest {
     type Response = m::WriteTxnMarkersResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let is_allowed = rights.cluster(Alter) || rights.cluster(ClusterAction);
+        // The markers of brokers are neither changes nor denials for the audit log.
+        let is_allowed = rights.cluster_suffices(ClusterAction) || rights.cluster(Alter);
         Verdict::of(is_allowed, || {
             let markers = self.markers.iter().map(|marker| {
                 let topics = marker.topics.iter().map(|topic| {

@@ -106,9 +106,7 @@ fn readable(
         Reader::Consumer { .. } => AclOperation::Read,
         Reader::Follower { .. } => AclOperation::ClusterAction,
     };
-    if !call.may(operation, &visit.topic) {
-        return Err(ErrorCode::TopicAuthorizationFailed);
-    }
+    call.authorize(operation, &visit.topic)?;
     let wanted = visit.request;
     let partition = find(call, &visit.topic, wanted.partition)?;
     watch(visit.slot, &partition);

@@ -27,19 +27,21 @@ use crate::clock::now_ms;
 
 /// The topics of a request that names them, and since version 10 by their ids.
 struct Topics<'a> {
+    call: &'a Call,
     image: &'a ClusterImage,
     by_id: bool,
 }
 
 impl<'a> Topics<'a> {
-    fn of(call: &Call, image: &'a ClusterImage) -> Self {
+    fn of(call: &'a Call, image: &'a ClusterImage) -> Self {
         let by_id = call.version >= BY_ID;
-        Self { image, by_id }
+        Self { call, image, by_id }
     }
 
     fn find(&self, named: &str) -> Result<&'a TopicImage, ErrorCode> {
         if self.by_id {
             let found = self.image.topic_by_id(TopicId(id_of(named)));
+            let found = found.filter(|topic| self.call.sees_topic(&topic.name));
             found.map(|t| &**t).ok_or(ErrorCode::UnknownTopicId)
         } else {
             let found = self.image.topic(named);

@@ -80,8 +80,12 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
         id: first.producer_id,
         epoch: first.producer_epoch,
     };
-    if batches.iter().any(|(_, _, h)| h.producer_id != producer.id) {
-        let reason = "a request holds the batches of one transactional producer";
+    // The coordinator vouches for one epoch. No marker would end a transaction of a higher one.
+    let mut named = batches
+        .iter()
+        .map(|(_, _, h)| (h.producer_id, h.producer_epoch));
+    if named.any(|pair| pair != (producer.id, producer.epoch)) {
+        let reason = "a request holds the batches of one transactional producer in one epoch";
         return Admission::refuse(ErrorCode::InvalidProducerIdMapping, reason);
     }
     let adds = call.version >= ADDS;
@@ -97,7 +101,7 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
         }
         // The end of the transaction writes a marker to each of its partitions.
         let is_withheld = refuse(&partition.topic_partition.topic, Act::Produce).is_err();
-        if is_withheld || !call.may(AclOperation::Write, topic) {
+        if is_withheld || call.authorize(AclOperation::Write, topic).is_err() {
             continue;
         }
         let begun = partition.run(move |owned| owned.begin_verification(&header, adds));

@@ -168,7 +168,7 @@ impl ScramServer {
             principal: token.map_or_else(user, |token| token.owner.clone()),
             last: last.into_bytes(),
             lifetime: token.map(|token| token.lifetime),
-            by_delegation_token: token.is_some(),
+            delegation_token: token.map(|_| challenged.user.clone()),
         }))
     }
 }

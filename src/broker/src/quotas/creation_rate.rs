@@ -1,0 +1,24 @@
+//! The rate at which a listener, or the whole broker, accepts connections (`max.connection.creation.rate`, KIP-612).
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::QuotaWindows;
+use super::account::Account;
+
+#[derive(Default)]
+pub struct CreationRate(Mutex<Option<Account>>);
+
+impl CreationRate {
+    /// Counts a connection; returns how long the listener pauses. As in Kafka the pause is one window at most, so an administrator
+    /// can undo a rate of 0.
+    pub fn charge(&self, rate: f64, windows: &QuotaWindows) -> Duration {
+        let (sample, samples) = windows.clients;
+        let (window, now) = (sample * samples.saturating_sub(1).max(1), Instant::now());
+        let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let account = account.get_or_insert_with(|| Account::new(rate, window, now));
+        account.settle(rate, window, now);
+        account.spend(1.0);
+        account.wait(sample)
+    }
+}

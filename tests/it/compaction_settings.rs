@@ -1,0 +1,201 @@
+//! The log cleaner of a running broker at its limits: large keys, a rate, a full disk, a replica that is away, retention beside it.
+
+use std::time::{Duration, Instant};
+
+use strandline_tests::TestCluster;
+
+use super::cluster::set_configs;
+use super::compaction::{EAGER, OFTEN, read_keys, write};
+use super::monitoring::sample;
+use super::*;
+
+/// Every record is overdue at once, so the active segment is rolled and cleaned.
+const AT_ONCE: (&str, &str) = ("max.compaction.lag.ms", "1");
+const CLEANED_BYTES: &str = "strandline_log_cleaner_bytes_total";
+
+async fn expect_records(address: &str, topic: &str, wanted: usize) {
+    eventually("the log is clean", || async {
+        let mut client = Client::connect(address).await.unwrap();
+        (read_keys(&mut client, topic).await.1 == wanted).then_some(())
+    })
+    .await;
+}
+
+async fn put(client: &mut Client, topic: &str, key: &Bytes, value: Option<Bytes>) {
+    let record = RecordToWrite {
+        timestamp: timestamp(0),
+        key: Some(key.clone()),
+        value,
+        ..RecordToWrite::default()
+    };
+    client
+        .produce(topic, 0, Compression::None, &[record])
+        .await
+        .unwrap();
+}
+
+async fn set(broker: &TestBroker, kind: i8, name: &str, keys: &[(&str, &str)]) {
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    set_configs(&mut connection, kind, name, keys).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_a_megabyte_are_cleaned_by_threads_that_share_one_rate() {
+    let broker = TestBroker::start(&[
+        OFTEN,
+        ("log.cleaner.threads", "2"),
+        ("log.cleaner.io.max.bytes.per.second", "5000000"),
+    ])
+    .await;
+    let mut client = broker.client().await;
+    // The keys differ in their last byte.
+    let keys = [1, 2].map(|last| Bytes::from([vec![0; 999_999], vec![last]].concat()));
+    for topic in ["a", "b"] {
+        client.create_topic(topic, 1, &[]).await.unwrap();
+        for number in 0..8 {
+            put(
+                &mut client,
+                topic,
+                &keys[number % 2],
+                Some(value_of(number, 10)),
+            )
+            .await;
+        }
+    }
+    let began = Instant::now();
+    for topic in ["a", "b"] {
+        set(&broker, 2, topic, &[EAGER[0], AT_ONCE]).await;
+    }
+    for topic in ["a", "b"] {
+        expect_records(&broker.address(), topic, 2).await;
+        let (found, _) = read_keys(&mut client, topic).await;
+        assert!(found.keys().eq(&keys));
+        assert!(
+            found
+                .into_values()
+                .flatten()
+                .eq([6, 7].map(|n| value_of(n, 10)))
+        );
+    }
+    assert!(sample(&broker.http_get("/metrics").await, CLEANED_BYTES) >= 20_000_000);
+    assert!(
+        began.elapsed() >= Duration::from_secs(3),
+        "{:?}",
+        began.elapsed()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_ends_when_the_disk_fills_and_leaves_the_log_as_it_was() {
+    let broker =
+        TestBroker::start(&[OFTEN, ("log.cleaner.io.max.bytes.per.second", "1000000")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await.unwrap();
+    for number in 0..40 {
+        put(
+            &mut client,
+            "t",
+            &value_of(number % 39, 10),
+            Some(value_of(number, 100_000)),
+        )
+        .await;
+    }
+    let before = read_keys(&mut client, "t").await;
+    set(&broker, 2, "t", &[EAGER[0], AT_ONCE]).await;
+    let output = broker.settings().log_dirs[0].join(format!("t-0/{:020}.log.cleaned", 0));
+    eventually("the cleaner writes", || async {
+        output.exists().then_some(())
+    })
+    .await;
+    set(
+        &broker,
+        4,
+        "1",
+        &[("strandline.log.dir.reserved.bytes", &i64::MAX.to_string())],
+    )
+    .await;
+    eventually("the round has ended", || async {
+        let page = broker.http_get("/metrics").await;
+        (sample(
+            &page,
+            "kafka_log_logcleanermanager_uncleanable_partitions_count",
+        ) == 1)
+            .then_some(())
+    })
+    .await;
+    assert!(!output.exists());
+    assert!(read_keys(&mut client, "t").await == before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_deletes_from_a_compacted_log_only_under_both_policies() {
+    let broker = TestBroker::start(&[OFTEN, ("log.retention.check.interval.ms", "50")]).await;
+    let mut client = broker.client().await;
+    for (topic, policy) in [("kept", "compact"), ("both", "compact,delete")] {
+        client
+            .create_topic(topic, 1, &[("cleanup.policy", policy), AT_ONCE])
+            .await
+            .unwrap();
+        for number in 0..6 {
+            put(
+                &mut client,
+                topic,
+                &value_of(number % 2, 10),
+                Some(value_of(number, 10)),
+            )
+            .await;
+        }
+        expect_records(&broker.address(), topic, 2).await;
+        set(&broker, 2, topic, &[("retention.ms", "1000")]).await;
+    }
+    eventually("retention has emptied the log", || async {
+        let start = broker.client().await.list_offset("both", 0, EARLIEST).await;
+        (start.unwrap() == 6).then_some(())
+    })
+    .await;
+    assert_eq!(read_keys(&mut client, "kept").await.1, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tombstone_waits_for_a_replica_that_is_away_so_its_value_does_not_come_back() {
+    let mut cluster = TestCluster::start_apart(3, &[OFTEN]).await;
+    let configs = [EAGER[0], EAGER[1], EAGER[2], ("delete.retention.ms", "0")];
+    cluster
+        .client(1)
+        .await
+        .create_topic("t", 1, &configs)
+        .await
+        .unwrap();
+    let leader = cluster
+        .wait_for("t", "all are in sync", |p| p.isr.len() == 3)
+        .await
+        .leader;
+    let (away, key) = (leader % 3 + 1, Bytes::from("deleted"));
+    let mut client = cluster.client(leader).await;
+    put(&mut client, "t", &key, Some("value".into())).await;
+    cluster.stop(away).await;
+    put(&mut client, "t", &key, None).await;
+    // The first round stamps the tombstone, and the second one would remove it.
+    eventually("three rounds have passed", || async {
+        write(&mut cluster.client(leader).await, "t", 50).await;
+        let page = cluster.http_get(leader, "/metrics").await;
+        (sample(&page, "strandline_log_cleaner_rounds_total") >= 3).then_some(())
+    })
+    .await;
+    assert_eq!(read_keys(&mut client, "t").await.0.get(&key), Some(&None));
+    cluster.resume(away).await;
+    eventually("the tombstone is gone", || async {
+        let mut client = cluster.client(leader).await;
+        write(&mut client, "t", 50).await;
+        (!read_keys(&mut client, "t").await.0.contains_key(&key)).then_some(())
+    })
+    .await;
+    for other in cluster.ids().into_iter().filter(|id| *id != away) {
+        cluster.stop(other).await;
+    }
+    cluster
+        .wait_for("t", "the replica leads", |p| p.leader == away)
+        .await;
+    let (mut found, _) = read_keys(&mut cluster.client(away).await, "t").await;
+    assert_eq!(found.remove(&key).flatten(), None);
+}

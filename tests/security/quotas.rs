@@ -1,0 +1,114 @@
+//! Quotas of users, and limits of single listeners.
+
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages as m;
+use strandline_tests::produce_of;
+use strandline_wire::ApiKey;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_is_throttled_by_the_most_specific_quota_and_named_in_the_metrics() {
+    let broker = start_with_users(&[("allow.everyone.if.no.acl.found", "true")]).await;
+    client_of(&broker, "admin")
+        .await
+        .create_topic("t", 1, &[])
+        .await
+        .unwrap();
+    alter_configs(
+        &broker,
+        "--entity-type users --entity-default --add-config producer_byte_rate=1000",
+    )
+    .await;
+    alter_configs(
+        &broker,
+        "--entity-type users --entity-name bob --add-config producer_byte_rate=100000000",
+    )
+    .await;
+    for (name, throttle_ms) in [("alice", 11_000), ("bob", 0)] {
+        let mut connection = connection_of(&broker, name).await;
+        let answer: m::ProduceResponse = connection
+            .call(ApiKey::Produce, 9, &produce_of("t", 100_000))
+            .await
+            .unwrap();
+        assert_eq!(answer.throttle_time_ms, throttle_ms, "{name}");
+    }
+    let page = broker.http_get("/metrics").await;
+    let samples: Vec<_> = page
+        .lines()
+        .filter(|line| line.starts_with("strandline_quota_"))
+        .collect();
+    assert_eq!(
+        samples,
+        [
+            r#"strandline_quota_throttled_requests_total{quota="producer_byte_rate",user="alice"} 1"#,
+            r#"strandline_quota_throttle_seconds_total{quota="producer_byte_rate",user="alice"} 11"#,
+        ]
+    );
+}
+
+async fn start() -> TestBroker {
+    start_with_users(&[
+        (
+            "listeners",
+            "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+        ),
+        ("inter.broker.listener.name", "SASL_PLAINTEXT"),
+        ("quota.window.num", "2"),
+    ])
+    .await
+}
+
+async fn time_of_connections(address: &str, security: &ClientSecurity, count: usize) -> Duration {
+    let began = Instant::now();
+    for _ in 0..count {
+        assert!(is_admitted(address, security).await);
+    }
+    began.elapsed()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_beyond_a_creation_rate_wait_and_those_between_brokers_do_not() {
+    for prefix in ["", "listener.name.plaintext."] {
+        let broker = start().await;
+        alter_configs(
+            &broker,
+            &format!("--broker 1 --add-config {prefix}max.connection.creation.rate=2"),
+        )
+        .await;
+        let addresses = broker.addresses();
+        // The first two connections are the allowance of one window.
+        let limited = time_of_connections(&addresses[1], &ClientSecurity::default(), 5).await;
+        assert!(
+            limited >= Duration::from_millis(1400),
+            "{prefix}: {limited:?}"
+        );
+        let spared = time_of_connections(&addresses[0], &user("admin"), 40).await;
+        assert!(spared < Duration::from_secs(15), "{prefix}: {spared:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listener_that_has_its_connections_leaves_room_for_others() {
+    let broker = start().await;
+    alter_configs(
+        &broker,
+        "--broker 1 --add-config listener.name.plaintext.max.connections=10",
+    )
+    .await;
+    let (address, plain) = (&broker.addresses()[1], ClientSecurity::default());
+    let mut open = Vec::new();
+    for _ in 0..10 {
+        let mut connection = Connection::open(address).await.unwrap();
+        assert!(is_answered(&mut connection).await);
+        open.push(connection);
+    }
+    assert!(!is_admitted(address, &plain).await);
+    alter_configs(
+        &broker,
+        "--broker 1 --delete-config listener.name.plaintext.max.connections",
+    )
+    .await;
+    assert!(is_admitted(address, &plain).await);
+}
