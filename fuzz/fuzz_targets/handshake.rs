@@ -4,28 +4,22 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use rustls::server::{ServerConnection, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection};
 use strandline_security::authority::Authority;
+use strandline_security::tls::TlsSource;
+use strandline_security::tls::server::ServerTls;
 
 static CONFIG: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
     let authority = Authority::new("fuzz").unwrap();
     let issued = authority.issue("server", &["localhost"]).unwrap();
-    let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate(authority.certificate())).unwrap();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-    let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_client_cert_verifier(verifier.build().unwrap())
-        .with_single_cert(vec![certificate(&issued.certificate)], key)
-        .unwrap();
-    Arc::new(config)
+    let source = TlsSource::read(&|property| match property {
+        "ssl.keystore.key" => Some(issued.key.clone()),
+        "ssl.keystore.certificate.chain" => Some(issued.certificate.clone()),
+        "ssl.truststore.certificates" => Some(authority.certificate().to_owned()),
+        "ssl.client.auth" => Some("required".into()),
+        _ => None,
+    });
+    ServerTls::new(&source.unwrap()).unwrap().config()
 });
 
 fuzz_target!(|data: &[u8]| {

@@ -1,4 +1,4 @@
-//! Key stores, trust stores and login modules as a file may have them.
+//! Key stores, trust stores and login modules as a file may have them: a key, a zero byte, certificates.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -13,7 +13,8 @@ fuzz_target!(|data: &[u8]| {
     let _ = JaasConfig::parse(text);
     let (key, trusted) = text.split_once('\0').unwrap_or((text, text));
     let source = TlsSource::read(&|property| match property {
-        "ssl.keystore.key" | "ssl.keystore.certificate.chain" => Some(key.to_owned()),
+        "ssl.keystore.key" => Some(key.to_owned()),
+        "ssl.keystore.certificate.chain" => Some(trusted.to_owned()),
         "ssl.truststore.certificates" => Some(trusted.to_owned()),
         "ssl.client.auth" => Some("required".into()),
         _ => None,
