@@ -1,6 +1,7 @@
 """The processes that the benchmark starts: brokers of both kinds, MinIO, load generators."""
 
 import atexit
+import contextlib
 import json
 import os
 import pathlib
@@ -131,21 +132,24 @@ class Certificate:
         )
 
     def greet(self, broker, resumes, seconds=5):
-        """Connections that ask one question, for each second of the broker's processor time; 0 for a broker that resumes no session."""
+        """Connections that ask one question, for each second of the broker's processor time, and the share that resumed a session."""
         context = ssl.create_default_context(cafile=self.directory / "certificate.pem")
         context.set_ecdh_curve("X25519")  # As Java's clients, whatever OpenSSL is configured to prefer.
         question = struct.pack(">ihhih", 10, 18, 0, 1, -1)  # ApiVersions
         session, count, resumed, before, end = None, 0, 0, broker.cpu(), time.monotonic() + seconds
         while time.monotonic() < end:
             with socket.create_connection(("127.0.0.1", self.port)) as connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 with context.wrap_socket(connection, server_hostname="127.0.0.1", session=session) as client:
                     client.sendall(question)
                     client.recv(1 << 16)  # The ticket comes before the answer.
                     session = client.session if resumes else None
                     resumed += client.session_reused
+                    with contextlib.suppress(OSError):
+                        client.unwrap()  # Java forgets a session that ends without close_notify.
             count += 1
         spent = broker.cpu() - before
-        return spent / count, count / spent if resumed == (count - 1 if resumes else 0) else 0
+        return spent / count, (count / spent, resumed / count)
 
     def remove(self):
         shutil.rmtree(self.directory)

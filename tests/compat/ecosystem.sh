@@ -38,7 +38,7 @@ jvm() {
 
 # Jars that the pom.xml in ecosystem/$1 names, in $CACHE/$2.
 install_jars() {
-    [ -e "$CACHE/$2/complete" ] && return
+    [ "$CACHE/$2/complete" -nt "$HERE/ecosystem/$1/pom.xml" ] && return
     rm -rf "${CACHE:?}/$2" && (cd "$HERE/ecosystem/$1" && mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$CACHE/$2") && touch "$CACHE/$2/complete"
 }
 

@@ -27,11 +27,14 @@ client_properties() {
     fi
 }
 
-# client_security PROTOCOL MECHANISM USER: the same for clients of other languages, by librdkafka's names.
+# client_security PROTOCOL MECHANISM USER: the same for clients of other languages, by librdkafka's names. A token stands in the
+# place of the password.
 client_security() {
     local said="\"security.protocol\":\"$1\""
     [[ $1 == *SSL ]] && said+=",\"ssl.ca.location\":\"$WORK/ca.crt\""
-    if [ -n "$2" ]; then
+    if [ "$2" = OAUTHBEARER ]; then
+        said+=",\"sasl.mechanism\":\"$2\",\"sasl.password\":\"$(<"$WORK/token.jwt")\""
+    elif [ -n "$2" ]; then
         said+=",\"sasl.mechanism\":\"$2\",\"sasl.username\":\"$3\",\"sasl.password\":\"$3-secret\""
     else
         said+=",\"ssl.certificate.location\":\"$WORK/carol.crt\",\"ssl.key.location\":\"$WORK/carol.key\""
@@ -95,7 +98,7 @@ suite_security() {
     done
     check "acls --list" expect 'ResourcePattern\(resourceType=TOPIC, name=\*, patternType=LITERAL\)' kafka $T.AclCommand "${at[@]}" --list --topic '*'
 
-    local way protocol mechanism port client
+    local way protocol mechanism port
     for way in "SASL_SSL PLAIN alice" "SASL_SSL SCRAM-SHA-256 bob" "SASL_SSL SCRAM-SHA-512 bob" "SASL_PLAINTEXT SCRAM-SHA-512 bob" "SSL"; do
         read -r protocol mechanism user <<<"$way"
         case $protocol in
@@ -105,15 +108,8 @@ suite_security() {
         esac
         client_properties "$WORK/client.properties" "$protocol" "$mechanism" "$user"
         check "Java by $way" round_trip "127.0.0.1:$port" "$WORK/client.properties" "java-$port-${mechanism:-tls}"
-        CLIENT_SECURITY=$(client_security "$protocol" "$mechanism" "$user")
-        export CLIENT_SECURITY
-        check "confluent-kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/confluent.py" "127.0.0.1:$port"
-        check "kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/pure.py" "127.0.0.1:$port"
-        check "kafkajs by $way" values env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$HERE/newest/kafkajs.js" "127.0.0.1:$port"
-        for client in sarama franz; do
-            check "$client by $way" values "$CACHE/bin/$client" "127.0.0.1:$port"
-        done
-        unset CLIENT_SECURITY
+        other_clients "$port" $way
+        check "sarama by $way" values env CLIENT_SECURITY="$(client_security "$protocol" "$mechanism" "$user")" "$CACHE/bin/sarama" "127.0.0.1:$port"
         check "their topics and groups are deleted" forget_clients
     done
 
@@ -125,6 +121,11 @@ suite_security() {
     local trusted="-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://$WORK/token.jwt -Dorg.apache.kafka.sasl.oauthbearer.allowed.files=$WORK/token.jwt"
     check "Java by OAUTHBEARER dave" env JAVA_TOOL_OPTIONS="$trusted" bash -c "CACHE='$CACHE' T=$T; $(declare -f kafka round_trip); round_trip '$BOOTSTRAP' '$WORK/dave.properties' java-bearer"
     check "our tools by OAUTHBEARER dave" expect '^java-bearer$' "$STRANDLINE" kafka-topics --bootstrap-server "$BOOTSTRAP" --command-config "$WORK/dave.properties" --list
+
+    other_clients "$PORT" SASL_SSL OAUTHBEARER dave
+    key_stores "127.0.0.1:$tls_port"
+    check "TLS 1.2 is not renegotiated" says 'no renegotiation' timeout 30 openssl s_client -tls1_2 -connect "$BOOTSTRAP" < <(echo R; wait_for grep -q 'cause="tls".*alert' "$WORK/broker.log")
+    check "the log names that client" wait_for grep -q 'peer=127.*cause="tls".*alert' "$WORK/broker.log"
 
     local tokens=(kafka $T.DelegationTokenCommand --bootstrap-server "$BOOTSTRAP" --command-config "$WORK/bob.properties") id hmac
     check "delegation-tokens --create" expect 'Created delegation token with tokenId' "${tokens[@]}" --create --max-life-time-period -1 --renewer-principal User:alice
@@ -148,6 +149,51 @@ suite_security() {
     check "stops cleanly" stop_broker
     unset PORT
     rm -rf "$WORK/data"
+}
+
+# other_clients PORT PROTOCOL [MECHANISM USER]
+other_clients() {
+    local address=127.0.0.1:$1 way=${*:2}
+    local -x CLIENT_SECURITY
+    CLIENT_SECURITY=$(client_security "$2" "${3:-}" "${4:-}")
+    check "confluent-kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/confluent.py" "$address"
+    check "kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/pure.py" "$address"
+    check "kafkajs by $way" values env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$HERE/newest/kafkajs.js" "$address"
+    check "franz by $way" values "$CACHE/bin/franz" "$address"
+}
+
+# Carol's key in the files that openssl and keytool write.
+make_stores() (
+    set -e
+    cd "$WORK"
+    openssl pkcs12 -export -in carol.crt -inkey carol.key -passout pass:store-secret -out openssl.p12
+    for type in PKCS12 JKS; do
+        keytool -importkeystore -srckeystore openssl.p12 -srcstorepass store-secret -destkeystore "keytool.$type" -deststoretype $type -deststorepass store-secret
+    done
+    keytool -importcert -noprompt -file ca.crt -keystore trusted.p12 -storepass trust-secret
+    openssl pkcs8 -topk8 -in carol.key -passout pass:store-secret | cat - carol.crt >encrypted.pem
+    openssl pkcs8 -topk8 -in carol.key -passout pass:store-secret -scrypt -scrypt_p 17 | cat - carol.crt >costly.pem
+    cat broker.key carol.crt >mixed.pem
+)
+
+# with_store FILE PASSWORD COMMAND…: $WORK/store.properties has the broker's properties with that key store, and serves a client, too.
+with_store() {
+    printf '%s\n' security.protocol=SSL "ssl.keystore.location=$WORK/$1" "ssl.keystore.password=$2" "ssl.key.password=$2" \
+        "ssl.truststore.location=$WORK/trusted.p12" ssl.truststore.password=trust-secret | cat "$WORK/server.properties" - >"$WORK/store.properties"
+    "$STRANDLINE" "${@:3}" "$WORK/store.properties"
+}
+
+# key_stores BOOTSTRAP: of a listener with mutual TLS.
+key_stores() {
+    local store
+    check "key stores of openssl and keytool" make_stores
+    for store in openssl.p12 keytool.PKCS12 encrypted.pem; do
+        check "a client with $store" expect '^java-bearer$' with_store $store store-secret kafka-topics --bootstrap-server "$1" --list --command-config
+        check "a broker with $store and a wrong password" says 'ssl.keystore.location: .*password is wrong' with_store $store wrong check
+    done
+    check "JKS is refused with the command that converts it" says 'keytool -importkeystore' with_store keytool.JKS store-secret check
+    check "a key of another certificate" says 'the key does not belong to the certificate' with_store mixed.pem none check
+    check "a key that asks for too much memory" says 'too much memory or time' with_store costly.pem store-secret check
 }
 
 # Deletes what the clients have left, so that the next ones find nothing.

@@ -3,10 +3,47 @@
 
 suite_streams() {
     JOBS=streams suite_ecosystem || FAILED=$((FAILED + 1))
-    words_of_the_corpus
+    suite_smoke || FAILED=$((FAILED + 1))
+    suite_words
 }
 
-words_of_the_corpus() {
+# Kafka's own smoke test of Streams: its driver writes numbers and checks every aggregate, while a broker and an instance die.
+suite_smoke() {
+    local guarantee topic name node WAIT_SECONDS=600 smoke=(jvm -cp "$CACHE/streams/*" org.apache.kafka.streams.tests.StreamsSmokeTest)
+    install_jars streams streams || { echo "FAILED  streams: its jars could not be had"; return 1; }
+    "$STRANDLINE" tools install "$WORK/tools" >/dev/null
+    for guarantee in at_least_once exactly_once_v2; do
+        echo "--- Kafka's smoke test of Streams, $guarantee"
+        start_cluster || { tail -n 5 "$WORK"/node*.log; return 1; }
+        for topic in data fk echo max min min-suppressed min-raw sws-raw sws-suppressed sum dif cnt avg wcnt tagg; do
+            "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --create --topic $topic --partitions 3 --config min.insync.replicas=2 >/dev/null || return 1
+        done
+        for name in one two driver; do
+            printf '%s\n' "bootstrap.servers=$BOOTSTRAP" "processing.guarantee=$guarantee" "state.dir=$WORK/smoke-$name.state" auto.offset.reset=earliest \
+                commit.interval.ms=1000 session.timeout.ms=10000 >"$WORK/smoke-$name.properties"
+        done
+        for name in one two; do
+            launch smoke-$name "${smoke[@]}" "$WORK/smoke-$name.properties" process
+            check "smoke: instance $name runs" wait_for grep -q -- '-> RUNNING' "$WORK/smoke-$name.log"
+        done
+        launch smoke-driver "${smoke[@]}" "$WORK/smoke-driver.properties" run
+        check "smoke: records are processed" wait_for reaches "$BOOTSTRAP" echo 500
+        check "smoke: kill -9 of node 2" not stop_node 2 KILL
+        check "smoke: more records are processed" wait_for reaches "$BOOTSTRAP" echo 1500
+        start_node 2
+        # At least once, a killed instance counts records twice.
+        check "smoke: an instance ends" finish smoke-one "$([ $guarantee = exactly_once_v2 ] && echo KILL || echo TERM)"
+        check "smoke: the driver ends" ends_well smoke-driver
+        check "smoke: all results are right" expect '^SUCCESS$' tail -n 40 "$WORK/smoke-driver.log"
+        check "smoke: the other instance stops" finish smoke-two
+        for node in 1 2 3; do
+            check "smoke: node $node stops when it is asked to" stop_node $node
+        done
+        rm -rf "$WORK"/node? "$WORK"/smoke-*
+    done
+}
+
+suite_words() {
     local tools=$WORK/tools corpus=$WORK/corpus megabytes=${MEGABYTES:-100} lines node at WAIT_SECONDS=$((600 + 5 * ${MEGABYTES:-100}))
     local NODE_PROPERTIES="remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=500
@@ -59,7 +96,7 @@ strandline.remote.store.create.bucket=true"
 }
 
 counter() {
-    launch "count-$1" jvm -cp "$CACHE/streams/*:$WORK/classes" Words count "$BOOTSTRAP" "$WORK/count-$1.state" words exactly_once_v2 text
+    launch "count-$1" jvm -XX:TieredStopAtLevel=4 -cp "$CACHE/streams/*:$WORK/classes" Words count "$BOOTSTRAP" "$WORK/count-$1.state" words exactly_once_v2 text
 }
 
 both_run() {

@@ -123,6 +123,16 @@ transactions_are_shown() {
     local at=(--bootstrap-server "$BOOTSTRAP")
     check "transactions list" expect '^copier-1 [123] [0-9]+ Complete(Commit|Abort)' spaced kafka $T.TransactionsCommand "${at[@]}" list
     check "transactions describe" expect '^[123] copier-2 [0-9]+ [0-9]+ Complete(Commit|Abort) 60000' spaced kafka $T.TransactionsCommand "${at[@]}" describe --transactional-id copier-2
+    cp "$WORK/expect" "$WORK/theirs"
+    local ours=$WORK/tools
+    check "our transactions describe says the same" diff <(cut -d' ' -f1-7 "$WORK/theirs") <(spaced "$ours/kafka-transactions.sh" "${at[@]}" describe --transactional-id copier-2 | cut -d' ' -f1-7)
+    check "transactions: a topic, ours" "$ours/kafka-topics.sh" "${at[@]}" --create --topic ours --partitions 1
+    check "our producer-perf-test --transactional-id" expect '2000 records sent' "$ours/kafka-producer-perf-test.sh" "${at[@]}" --topic ours --num-records 2000 --record-size 100 \
+        --throughput 4000 --transactional-id ours --transaction-duration-ms 50
+    check "its transactions have markers" wait_for reaches "$BOOTSTRAP" ours 2002
+    check "our transactions list" wait_for expect '^ours [123] [0-9]+ CompleteCommit' spaced "$ours/kafka-transactions.sh" "${at[@]}" list
+    check "our console consumer --isolation-level" cmp "$WORK/input.0" <("$ours/kafka-console-consumer.sh" "${at[@]}" --topic output --partition 0 --offset earliest \
+        --isolation-level read_committed --max-messages $COPIED --timeout-ms 30000 2>/dev/null)
 }
 
 # lacks PATTERN COMMAND…: the command succeeds and prints nothing that matches.
@@ -181,6 +191,7 @@ transactions_that_hang() {
     check "verification is switched on" kafka kafka.admin.ConfigCommand "${at[@]}" --alter --entity-type brokers --entity-default --delete-config transaction.partition.verification.enable
     check "a later record is held back" [ -z "$(committed_values hanging 0)" ]
     check "transactions find-hanging finds it" expect '^hanging 0 [0-9]+ 0 -1 0 ' spaced kafka "${hanging[@]}"
+    check "our tool finds it, too" expect '^hanging 0 [0-9]+ 0 -1 0 ' spaced "$WORK/tools/kafka-transactions.sh" "${hanging[@]:1}"
     check "transactions abort ends it" kafka $T.TransactionsCommand "${at[@]}" abort --topic hanging --partition 0 --start-offset 0
     check "transactions find-hanging finds none" lacks '^hanging ' spaced kafka "${hanging[@]}"
     check "the later record is there" [ "$(committed_values hanging 0)" = later ]

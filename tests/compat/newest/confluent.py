@@ -25,6 +25,8 @@ PREFIX = "confluent-"
 
 
 def connect(**more):
+    if SECURITY.get("sasl.mechanism") == "OAUTHBEARER":
+        more["oauth_cb"] = lambda _: (SECURITY["sasl.password"], time.time() + 600)
     return {"bootstrap.servers": BOOTSTRAP, **SECURITY, **more}
 
 

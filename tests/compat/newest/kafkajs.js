@@ -28,6 +28,7 @@ function security() {
       mechanism: mechanism.toLowerCase(),
       username: given['sasl.username'],
       password: given['sasl.password'],
+      oauthBearerProvider: async () => ({ value: given['sasl.password'] }),
     },
   };
 }

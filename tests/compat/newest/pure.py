@@ -9,6 +9,7 @@ import time
 import kafka
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.admin import KafkaAdminClient, NewTopic
+from kafka.net.sasl.oauth import AbstractTokenProvider
 from values import SECURITY, check, records, same
 
 NAMES = {
@@ -23,6 +24,15 @@ NAMES = {
 BROKER = {"bootstrap_servers": sys.argv[1], **{NAMES[name]: value for name, value in SECURITY.items()}}
 COUNT = 300
 TOPICS = ["pure-a", "pure-b"]
+
+
+class Token(AbstractTokenProvider):
+    def token(self):
+        return SECURITY["sasl.password"]
+
+
+if SECURITY.get("sasl.mechanism") == "OAUTHBEARER":
+    BROKER["sasl_oauth_token_provider"] = Token()
 
 
 def main():

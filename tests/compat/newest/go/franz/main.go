@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -33,6 +34,8 @@ func connect(options ...kgo.Opt) *kgo.Client {
 	}
 	login := scram.Auth{User: security.User, Pass: security.Password}
 	switch security.Mechanism {
+	case "OAUTHBEARER":
+		options = append(options, kgo.SASL(oauth.Auth{Token: security.Password}.AsMechanism()))
 	case "PLAIN":
 		options = append(options, kgo.SASL(plain.Auth{User: security.User, Pass: security.Password}.AsMechanism()))
 	case "SCRAM-SHA-256":
