@@ -62,7 +62,10 @@ impl LogDir {
         let path = self.partition_path(tp);
         fs::create_dir(&path)?;
         let text = format!("version: 0\ntopic_id: {}\n", base64_id(id.0));
-        fs::write(path.join(PARTITION_METADATA), text)?;
+        fs::write(path.join(PARTITION_METADATA), text).inspect_err(|_| {
+            // No replica would own the directory, and the next topic of this name could not have one.
+            let _ = fs::remove_dir_all(&path);
+        })?;
         Ok(path)
     }
 
@@ -182,6 +185,24 @@ mod tests {
 
     fn found(dir: &LogDir) -> PartitionDirectory {
         dir.partitions().unwrap().partitions.remove(0)
+    }
+
+    #[test]
+    fn a_directory_whose_metadata_cannot_be_written_does_not_keep_its_name() {
+        let parent = tempfile::tempdir().unwrap();
+        // A path has at most 4 095 bytes: that of the partition fits, and that of its file does not.
+        let mut deep = parent.path().to_path_buf();
+        while deep.as_os_str().len() < 3900 {
+            deep.push("d".repeat(50));
+        }
+        let dir = LogDir::open(&deep, 1, None, 0).unwrap();
+        let tp = TopicPartition {
+            topic: "t".repeat(4085 - deep.as_os_str().len()).into(),
+            partition: 0,
+        };
+        dir.create_partition(&tp, TopicId(Uuid::new_v4()))
+            .unwrap_err();
+        fs::create_dir(dir.partition_path(&tp)).unwrap();
     }
 
     #[test]
