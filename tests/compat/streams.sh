@@ -9,7 +9,7 @@ suite_streams() {
 
 # Kafka's own smoke test of Streams: its driver writes numbers and checks every aggregate, while a broker and an instance die.
 suite_smoke() {
-    local guarantee topic name node WAIT_SECONDS=600 smoke=(jvm -cp "$CACHE/streams/*" org.apache.kafka.streams.tests.StreamsSmokeTest)
+    local guarantee topic name node WAIT_SECONDS=600
     install_jars streams streams || { echo "FAILED  streams: its jars could not be had"; return 1; }
     "$STRANDLINE" tools install "$WORK/tools" >/dev/null
     for guarantee in at_least_once exactly_once_v2; do
@@ -18,29 +18,37 @@ suite_smoke() {
         for topic in data fk echo max min min-suppressed min-raw sws-raw sws-suppressed sum dif cnt avg wcnt tagg; do
             "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --create --topic $topic --partitions 3 --config min.insync.replicas=2 >/dev/null || return 1
         done
-        for name in one two driver; do
+        for name in one two; do
             printf '%s\n' "bootstrap.servers=$BOOTSTRAP" "processing.guarantee=$guarantee" "state.dir=$WORK/smoke-$name.state" auto.offset.reset=earliest \
                 commit.interval.ms=1000 session.timeout.ms=10000 >"$WORK/smoke-$name.properties"
-        done
-        for name in one two; do
-            launch smoke-$name "${smoke[@]}" "$WORK/smoke-$name.properties" process
+            launch smoke-$name jvm -cp "$CACHE/streams/*" org.apache.kafka.streams.tests.StreamsSmokeTest "$WORK/smoke-$name.properties" process
             check "smoke: instance $name runs" wait_for grep -q -- '-> RUNNING' "$WORK/smoke-$name.log"
         done
-        launch smoke-driver "${smoke[@]}" "$WORK/smoke-driver.properties" run
+        launch smoke-driver jvm -cp "$CACHE/streams/*" "$HERE/ecosystem/Smoke.java" "$BOOTSTRAP" $guarantee "$WORK/smoke-idle"
         check "smoke: records are processed" wait_for reaches "$BOOTSTRAP" echo 500
         check "smoke: kill -9 of node 2" not stop_node 2 KILL
         check "smoke: more records are processed" wait_for reaches "$BOOTSTRAP" echo 1500
         start_node 2
         # At least once, a killed instance counts records twice.
         check "smoke: an instance ends" finish smoke-one "$([ $guarantee = exactly_once_v2 ] && echo KILL || echo TERM)"
+        check "smoke: all input is written" wait_for grep -qx generated "$WORK/smoke-driver.log"
+        check "smoke: the application is idle" wait_for smoke_is_idle
+        touch "$WORK/smoke-idle"
         check "smoke: the driver ends" ends_well smoke-driver
-        check "smoke: all results are right" expect '^SUCCESS$' tail -n 40 "$WORK/smoke-driver.log"
+        check "smoke: all results are right" expect '^SUCCESS$' grep -aE 'fail|FAIL|SUCCESS|^records|PROCESSED|DELIVERED' "$WORK/smoke-driver.log"
         check "smoke: the other instance stops" finish smoke-two
         for node in 1 2 3; do
             check "smoke: node $node stops when it is asked to" stop_node $node
         done
         rm -rf "$WORK"/node? "$WORK"/smoke-*
     done
+}
+
+# The input is consumed, and no position moves for five commit intervals.
+smoke_is_idle() {
+    local positions=("$WORK/tools/kafka-consumer-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group SmokeTest --offsets)
+    "${positions[@]}" >"$WORK/smoke-positions" && [ "$(awk '$2 == "data" && $6 == 0' "$WORK/smoke-positions" | wc -l)" = 3 ] &&
+        sleep 5 && "${positions[@]}" | cmp "$WORK/smoke-positions"
 }
 
 suite_words() {
