@@ -353,7 +353,12 @@ fn a_disk_error_before_the_exchange_changes_nothing() {
         let in_the_way = log.directory.path().join(in_the_way);
         std::fs::create_dir(&in_the_way).unwrap();
         let failed = clean_after(&mut log, usize::MAX, |_| ());
-        assert!(matches!(failed, Err(LogError::Io { .. })), "{extension}");
+        // A `.swap` that cannot be taken back must not meet the files of a later round.
+        match failed {
+            Err(LogError::Io { .. }) if extension.ends_with("cleaned") => {}
+            Err(LogError::Unfinished { .. }) if extension.ends_with("swap") => {}
+            other => panic!("{extension}: {other:?}"),
+        }
         assert_eq!(offsets(&log.log), [0, 1]);
         std::fs::remove_dir(&in_the_way).unwrap();
         log.restart();
