@@ -163,7 +163,8 @@ async fn read_requests(
                 format!("the request header: {error}"),
             ),
         })?;
-        let begun = api::begin(context, &peer, request).await;
+        // Boxed: a connection that waits for a request would otherwise hold these kilobytes.
+        let begun = api::begin(context, &peer, request).boxed().await;
         let pending = begun.map_err(|error| match error {
             DecodeError::Unsupported => close(Cause::Unsupported, api, error),
             _ => close(Cause::Malformed, api, error),
