@@ -99,7 +99,8 @@ impl Secured {
         fs::rename(new, file).map_err(failed)
     }
 
-    async fn alter(&self, bootstrap: &str, change: Change<'_>) -> Result<(), ClientError> {
+    /// Gives whether the change is made: without a controller, the answer has an error for each entry.
+    async fn alter(&self, bootstrap: &str, change: Change<'_>) -> Result<bool, ClientError> {
         let options = ClientOptions {
             client_id: "chaos-security".into(),
             security: self.security.clone(),
@@ -121,7 +122,8 @@ impl Secured {
                         .with_permission_type(3)
                 });
                 let request = m::CreateAclsRequest::default().with_creations(entries.to_vec());
-                cluster.call_any("createAcls", &request).await?;
+                let answer = cluster.call_any("createAcls", &request).await?;
+                Ok(answer.results.iter().all(|r| r.error_code == 0))
             }
             Change::Add(login) => {
                 let (salt, mechanism) = (rand::random::<[u8; 24]>(), ScramMechanism::Sha512);
@@ -137,7 +139,8 @@ impl Secured {
                     .with_salted_password(salted.into());
                 let request =
                     m::AlterUserScramCredentialsRequest::default().with_upsertions(vec![added]);
-                cluster.call_any("addUser", &request).await?;
+                let answer = cluster.call_any("addUser", &request).await?;
+                Ok(answer.results.iter().all(|r| r.error_code == 0))
             }
             Change::Remove(login) => {
                 let removed = ScramCredentialDeletion::default()
@@ -145,16 +148,18 @@ impl Secured {
                     .with_mechanism(ScramMechanism::Sha512.code());
                 let request =
                     m::AlterUserScramCredentialsRequest::default().with_deletions(vec![removed]);
-                cluster.call_any("removeUser", &request).await?;
+                let answer = cluster.call_any("removeUser", &request).await?;
+                // An earlier attempt may have removed the user.
+                let gone = [0, strandline_wire::ErrorCode::ResourceNotFound.code()];
+                Ok(answer.results.iter().all(|r| gone.contains(&r.error_code)))
             }
         }
-        Ok(())
     }
 
     /// Tries until it is done; gives whether it was, before the history stops.
     async fn insist(&self, bootstrap: &str, notes: &Notes, change: Change<'_>) -> bool {
         while !notes.stopped() {
-            if self.alter(bootstrap, change).await.is_ok() {
+            if self.alter(bootstrap, change).await.unwrap_or(false) {
                 return true;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
