@@ -334,18 +334,16 @@ impl ProducerState {
     /// Forgets batches that reach `end_offset` or beyond, because the log ends there. A producer without any remaining
     /// batch may continue with any sequence.
     pub fn truncate_from_end(&mut self, end_offset: Offset) {
+        self.forget_transactions_from(end_offset);
         let before = self.producers.len();
         self.producers.retain(|_, producer| {
-            let batches = &mut producer.batches;
-            batches.retain(|batch| batch.last_offset < end_offset);
-            let open = &mut producer.current_transaction_first_offset;
-            *open = open.filter(|first| *first < end_offset);
-            let stays = !batches.is_empty() || open.is_some();
+            producer
+                .batches
+                .retain(|batch| batch.last_offset < end_offset);
             producer.ends_with_its_last_batch();
-            stays
+            !producer.batches.is_empty() || producer.current_transaction_first_offset.is_some()
         });
         self.has_expired |= self.producers.len() < before;
-        self.find_open_transactions();
     }
 
     /// Forgets producers that have written nothing for longer than `expiration_ms`, as measured between calls of this.

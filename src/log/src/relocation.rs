@@ -139,12 +139,17 @@ impl Relocation {
                 return Ok(false);
             }
         }
-        for (offset, extension) in [(segment.base_offset, TRANSACTION_INDEX), (end, "snapshot")] {
-            // Companion files exist only where they have contents.
-            let from = file_name(source, offset, extension);
-            copy_durably(&from, &file_name(&self.target, offset, extension))?;
-        }
+        // A segment without aborted transactions has no index of them.
+        let index = |directory| file_name(directory, segment.base_offset, TRANSACTION_INDEX);
+        copy_durably(&index(source), &index(&self.target))?;
+        self.copy_snapshot(segment, end)?;
         Ok(true)
+    }
+
+    /// Copies the producer snapshot at a border of a segment, if there is one.
+    pub(crate) fn copy_snapshot(&self, segment: &Segment, border: Offset) -> Result<(), LogError> {
+        let snapshot = |directory| file_name(directory, border, "snapshot");
+        copy_durably(&snapshot(directory_of(segment)), &snapshot(&self.target)).map(drop)
     }
 }
 

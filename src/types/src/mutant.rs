@@ -20,7 +20,7 @@ pub enum Mutant {
     AppendAfterEnd,
     /// A marker of version 2 is refused when it comes a second time (KAFKA-19999).
     RefuseRepeatedMarkers,
-    /// The last stable offset rises before the marker is committed.
+    /// The last stable offset rises before the marker is committed (as in Redpanda 7143).
     TrustUncommittedMarkers,
     /// A coordinator that fences a producer raises the epoch twice (KAFKA-19367).
     FenceTwice,

@@ -4,7 +4,7 @@
 //! again from its beginning, and each group of segments is written without the records that a newer one replaces. The
 //! cleaner reads published segments only, so appends go on; the owner of the log puts each finished group in place.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use strandline_types::{Offset, TimestampMs};
@@ -168,6 +168,7 @@ impl Cleaner {
             map: &self.map,
             end_offset,
             transactions: Transactions::default(),
+            open_in_snapshots: HashSet::new(),
         };
         let mut open: Option<GroupWriter> = None;
         for (index, segment) in sealed_below(round.view, end_offset) {
@@ -183,7 +184,7 @@ impl Cleaner {
                 Some(group) => group,
                 None => GroupWriter::begin(segment, round.rules)?,
             };
-            filter.begin_segment(index)?;
+            filter.begin_segment(index, segment)?;
             rewrite_segment(segment, &mut filter, &mut group, pace)?;
             open = Some(group);
         }
@@ -216,7 +217,7 @@ fn rewrite_segment(
                 group.write_new(&new)?;
                 new.len()
             }
-            Compacted::Empty if filter.is_last_of_producer(&header) => {
+            Compacted::Empty if decision.keeps_header => {
                 let empty = emptied(&header);
                 let header = BatchHeader {
                     record_count: 0,

@@ -6,6 +6,11 @@
 //! | other data | its records that no newer one replaces; tombstones until their delete horizon |
 //! | marker, the log still had data of its transaction | the same |
 //! | marker without data | stamped with a delete horizon; empty in a round after that |
+//!
+//! An empty batch goes, unless the producer state depends on its header: the last batch of a live producer, and the marker of a
+//! transaction that is open in a snapshot. Without that marker, a replay from the snapshot would leave the transaction open.
+
+use std::collections::HashSet;
 
 use strandline_types::{Offset, TimestampMs};
 use strandline_wire::batch::{
@@ -16,6 +21,8 @@ use super::cleaner::CleaningRound;
 use super::offset_map::OffsetMap;
 use super::transactions::{MarkerUse, Transactions};
 use crate::error::LogError;
+use crate::producer_state::load_snapshot;
+use crate::segment::{Segment, file_name};
 use crate::transaction_index::AbortedTransaction;
 
 pub(super) struct Filter<'a> {
@@ -24,17 +31,25 @@ pub(super) struct Filter<'a> {
     /// Records from here on stay.
     pub end_offset: Offset,
     pub transactions: Transactions,
+    /// Producers with a transaction that is open in a snapshot, until its marker is met.
+    pub open_in_snapshots: HashSet<i64>,
 }
 
 /// The fate of a batch.
 pub(super) struct Decision {
     pub batch: Compacted,
+    /// Whether the header stays if the batch is empty.
+    pub keeps_header: bool,
     /// The transaction that this marker aborts, if the index must go on to name it.
     pub aborted: Option<AbortedTransaction>,
 }
 
 impl Filter<'_> {
-    pub fn begin_segment(&mut self, index: usize) -> Result<(), LogError> {
+    pub fn begin_segment(&mut self, index: usize, segment: &Segment) -> Result<(), LogError> {
+        let path = file_name(segment.directory(), segment.base_offset, "snapshot");
+        let snapshot = load_snapshot(&path)?.unwrap_or_default();
+        self.open_in_snapshots
+            .extend(snapshot.open_transactions().map(|(id, _)| id));
         self.transactions.begin_segment(self.round.view, index)
     }
 
@@ -69,7 +84,13 @@ impl Filter<'_> {
         } else {
             self.data(header, batch)?
         };
-        Ok(Decision { batch, aborted })
+        let ends_open = header.is_control() && self.open_in_snapshots.remove(&header.producer_id);
+        let keeps_header = ends_open || self.is_last_of_producer(header);
+        Ok(Decision {
+            batch,
+            keeps_header,
+            aborted,
+        })
     }
 
     fn unneeded(&self, header: &BatchHeader, batch: &[u8]) -> Result<Compacted, RecordError> {
@@ -111,7 +132,7 @@ impl Filter<'_> {
     }
 
     /// The last batch of a live producer says which sequence comes next, so that its header stays.
-    pub fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
+    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = self.round.producers.get(&header.producer_id);
         // A snapshot does not say where the last marker of a producer is, so any of its markers may be the last.
         let is_last =

@@ -22,6 +22,8 @@ mod model_tests;
 #[cfg(test)]
 mod rule_tests;
 #[cfg(test)]
+mod snapshot_tests;
+#[cfg(test)]
 mod swap_tests;
 #[cfg(test)]
 mod test_log;

@@ -71,7 +71,10 @@ impl Model {
 fn run(seed: u64) {
     let mut random = Random(seed);
     let mut log = TestLog::new(600 + 200 * (seed % 5));
-    log.producers = None;
+    // In every other history the cleaner takes all producers for expired.
+    if seed.is_multiple_of(2) {
+        log.producers = None;
+    }
     let mut model = Model::default();
     for step in 0..STEPS {
         let what = format!("seed {seed}, step {step}");

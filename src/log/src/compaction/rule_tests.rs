@@ -168,6 +168,19 @@ fn a_committed_transaction_keeps_its_marker_while_it_has_records() {
 }
 
 #[test]
+fn a_marker_and_a_record_with_the_same_key_do_not_replace_each_other() {
+    // Version 0, type 1.
+    const KEY_OF_COMMIT: &str = "\0\0\0\x01";
+    let mut log = TestLog::new(LARGE);
+    for key in ["a", KEY_OF_COMMIT] {
+        log.transact(7, &[(key, Some("1"))]);
+        log.end(7, TransactionResult::Commit);
+    }
+    log.roll_and_clean();
+    assert_eq!(shape(&log), [0, 1, 2, 3].map(|offset| (offset, 1, None)));
+}
+
+#[test]
 fn the_last_batch_of_a_live_producer_and_the_end_of_the_range_stay_as_headers() {
     let mut log = TestLog::new(LARGE);
     log.produce(5, &[("a", Some("1"))]);

@@ -62,6 +62,8 @@ impl PartitionLog {
         self.high_watermark = offset;
         self.epochs = Arc::new(lineage);
         self.producers = producers;
+        // An earlier marker of the same producer would end such a transaction in place of its own.
+        self.producers.forget_transactions_from(offset);
         let snapshot = file_name(&self.directory, offset, "snapshot");
         self.producers
             .write_snapshot(&snapshot)
@@ -112,6 +114,9 @@ impl PartitionLog {
         let segments = &view.segments;
         let active = segments.last().expect("a log has at least one segment");
         relocation.copy_companions(active, view.log_end_offset)?;
+        if let Some(first) = segments.first() {
+            relocation.copy_snapshot(first, first.base_offset)?;
+        }
         let known: BTreeSet<Offset> = segments.iter().map(|s| s.base_offset).collect();
         // Segments that retention deleted during the copy must not come back, and the copy may have them in part only.
         for gone in relocation
@@ -176,10 +181,11 @@ impl PartitionLog {
         Ok(moved)
     }
 
-    /// Takes over the epochs and producers of `from`, the same log in another directory.
+    /// Takes over the epochs, producers and verifications of `from`, the same log in another directory.
     fn adopt(&mut self, from: &Self) {
         self.epochs = from.epochs.clone();
         self.producers = from.producers.clone();
+        self.verifications = from.verifications.clone();
         self.cuts = from.cuts;
     }
 }

@@ -110,6 +110,16 @@ impl ProducerState {
         self.producers.contains_key(&producer_id)
     }
 
+    /// Forgets the open transactions that begin at `offset` or later.
+    pub(crate) fn forget_transactions_from(&mut self, offset: Offset) {
+        for producer in self.producers.values_mut() {
+            producer
+                .current_transaction_first_offset
+                .take_if(|first| *first >= offset);
+        }
+        self.find_open_transactions();
+    }
+
     /// Derives the open transactions from the producers.
     pub(super) fn find_open_transactions(&mut self) {
         let open = self.producers.iter().filter_map(|(id, producer)| {
