@@ -22,10 +22,10 @@ use crate::index::{
 use crate::segment::{Segment, TIME_INDEX, TRANSACTION_INDEX};
 use crate::transaction_index::{AbortedTransaction, encode_transaction_index};
 
-const LOG_BUFFER_BYTES: usize = 1 << 20;
+const LOG_BUFFER_BYTES: usize = 256 << 10;
 const INDEX_BUFFER_BYTES: usize = 16 << 10;
 /// A file is flushed each time that it has grown by so much, because the flushes of producers wait for this one.
-const FLUSHED_BYTES: u64 = 1 << 20;
+const FLUSHED_BYTES: u64 = 256 << 10;
 /// The disk is left to others for so many times as long as a flush took, at most [`LONGEST_PAUSE`].
 const SHARE_OF_OTHERS: u32 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
