@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::cluster::Cluster;
+use crate::direct::Direct;
 use crate::disks::DiskFault;
 use crate::history::PROBED;
 use crate::measures::{begin_probing, print_times};
@@ -46,9 +48,37 @@ pub async fn run(options: &Options, named: &[Nemesis], count: usize) -> Result<(
         let gap = history.notes.gap_since(PROBE, struck).as_millis();
         println!("  {fault:?}: leader {leader}: {gap} ms");
         gaps.push(gap);
+        if fault == DiskFault::Full {
+            create_on_full_disk(&history.cluster, &format!("new-{number}")).await?;
+        }
         history.cluster.heal_disk(leader, fault)?;
     }
     println!("the disk of a leader fails, {count} times:");
     print_times("longest pause of its partition", gaps);
     history.end().await.map(|_| ())
+}
+
+/// Creates a topic of which the full disk cannot take all replicas. They must get in sync without a restart, like all others.
+async fn create_on_full_disk(cluster: &Cluster, topic: &str) -> Result<(), String> {
+    // A full ext4 still has some blocks for directories.
+    const PARTITIONS: i32 = 50;
+    let (mut direct, began) = (Direct::new(cluster.addresses()), Instant::now());
+    while began.elapsed() < RECOVERY {
+        if direct.create_topic(topic, PARTITIONS, &[]).await.is_ok() {
+            let topics = cluster
+                .metadata()
+                .await
+                .into_iter()
+                .flat_map(|all| all.topics);
+            let own = topics.filter(|t| t.name.as_ref().is_some_and(|name| name.as_str() == topic));
+            if own
+                .flat_map(|t| t.partitions)
+                .any(|p| !p.offline_replicas.is_empty())
+            {
+                return Ok(());
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Err(format!("{topic} has no offline replica after {RECOVERY:?}"))
 }

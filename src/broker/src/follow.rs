@@ -15,6 +15,9 @@ use tokio_util::sync::CancellationToken;
 use crate::context::BrokerContext;
 use crate::quotas::QuotaWindows;
 
+/// Between attempts to create a replica that found no space.
+const CREATION_RETRY: Duration = Duration::from_secs(1);
+
 /// Applies every image as it comes.
 pub(crate) async fn follow(context: Arc<BrokerContext>, stop: CancellationToken) {
     let mut images = context.quorum.subscribe();
@@ -32,6 +35,7 @@ pub(crate) async fn follow(context: Arc<BrokerContext>, stop: CancellationToken)
         tokio::select! {
             () = stop.cancelled() => return,
             changed = images.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(CREATION_RETRY), if context.partitions.has_postponed() => {}
         }
     }
 }

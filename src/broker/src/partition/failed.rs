@@ -1,7 +1,11 @@
 //! Replicas that failed to open. Such a replica stays offline until the next start: if it were opened again with other
 //! offsets, its log could be truncated below acknowledged records. Its directory and its checkpoints stay as they are.
+//!
+//! A new replica that found no space or no descriptor has no log to lose. Its creation is postponed, and tried with each image.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
+use std::sync::{MutexGuard, PoisonError};
 
 use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
@@ -18,8 +22,20 @@ pub(super) struct FailedReplica {
 
 impl PartitionManager {
     pub(super) fn fail(&self, id: TopicIdPartition, replica: FailedReplica) {
+        self.postponed().remove(&id);
         let mut failed = self.failed.lock().expect("no holder panics");
         failed.insert(id, replica);
+    }
+
+    pub(super) fn postponed(&self) -> MutexGuard<'_, HashSet<TopicIdPartition>> {
+        self.postponed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the current image should be applied again in a while.
+    pub fn has_postponed(&self) -> bool {
+        !self.postponed().is_empty()
     }
 
     pub(super) fn has_failed(&self, id: &TopicIdPartition) -> bool {
@@ -29,9 +45,10 @@ impl PartitionManager {
             .contains_key(id)
     }
 
-    /// How many replicas failed to open.
+    /// How many replicas failed to open, or wait to be created.
     pub fn failed_count(&self) -> usize {
-        self.failed.lock().expect("no holder panics").len()
+        let postponed = self.postponed().len();
+        postponed + self.failed.lock().expect("no holder panics").len()
     }
 
     /// The directories of failed replicas, with the indexes of their log directories.
@@ -49,6 +66,7 @@ impl PartitionManager {
             let state = image.partition(*id);
             state.is_some_and(|s| s.replicas.contains(&self.node_id))
         };
+        self.postponed().retain(wanted);
         failed.retain(|id, replica| {
             if wanted(id) {
                 return true;

@@ -39,6 +39,14 @@ fn fault_of(error: &io::Error) -> Fault {
     }
 }
 
+/// Whether the same operation may succeed later, with more space, descriptors or memory.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+    )
+}
+
 /// The standing of all log directories of a broker, by their indexes.
 #[derive(Debug)]
 pub struct Health {

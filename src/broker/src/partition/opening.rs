@@ -14,6 +14,7 @@ use strandline_types::{Offset, TopicId, TopicIdPartition, TopicPartition};
 use super::checkpoints::DirectoryCheckpoints;
 use super::failed::FailedReplica;
 use super::handle::Partition;
+use super::health::is_shortage;
 use super::owned::OwnedPartition;
 use super::shard::ShardMessage;
 use super::table::PartitionManager;
@@ -29,6 +30,15 @@ pub(super) struct ToOpen {
     pub options: OpenOptions,
     /// Up to where the log cleaner has come.
     pub cleaned_offset: Option<Offset>,
+}
+
+impl ToOpen {
+    fn id(&self) -> TopicIdPartition {
+        TopicIdPartition {
+            topic_id: self.topic_id,
+            partition: self.topic_partition.partition,
+        }
+    }
 }
 
 struct Opened {
@@ -58,7 +68,9 @@ impl PartitionManager {
             let mut claimed = self.claimed.lock().expect("no holder panics");
             claimed.to_open.remove(&id)
         };
-        if found.is_none() && state.offline_replicas.contains(&self.node_id) {
+        let is_missed =
+            state.offline_replicas.contains(&self.node_id) && !self.postponed().contains(&id);
+        if found.is_none() && is_missed {
             tracing::error!(partition = %topic_partition, "the replica lies in a log directory that is not here; it is offline until that is in log.dirs again, or replaced by a new one");
             let directories = Vec::new();
             self.fail(
@@ -137,6 +149,7 @@ impl PartitionManager {
         let opened = opening.await.expect("opening logs does not panic");
         let mut partitions = Vec::with_capacity(opened.len());
         for Opened { wanted, log } in opened {
+            self.postponed().remove(&wanted.id());
             let key = self.next_key.fetch_add(1, Ordering::Relaxed);
             let owner = self.shards.owner_of(key);
             let partition = Arc::new(Partition::new(
@@ -190,7 +203,7 @@ impl PartitionManager {
         for wanted in to_open {
             let is_new = wanted.path.is_none();
             match &forgotten {
-                Err(error) if is_new => self.fail_to_open(&wanted, error),
+                Err(error) if is_new => self.fail_to_create(&wanted, error),
                 _ => by_directory[wanted.log_dir].push(wanted),
             }
         }
@@ -249,26 +262,35 @@ impl PartitionManager {
     }
 
     fn open_one(&self, mut wanted: ToOpen) -> Option<Opened> {
-        match self.try_open(&mut wanted) {
-            Ok(log) => Some(Opened { wanted, log }),
-            Err(error) => {
-                self.log_dirs.health.report(&error);
-                self.fail_to_open(&wanted, &error);
-                None
-            }
+        let is_new = wanted.path.is_none();
+        let error = match self.try_open(&mut wanted) {
+            Ok(log) => return Some(Opened { wanted, log }),
+            Err(error) => error,
+        };
+        self.log_dirs.health.report(&error);
+        match &error {
+            LogError::Io { source, .. } if is_new => self.fail_to_create(&wanted, source),
+            _ => self.fail_to_open(&wanted, &error),
+        }
+        None
+    }
+
+    /// Postpones a new replica after a shortage, unless its directory stays in the way of the next attempt.
+    fn fail_to_create(&self, wanted: &ToOpen, error: &std::io::Error) {
+        let is_removed = |path| std::fs::remove_dir_all(path).is_ok();
+        if !(is_shortage(error) && wanted.path.as_ref().is_none_or(is_removed)) {
+            self.fail_to_open(wanted, error);
+        } else if self.postponed().insert(wanted.id()) {
+            tracing::error!(partition = %wanted.topic_partition, %error, "the replica cannot be created; it is offline until it can");
         }
     }
 
     fn fail_to_open(&self, wanted: &ToOpen, error: &dyn std::fmt::Display) {
         let partition = &wanted.topic_partition;
         tracing::error!(%partition, %error, "the log cannot be opened; the replica is offline until the next start");
-        let id = TopicIdPartition {
-            topic_id: wanted.topic_id,
-            partition: partition.partition,
-        };
         let path = wanted.path.clone();
         self.fail(
-            id,
+            wanted.id(),
             FailedReplica {
                 topic_partition: partition.clone(),
                 directories: path.into_iter().map(|p| (wanted.log_dir, p)).collect(),

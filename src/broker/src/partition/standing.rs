@@ -12,7 +12,7 @@ pub enum Standing {
     Well,
     /// Nothing can be appended until there is room.
     Full,
-    /// The replica cannot be read or written until the next start.
+    /// The replica cannot be read or written: its log has failed, or is not created yet.
     Offline,
 }
 

@@ -45,6 +45,8 @@ pub struct PartitionManager {
     pub(super) claimed: Mutex<Claimed>,
     /// Replicas that failed to open.
     pub(super) failed: Mutex<HashMap<TopicIdPartition, FailedReplica>>,
+    /// New replicas that could not be created yet.
+    pub(super) postponed: Mutex<HashSet<TopicIdPartition>>,
     pub(super) removals: Removals,
     /// Where replicas that are not here yet were asked to be.
     pub(super) preferred: Mutex<HashMap<TopicPartition, usize>>,
@@ -97,6 +99,7 @@ impl PartitionManager {
             unclaimed: Mutex::new(unclaimed),
             claimed: Mutex::default(),
             failed: Mutex::default(),
+            postponed: Mutex::default(),
             removals,
             preferred: Mutex::default(),
             moves: Semaphore::new(1),
@@ -169,6 +172,7 @@ impl PartitionManager {
             self.close_all(gone).await;
         }
         self.free_names(&image).await;
+        let incomplete: HashSet<_> = self.postponed().iter().map(|id| id.topic_id).collect();
         let mut to_open = Vec::new();
         let mut to_assign = Vec::new();
         for topic in image.topics() {
@@ -177,7 +181,7 @@ impl PartitionManager {
             let reconfigured =
                 defaults_changed || old_configs != Some(image.topic_configs(&topic.name));
             let same = old_topic.is_some_and(|old| Arc::ptr_eq(old, topic));
-            if same && !brokers_changed && !reconfigured {
+            if same && !brokers_changed && !reconfigured && !incomplete.contains(&topic.id) {
                 continue;
             }
             let mut config = None;
