@@ -24,6 +24,7 @@ suite_smoke() {
             launch smoke-$name jvm -cp "$CACHE/streams/*" org.apache.kafka.streams.tests.StreamsSmokeTest "$WORK/smoke-$name.properties" process
             check "smoke: instance $name runs" wait_for grep -q -- '-> RUNNING' "$WORK/smoke-$name.log"
         done
+        wait_for midnight_is_far
         launch smoke-driver jvm -cp "$CACHE/streams/*" "$HERE/ecosystem/Smoke.java" "$BOOTSTRAP" $guarantee "$WORK/smoke-idle"
         check "smoke: records are processed" wait_for reaches "$BOOTSTRAP" echo 500
         check "smoke: kill -9 of node 2" not stop_node 2 KILL
@@ -42,6 +43,11 @@ suite_smoke() {
         done
         rm -rf "$WORK"/node? "$WORK"/smoke-*
     done
+}
+
+# The application aggregates by windows of days, and the driver expects one window. A run over midnight fails, on Kafka too.
+midnight_is_far() {
+    [ $((EPOCHSECONDS % 86400)) -lt $((86400 - 400)) ]
 }
 
 # The input is consumed, and no position moves for five commit intervals.
@@ -82,8 +88,8 @@ strandline.remote.store.create.bucket=true"
     check "words: two instances run" wait_for both_run
     check "words: the changelog has small segments" "$tools/kafka-configs.sh" "${at[@]}" --alter --entity-type topics --entity-name words-totals-changelog \
         --add-config segment.bytes=1048576,min.cleanable.dirty.ratio=0.1
-    for node in 2 3 1; do
-        check "words: they count" wait_for counts_more_than "$(counted_lines)"
+    for node in 1 2 3; do
+        check "words: $node of 6 parts are counted" wait_for counts_more_than $((lines * node / 6))
         check "words: kill -9 of node $node" not stop_node $node KILL
         check "words: they count on" wait_for counts_more_than "$(counted_lines)"
         start_node $node

@@ -22,10 +22,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"
     transactions_are_shown
     check "transactions: the clients of Python are installed" install_python_clients
     check "transactions: confluent-kafka-python and librdkafka" values env PYTHONPATH="$HERE/newest" "$CACHE/python-newest/bin/python" "$HERE/transactions/confluent.py" "$BOOTSTRAP"
-    if is_named transactions; then
-        transactions_by_tools
-        transactions_that_hang
-    fi
+    is_named transactions && transactions_by_tools
     for node in 1 2 3; do
         check "transactions: node $node stops when it is asked to" stop_node $node
     done
@@ -179,8 +176,12 @@ transactions_by_tools() {
 }
 
 # A transaction that no coordinator knows holds back every committed reader, until it is found and aborted.
-transactions_that_hang() {
-    local at=(--bootstrap-server "$BOOTSTRAP") hanging
+suite_hanging() {
+    local at hanging node NODE_PROPERTIES=transaction.max.timeout.ms=1000
+    echo "--- a transaction that hangs"
+    start_cluster || { tail -n 5 "$WORK"/node*.log; return 1; }
+    "$STRANDLINE" tools install "$WORK/tools" >/dev/null
+    at=(--bootstrap-server "$BOOTSTRAP")
     hanging=($T.TransactionsCommand "${at[@]}" find-hanging --topic hanging --max-transaction-timeout 0)
     check "transactions: a topic, hanging" "$WORK/tools/kafka-topics.sh" "${at[@]}" --create --topic hanging --replica-assignment 1:2:3
     # With verification, KIP-890, no transaction can hang.
@@ -192,9 +193,21 @@ transactions_that_hang() {
     check "a later record is held back" [ -z "$(committed_values hanging 0)" ]
     check "transactions find-hanging finds it" expect '^hanging 0 [0-9]+ 0 -1 0 ' spaced kafka "${hanging[@]}"
     check "our tool finds it, too" expect '^hanging 0 [0-9]+ 0 -1 0 ' spaced "$WORK/tools/kafka-transactions.sh" "${hanging[@]:1}"
+    check "the transaction is not late yet" late_partitions_are 0
+    # Kafka's margin is five minutes.
+    WAIT_SECONDS=360 check "the metric of late transactions shows it" wait_for late_partitions_are 1
     check "transactions abort ends it" kafka $T.TransactionsCommand "${at[@]}" abort --topic hanging --partition 0 --start-offset 0
     check "transactions find-hanging finds none" lacks '^hanging ' spaced kafka "${hanging[@]}"
     check "the later record is there" [ "$(committed_values hanging 0)" = later ]
+    check "no transaction is late any more" late_partitions_are 0
+    for node in 1 2 3; do
+        check "hanging: node $node stops when it is asked to" stop_node $node
+    done
+    rm -rf "$WORK"/node?
+}
+
+late_partitions_are() {
+    expect "^kafka_server_replicamanager_partitionswithlatetransactionscount $1\$" curl -s "http://127.0.0.1:${HTTP_PORTS[1]}/metrics"
 }
 
 # files DIRECTORY PATTERN: files of node 1 that are not empty, with commas between them.
