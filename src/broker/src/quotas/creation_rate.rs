@@ -3,8 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::QuotaWindows;
 use super::account::Account;
+use super::{QuotaWindows, full_windows};
 
 #[derive(Default)]
 pub struct CreationRate(Mutex<Option<Account>>);
@@ -14,7 +14,7 @@ impl CreationRate {
     /// can undo a rate of 0.
     pub fn charge(&self, rate: f64, windows: &QuotaWindows) -> Duration {
         let (sample, samples) = windows.clients;
-        let (window, now) = (sample * samples.saturating_sub(1).max(1), Instant::now());
+        let (window, now) = (full_windows(sample, samples), Instant::now());
         let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let account = account.get_or_insert_with(|| Account::new(rate, window, now));
         account.settle(rate, window, now);

@@ -33,6 +33,11 @@ pub struct QuotaWindows {
     pub mutations: (Duration, u32),
 }
 
+/// The time of all windows but the one that is being filled.
+fn full_windows(sample: Duration, samples: u32) -> Duration {
+    sample * samples.saturating_sub(1).max(1)
+}
+
 /// The client that uses something.
 #[derive(Clone, Copy, Debug)]
 pub struct Spender<'a> {
@@ -130,7 +135,7 @@ impl ClientQuotas {
         let charge = Charge {
             amount: amount as f64,
             rate: rate * kind.per_unit(),
-            window: sample * samples.saturating_sub(1).max(1),
+            window: full_windows(sample, samples),
             longest_wait: sample * samples,
         };
         self.accounts.charge(kind, owner, charge, Instant::now())
