@@ -331,4 +331,26 @@ impl TestCluster {
         })
         .await
     }
+
+    /// Creates a topic of one partition on three brokers; returns its leader when all replicas are in sync.
+    pub async fn create_in_sync(&self, topic: &str, configs: &[(&str, &str)]) -> i32 {
+        let mut client = self.client(self.any()).await;
+        client.create_topic(topic, 1, configs).await.unwrap();
+        self.wait_until_in_sync(topic).await
+    }
+
+    /// Waits for three replicas in sync; returns the leader.
+    pub async fn wait_until_in_sync(&self, topic: &str) -> i32 {
+        let whole = self.wait_for(topic, "all are in sync", |p| p.isr.len() == 3);
+        whole.await.leader
+    }
+
+    /// Stops all brokers but one, and waits until that one leads. For clusters whose controllers run apart.
+    pub async fn stop_all_but(&mut self, id: i32, topic: &str) {
+        for other in self.ids().into_iter().filter(|other| *other != id) {
+            self.stop(other).await;
+        }
+        self.wait_for(topic, "the last broker leads", |p| p.leader == id)
+            .await;
+    }
 }

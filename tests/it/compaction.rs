@@ -240,16 +240,11 @@ async fn a_coordinator_starts_from_its_compacted_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_was_away_shows_no_history_with_a_gap() {
     let mut cluster = TestCluster::start_apart(3, &[OFTEN]).await;
-    let mut client = cluster.client(1).await;
-    client.create_topic("t", 1, &EAGER).await.unwrap();
-    let all = cluster.wait_for("t", "all are in sync", |p| p.isr.len() == 3);
-    let leader = all.await.leader;
+    let leader = cluster.create_in_sync("t", &EAGER).await;
     let away = leader % 3 + 1;
     let mut client = cluster.client(leader).await;
     write(&mut client, "t", 20).await;
-    cluster
-        .wait_for("t", "all are in sync", |p| p.isr.len() == 3)
-        .await;
+    cluster.wait_until_in_sync("t").await;
     cluster.stop(away).await;
     write(&mut client, "t", 300).await;
     let shared = tokio::sync::Mutex::new(client);
@@ -261,16 +256,9 @@ async fn a_replica_that_was_away_shows_no_history_with_a_gap() {
     // From now on the replica cleans its log only to get in sync.
     cluster.set_properties(away, &[("log.cleaner.backoff.ms", "3600000")]);
     cluster.resume(away).await;
-    cluster
-        .wait_for("t", "all are in sync again", |p| p.isr.len() == 3)
-        .await;
+    cluster.wait_until_in_sync("t").await;
     let expected = write(&mut *shared.lock().await, "t", 5).await;
-    for other in cluster.ids().into_iter().filter(|id| *id != away) {
-        cluster.stop(other).await;
-    }
-    cluster
-        .wait_for("t", "the replica leads", |p| p.leader == away)
-        .await;
+    cluster.stop_all_but(away, "t").await;
     let mut client = cluster.client(away).await;
     for (key, values) in read_histories(&mut client, "t").await {
         assert_eq!(values.last(), expected.get(&key), "{key:?}");

@@ -1,16 +1,15 @@
-//! The log cleaner of a running broker at its limits: large keys, a rate, a full disk, a replica that is away, retention beside it.
+//! The log cleaner of a running broker at its limits: large keys, many keys, a rate, a full disk, retention beside it.
 
 use std::time::{Duration, Instant};
 
-use strandline_tests::TestCluster;
-
 use super::cluster::set_configs;
-use super::compaction::{EAGER, OFTEN, read_keys, write};
+use super::compaction::{EAGER, OFTEN, read_keys};
 use super::monitoring::sample;
 use super::*;
 
 /// Every record is overdue at once, so the active segment is rolled and cleaned.
 const AT_ONCE: (&str, &str) = ("max.compaction.lag.ms", "1");
+pub(super) const ROUNDS: &str = "strandline_log_cleaner_rounds_total";
 const CLEANED_BYTES: &str = "strandline_log_cleaner_bytes_total";
 
 async fn expect_records(address: &str, topic: &str, wanted: usize) {
@@ -21,7 +20,7 @@ async fn expect_records(address: &str, topic: &str, wanted: usize) {
     .await;
 }
 
-async fn put(client: &mut Client, topic: &str, key: &Bytes, value: Option<Bytes>) {
+pub(super) async fn put(client: &mut Client, topic: &str, key: &Bytes, value: Option<Bytes>) {
     let record = RecordToWrite {
         timestamp: timestamp(0),
         key: Some(key.clone()),
@@ -34,7 +33,7 @@ async fn put(client: &mut Client, topic: &str, key: &Bytes, value: Option<Bytes>
         .unwrap();
 }
 
-async fn set(broker: &TestBroker, kind: i8, name: &str, keys: &[(&str, &str)]) {
+pub(super) async fn set(broker: &TestBroker, kind: i8, name: &str, keys: &[(&str, &str)]) {
     let mut connection = Connection::open(&broker.address()).await.unwrap();
     set_configs(&mut connection, kind, name, keys).await;
 }
@@ -157,45 +156,28 @@ async fn retention_deletes_from_a_compacted_log_only_under_both_policies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tombstone_waits_for_a_replica_that_is_away_so_its_value_does_not_come_back() {
-    let mut cluster = TestCluster::start_apart(3, &[OFTEN]).await;
-    let configs = [EAGER[0], EAGER[1], EAGER[2], ("delete.retention.ms", "0")];
-    cluster
-        .client(1)
-        .await
-        .create_topic("t", 1, &configs)
-        .await
-        .unwrap();
-    let leader = cluster
-        .wait_for("t", "all are in sync", |p| p.isr.len() == 3)
-        .await
-        .leader;
-    let (away, key) = (leader % 3 + 1, Bytes::from("deleted"));
-    let mut client = cluster.client(leader).await;
-    put(&mut client, "t", &key, Some("value".into())).await;
-    cluster.stop(away).await;
-    put(&mut client, "t", &key, None).await;
-    // The first round stamps the tombstone, and the second one would remove it.
-    eventually("three rounds have passed", || async {
-        write(&mut cluster.client(leader).await, "t", 50).await;
-        let page = cluster.http_get(leader, "/metrics").await;
-        (sample(&page, "strandline_log_cleaner_rounds_total") >= 3).then_some(())
-    })
-    .await;
-    assert_eq!(read_keys(&mut client, "t").await.0.get(&key), Some(&None));
-    cluster.resume(away).await;
-    eventually("the tombstone is gone", || async {
-        let mut client = cluster.client(leader).await;
-        write(&mut client, "t", 50).await;
-        (!read_keys(&mut client, "t").await.0.contains_key(&key)).then_some(())
-    })
-    .await;
-    for other in cluster.ids().into_iter().filter(|id| *id != away) {
-        cluster.stop(other).await;
+async fn keys_that_do_not_fit_into_the_memory_take_several_rounds() {
+    const KEYS: usize = 20_000;
+    let broker = TestBroker::start(&[OFTEN, ("log.cleaner.dedupe.buffer.size", "65536")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await.unwrap();
+    for value in ["old", "new"] {
+        let records = (0..KEYS).map(|key| RecordToWrite {
+            key: Some(value_of(key, 8)),
+            ..super::transactions::record(value)
+        });
+        let records: Vec<_> = records.collect();
+        for batch in records.chunks(1000) {
+            client
+                .produce("t", 0, Compression::None, batch)
+                .await
+                .unwrap();
+        }
     }
-    cluster
-        .wait_for("t", "the replica leads", |p| p.leader == away)
-        .await;
-    let (mut found, _) = read_keys(&mut cluster.client(away).await, "t").await;
-    assert_eq!(found.remove(&key).flatten(), None);
+    set(&broker, 2, "t", &[EAGER[0], AT_ONCE]).await;
+    expect_records(&broker.address(), "t", KEYS).await;
+    let (found, _) = read_keys(&mut client, "t").await;
+    assert!(found.into_values().all(|value| value.unwrap() == "new"));
+    // The hash of a key takes 16 bytes.
+    assert!(sample(&broker.http_get("/metrics").await, ROUNDS) >= 9);
 }

@@ -11,6 +11,7 @@ mod cluster;
 mod cold_lineage;
 mod cold_owner;
 mod cold_side_objects;
+mod compacted_transactions;
 mod compaction;
 mod compaction_settings;
 mod containers;
@@ -51,7 +52,9 @@ mod store_proofs;
 mod tier_by_default;
 mod tiers;
 mod time_look_ups;
+mod tombstones;
 mod tools;
+mod transaction_answers;
 mod transactions;
 
 use std::path::Path;

@@ -17,7 +17,7 @@ pub(super) async fn open_transaction(bootstrap: &str) -> Producer {
     own
 }
 
-fn batch(producer_id: i64, epoch: i16, sequence: i32) -> BatchBuilder {
+pub(super) fn batch(producer_id: i64, epoch: i16, sequence: i32) -> BatchBuilder {
     let mut batch = BatchBuilder::new(Compression::None);
     (batch.producer_id, batch.producer_epoch, batch.base_sequence) = (producer_id, epoch, sequence);
     batch.is_transactional = true;
@@ -138,16 +138,7 @@ async fn the_last_stable_offset_is_never_below_the_start_of_the_log() {
 async fn an_aborted_record_in_the_cold_tier_with_a_hot_marker_stays_hidden_on_a_new_replica() {
     let tier = SharedTier::default();
     let mut cluster = TestCluster::start_apart(3, &tier.properties(&[])).await;
-    cluster
-        .client(1)
-        .await
-        .create_topic("t", 1, &TIERED)
-        .await
-        .unwrap();
-    let leader = cluster
-        .wait_for("t", "all are in sync", |p| p.isr.len() == 3)
-        .await
-        .leader;
+    let leader = cluster.create_in_sync("t", &TIERED).await;
     let (new, mut client) = (leader % 3 + 1, cluster.client(leader).await);
     let own = open_transaction(&cluster.bootstrap()).await;
     let expected = produce(&mut client, "t", 500, 200).await;
@@ -162,15 +153,8 @@ async fn an_aborted_record_in_the_cold_tier_with_a_hot_marker_stays_hidden_on_a_
     cluster.stop(new).await;
     cluster.replace_disk(new);
     cluster.resume(new).await;
-    cluster
-        .wait_for("t", "all are in sync again", |p| p.isr.len() == 3)
-        .await;
-    for other in cluster.ids().into_iter().filter(|id| *id != new) {
-        cluster.stop(other).await;
-    }
-    cluster
-        .wait_for("t", "the new replica leads", |p| p.leader == new)
-        .await;
+    cluster.wait_until_in_sync("t").await;
+    cluster.stop_all_but(new, "t").await;
     let address = cluster.address(new);
     decided(&address, "t", 0).await;
     let found = eventually("all records are read", || async {

@@ -38,6 +38,57 @@ pub(super) async fn producer(bootstrap: &str, id: &str, version: Option<i16>) ->
     producer
 }
 
+/// Adds a group's position in partition 0 of `t` to the open transaction.
+pub(super) async fn send_position(producer: &Producer, group: &str, offset: i64) {
+    let group = GroupMetadata {
+        group_id: group.to_owned(),
+        generation: -1,
+        member_id: String::new(),
+        instance_id: None,
+    };
+    let committed = CommittedOffset {
+        offset,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    let positions = vec![(("t".into(), 0), committed)];
+    producer
+        .send_offsets_to_transaction(positions, group)
+        .await
+        .unwrap();
+}
+
+/// A group's position in partition 0 of `t` for a consumer with `require_stable`, or the error code.
+pub(super) async fn stable_position(address: &str, group: &str) -> Result<i64, i16> {
+    let topic = m::offset_fetch_request::OffsetFetchRequestTopic::default()
+        .with_name(strandline_tests::topic_name("t"))
+        .with_partition_indexes(vec![0]);
+    let request = m::OffsetFetchRequest::default()
+        .with_group_id(m::GroupId(strandline_wire::text(group)))
+        .with_topics(Some(vec![topic]))
+        .with_require_stable(true);
+    let mut connection = Connection::open(address).await.unwrap();
+    let answer: m::OffsetFetchResponse = connection
+        .call(ApiKey::OffsetFetch, 7, &request)
+        .await
+        .unwrap();
+    if answer.error_code != 0 {
+        return Err(answer.error_code);
+    }
+    let found = &answer.topics[0].partitions[0];
+    (found.error_code == 0)
+        .then_some(found.committed_offset)
+        .ok_or(found.error_code)
+}
+
+/// Waits until no transaction holds a position of the group; returns the position.
+pub(super) async fn settled_position(address: &str, group: &str) -> i64 {
+    eventually("the position is stable", || async {
+        stable_position(address, group).await.ok()
+    })
+    .await
+}
+
 /// The values of a partition that a `read_committed` consumer sees, up to the last stable offset.
 pub(super) async fn committed_values(bootstrap: &str, topic: &str, partition: i32) -> Vec<String> {
     values(bootstrap, topic, partition, true).await
@@ -197,20 +248,6 @@ async fn positions_take_effect_with_their_transaction() {
     client.create_topic("t", 1, &[]).await.unwrap();
     let bootstrap = broker.address();
     let own = Cluster::new(&bootstrap, ClientOptions::default());
-    let group = || GroupMetadata {
-        group_id: "g".to_owned(),
-        generation: -1,
-        member_id: String::new(),
-        instance_id: None,
-    };
-    let position = |offset| {
-        let committed = CommittedOffset {
-            offset,
-            leader_epoch: -1,
-            metadata: String::new(),
-        };
-        vec![((Arc::<str>::from("t"), 0), committed)]
-    };
     let found = async || {
         let all = strandline_client::committed(&own, "g", None).await.unwrap();
         let all: BTreeMap<_, _> = all.into_iter().collect();
@@ -223,8 +260,7 @@ async fn positions_take_effect_with_their_transaction() {
             let before = found().await;
             producer.begin_transaction().unwrap();
             producer.send("t", Some(0), &record("v"), 0).await.unwrap();
-            let sent = producer.send_offsets_to_transaction(position(offset), group());
-            sent.await.unwrap();
+            send_position(&producer, "g", offset).await;
             assert_eq!(found().await, before, "the transaction is open");
             if commits {
                 producer.commit_transaction().await.unwrap();
@@ -247,9 +283,39 @@ async fn positions_take_effect_with_their_transaction() {
     broker.stop().await;
 }
 
+/// KAFKA-14505: the order of the records counts, not the order in which they take effect.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_position_of_a_transaction_does_not_replace_one_that_was_written_later() {
+    let mut broker = TestBroker::start(&[]).await;
+    let address = broker.address();
+    broker
+        .client()
+        .await
+        .create_topic("t", 1, &[])
+        .await
+        .unwrap();
+    let producer = producer(&address, "x", None).await;
+    producer.begin_transaction().unwrap();
+    send_position(&producer, "g", 7).await;
+    let own = Cluster::new(&address, ClientOptions::default());
+    let later = [(("t".into(), 0), 3)].into();
+    strandline_client::commit_offsets(&own, "g", ("", -1), &later)
+        .await
+        .unwrap();
+    assert_eq!(
+        stable_position(&address, "g").await,
+        Err(ErrorCode::UnstableOffsetCommit.code())
+    );
+    producer.commit_transaction().await.unwrap();
+    assert_eq!(settled_position(&address, "g").await, 3);
+    broker.stop().await;
+    broker.resume().await;
+    assert_eq!(settled_position(&broker.address(), "g").await, 3);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_its_producer_leaves_is_aborted_when_its_time_is_up() {
-    let mut broker = TestBroker::start(&[]).await;
+    let mut broker = TestBroker::start(&[("offsets.topic.num.partitions", "1")]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();
     for version in [Some(0), None] {
@@ -257,17 +323,19 @@ async fn a_transaction_that_its_producer_leaves_is_aborted_when_its_time_is_up()
         let options = ProducerOptions {
             transactional_id: Some("x".to_owned()),
             transaction_version: version,
-            transaction_timeout_ms: 300,
+            transaction_timeout_ms: 3000,
             ..ProducerOptions::default()
         };
         let producer = Producer::new(own, options, |_| {});
         producer.init_transactions().await.unwrap();
         producer.begin_transaction().unwrap();
         producer.send("t", Some(0), &record("v"), 0).await.unwrap();
+        send_position(&producer, "g", 5).await;
         producer.flush().await;
         let (stable, end) = ends(&broker.address(), "t", 0).await;
         assert!(stable < end, "the transaction is open");
         decided(&broker.address(), "t", 0).await;
+        assert_eq!(settled_position(&broker.address(), "g").await, -1);
         let late = producer.commit_transaction().await;
         assert!(late.is_err(), "the producer is fenced");
     }

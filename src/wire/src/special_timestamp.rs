@@ -12,3 +12,5 @@ pub const EARLIEST_LOCAL: i64 = -4;
 pub const LATEST_TIERED: i64 = -5;
 /// The first record that is not in the cold tier yet (KIP-1023).
 pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The first record that the log cleaner of a replica has not reached. Followers answer, too. Unknown to Kafka (ADR 56).
+pub const FIRST_DIRTY: i64 = -1000;

@@ -14,14 +14,15 @@ use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 use strandline_wire::special_timestamp::{
-    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
+    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, FIRST_DIRTY, LATEST, LATEST_TIERED,
+    MAX_TIMESTAMP,
 };
 
 use super::Call;
 use super::by_timestamp::{Found, NOTHING, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
-use crate::partition::Partition;
+use crate::partition::{Partition, Reach};
 use crate::tier::last_copied_offset;
 
 const READ_COMMITTED: i8 = 1;
@@ -43,7 +44,11 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
         for asked in topic.partitions {
             let answer =
                 ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
-            let found = find_offset(call, &key, &asked, request.isolation_level).await;
+            let found = if asked.timestamp == FIRST_DIRTY && request.replica_id.0 >= 0 {
+                find_first_dirty(call, &topic.name, asked.partition_index)
+            } else {
+                find_offset(call, &key, &asked, request.isolation_level).await
+            };
             partitions.push(match found {
                 Ok((offset, timestamp, epoch)) => {
                     let answer = answer.with_offset(offset).with_timestamp(timestamp);
@@ -66,6 +71,17 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
         );
     }
     m::ListOffsetsResponse::default().with_topics(topics)
+}
+
+/// Answers the log cleaner of another replica.
+fn find_first_dirty(call: &Call, topic: &str, index: i32) -> Result<Found, ErrorCode> {
+    let partition = call
+        .context
+        .partitions
+        .get(topic, index)
+        .filter(|p| !p.is_offline());
+    let partition = partition.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    Ok((partition.cleaned.get(Reach::Whole).unwrap_or(0), -1, -1))
 }
 
 async fn find_offset(

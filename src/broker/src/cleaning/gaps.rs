@@ -3,14 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use strandline_log::{
-    Cleaner, CleaningPlan, CompactionRules, LogError, PartitionLog, plan_cleaning_below,
-};
+use strandline_log::{Cleaner, CleaningPlan, LogError, PartitionLog, plan_cleaning_below};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::round::{Outcome, clean, pace};
-use super::{copied_end, rules};
+use super::{Due, cleanable, rules};
 use crate::clock::now_ms;
 use crate::context::BrokerContext;
 use crate::partition::Partition;
@@ -44,7 +42,7 @@ impl Waiting {
 enum Step {
     /// Also where the rest lies in the cold tier, which has its own copies.
     HasNone,
-    Clean(CleaningPlan),
+    Clean(Due),
     /// A transaction is open as far as this replica knows. Its leader has cleaned behind it, so it is over.
     FetchFirst,
 }
@@ -61,26 +59,24 @@ pub(super) async fn close_gaps(
         let Ok(Ok(())) = sealing.await else {
             return;
         };
-        let copied_end = copied_end(&context.quorum.image(), &partition).unwrap_or(0);
-        let rules = rules(&partition.config());
         let looking = {
             let (context, partition, stop) = (context.clone(), partition.clone(), stop.clone());
             let threads = context.cleaning.threads.handle().clone();
-            threads.spawn_blocking(move || look(&context, &partition, copied_end, &rules, &stop))
+            threads.spawn_blocking(move || look(&context, partition, &stop))
         };
         let step = looking.await;
         if stop.is_cancelled() {
             return;
         }
-        let plan = match step {
-            Ok(Ok(Step::Clean(plan))) => plan,
+        let due = match step {
+            Ok(Ok(Step::Clean(due))) => due,
             Ok(Ok(Step::FetchFirst)) => return partition.gaps.close_after_next_fetch(),
             // With an error, the partition has gone, or its owner hears of the error when it reads the log itself.
             Ok(Ok(Step::HasNone) | Err(_)) | Err(_) => return partition.gaps.close(),
         };
         let cleaner = Cleaner::new(memory_bytes);
         let stop = stop.clone();
-        match clean(context, partition.clone(), cleaner, rules, plan, stop).await {
+        match clean(context, due, cleaner, stop).await {
             // The next look tells whether all gaps are closed.
             Outcome::Done | Outcome::Full => {}
             // The fetcher asks again.
@@ -92,24 +88,30 @@ pub(super) async fn close_gaps(
 
 fn look(
     context: &BrokerContext,
-    partition: &Partition,
-    copied_end: i64,
-    rules: &CompactionRules,
+    partition: Arc<Partition>,
     stop: &CancellationToken,
 ) -> Result<Step, LogError> {
+    let rules = rules(&partition.config());
+    let (reach, copied_end) = cleanable(&context.quorum.image(), &partition);
     let view = partition.view().behind_copies(copied_end)?;
-    let cleaned = partition.cleaned_offset();
+    let cleaned = partition.cleaned.get(reach);
     let mut pace = |bytes: u64| pace(context, stop, bytes);
     let Some(end_offset) = view.last_gap(cleaned.unwrap_or(0), &mut pace)? else {
         return Ok(Step::HasNone);
     };
-    let log = view.to_clean(cleaned, rules)?;
-    let plan = plan_cleaning_below(&log, rules, end_offset, now_ms());
+    let log = view.to_clean(cleaned, &rules)?;
+    let plan = plan_cleaning_below(&log, &rules, end_offset, now_ms());
     Ok(plan.map_or(Step::FetchFirst, |plan| {
-        Step::Clean(CleaningPlan {
-            // Not every replica has the records behind a tombstone: this one is not in sync.
+        // The replica waits, so the others are not asked how far they have cleaned.
+        let plan = CleaningPlan {
             removal_limit: 0,
             ..plan
+        };
+        Step::Clean(Due {
+            partition,
+            rules,
+            plan,
+            reach,
         })
     }))
 }

@@ -24,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 use crate::background_threads::BackgroundThreads;
 use crate::clock::now_ms;
 use crate::context::BrokerContext;
-use crate::partition::Partition;
+use crate::partition::{Partition, Reach};
 use crate::throttle::Throttle;
 use crate::tier::last_copied_offset;
 use gaps::{Waiting, close_gaps};
-use replicated::Replicated;
+use replicated::set_removal_limits;
 use round::{Outcome, clean};
 
 /// A log whose cleaning failed is tried again after this time.
@@ -128,7 +128,6 @@ impl Cleaning {
 
 /// Cleans logs until `stop`.
 pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
-    let mut replicated = Replicated::default();
     let cleaning = &context.cleaning;
     let mut next_look = Instant::now();
     loop {
@@ -148,7 +147,9 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
         let mut has_more = false;
         if is_on && threads > 0 {
             let due = if looks {
-                due(&context, &mut replicated).await
+                stop.run_until_cancelled(due(&context))
+                    .await
+                    .unwrap_or_default()
             } else {
                 Vec::new()
             };
@@ -168,9 +169,9 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
                             close_gaps(&context, partition, memory, stop).await;
                             false
                         }
-                        Work::Clean((partition, rules, plan)) => {
+                        Work::Clean(due) => {
                             let cleaner = Cleaner::new(memory);
-                            let round = clean(&context, partition, cleaner, rules, plan, stop);
+                            let round = clean(&context, due, cleaner, stop);
                             round.await == Outcome::Full
                         }
                     }
@@ -204,10 +205,17 @@ enum Work {
     Clean(Due),
 }
 
-type Due = (Arc<Partition>, CompactionRules, CleaningPlan);
+/// A round that is due.
+struct Due {
+    partition: Arc<Partition>,
+    rules: CompactionRules,
+    plan: CleaningPlan,
+    /// The plan begins where rounds of this reach have ended.
+    reach: Reach,
+}
 
 /// The logs that must be cleaned, the dirtiest first.
-async fn due(context: &BrokerContext, replicated: &mut Replicated) -> Vec<Due> {
+async fn due(context: &BrokerContext) -> Vec<Due> {
     let partitions = context.partitions.all().into_iter();
     let compacted: Vec<_> = partitions
         .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
@@ -215,48 +223,48 @@ async fn due(context: &BrokerContext, replicated: &mut Replicated) -> Vec<Due> {
         .filter(|p| !p.is_taking_over())
         .collect();
     let image = context.quorum.image();
-    replicated.look(&image, &compacted);
-    let limits = compacted.iter().map(|p| {
-        let copied_end = copied_end(&image, p).unwrap_or(0);
-        (copied_end, replicated.limit(p))
-    });
-    let limits: Vec<_> = limits.collect();
     let threads = context.cleaning.threads.handle();
     let looking = threads.spawn_blocking(move || {
         let now = now_ms();
-        let logs = compacted.into_iter().zip(limits);
-        let due = logs.filter_map(|(partition, (copied_end, removal_limit))| {
+        let due = compacted.into_iter().filter_map(|partition| {
             let rules = rules(&partition.config());
+            let (reach, copied_end) = cleanable(&image, &partition);
             // A log that cannot be read says so to its readers.
             let view = partition.view().behind_copies(copied_end).ok()?;
-            let log = view.to_clean(partition.cleaned_offset(), &rules).ok()?;
+            let log = view.to_clean(partition.cleaned.get(reach), &rules).ok()?;
             let plan = plan_cleaning(&log, &rules, now)?;
-            let plan = CleaningPlan {
-                removal_limit,
-                ..plan
-            };
-            Some((partition, rules, plan))
+            Some(Due {
+                partition,
+                rules,
+                plan,
+                reach,
+            })
         });
         due.collect::<Vec<Due>>()
     });
     let mut due = looking.await.unwrap_or_default();
-    due.retain(|(partition, _, _)| !context.cleaning.is_left_alone(partition));
-    due.sort_by(|a, b| b.2.dirty_ratio.total_cmp(&a.2.dirty_ratio));
-    let most = due.first().map_or(0.0, |(_, _, plan)| plan.dirty_ratio);
+    due.retain(|one| !context.cleaning.is_left_alone(&one.partition));
+    due.sort_by(|a, b| b.plan.dirty_ratio.total_cmp(&a.plan.dirty_ratio));
+    let most = due.first().map_or(0.0, |one| one.plan.dirty_ratio);
     let percent = (most * 100.0) as usize;
     context
         .cleaning
         .most_dirty
         .store(percent, Ordering::Relaxed);
+    set_removal_limits(context, &mut due).await;
     due
 }
 
-/// The first offset of a log that its cold tier does not have; `None` for a log without a cold tier.
-fn copied_end(image: &ClusterImage, partition: &Partition) -> Option<Offset> {
-    let remote = image.remote_log(partition.id());
-    let is_tiered = partition.config().remote_storage_enable || remote.is_some();
-    let last = remote.map_or(-1, |log| last_copied_offset(log, &partition.view()));
-    is_tiered.then_some(last.saturating_add(1))
+/// The part of a log that may be cleaned, and the first offset that has no copy in the cold tier.
+fn cleanable(image: &ClusterImage, partition: &Partition) -> (Reach, Offset) {
+    match image.remote_log(partition.id()) {
+        Some(log) => (
+            Reach::BehindCopies,
+            last_copied_offset(log, &partition.view()).saturating_add(1),
+        ),
+        None if partition.config().remote_storage_enable => (Reach::BehindCopies, 0),
+        None => (Reach::Whole, 0),
+    }
 }
 
 fn rules(topic: &TopicConfig) -> CompactionRules {

@@ -1,66 +1,100 @@
-//! Up to which offset every assigned replica has the records of a partition.
+//! Tombstones and markers go only below the offset up to which every assigned replica has cleaned its log (ADR 56).
 //!
-//! A tombstone may be removed only below this offset. A replica that was away when all others removed a tombstone would keep the
-//! deleted value, and bring it back as a leader: Kafka's replicas do (KIP-534 does not ask who has seen the tombstone).
-//!
-//! While all assigned replicas are in sync, each has every record below the high watermark. The metadata may be behind: the high
-//! watermark of one look counts when the next look finds the same members under the same partition epoch.
+//! No copy of a deleted value is left there. Kafka does not ask (KIP-534): a replica that was away, or that was copied from two
+//! leaders, may keep the value without its tombstone.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
-use strandline_metadata::ClusterImage;
-use strandline_types::Offset;
+use futures::future::join_all;
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use strandline_types::{BrokerId, Offset, TopicPartition};
+use strandline_wire::special_timestamp::FIRST_DIRTY;
+use strandline_wire::{ApiKey, ErrorCode, text};
 
-use crate::partition::Partition;
+use super::Due;
+use crate::context::BrokerContext;
+use crate::partition::Reach;
 
-struct Seen {
-    partition_epoch: i32,
-    high_watermark: Offset,
-    /// Every replica has all records below.
-    limit: Offset,
-}
+const API: (ApiKey, i16) = (ApiKey::ListOffsets, 8);
+/// Without an answer, the rounds go on and keep all tombstones.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// By the key of the partition.
-#[derive(Default)]
-pub(super) struct Replicated(HashMap<u64, Seen>);
-
-impl Replicated {
-    /// Looks at all partitions that are compacted.
-    pub fn look(&mut self, image: &ClusterImage, partitions: &[Arc<Partition>]) {
-        let mut before = std::mem::take(&mut self.0);
-        for partition in partitions {
-            let known = before.remove(&partition.key());
-            let mut limit = known.as_ref().map_or(0, |seen| seen.limit);
-            let state = image.partition(partition.id());
-            let whole = state.filter(|state| {
-                let mut replicas = state.replicas.iter();
-                replicas.all(|replica| state.isr.contains(replica))
-            });
-            let Some(whole) = whole else {
-                if limit > 0 {
-                    let nothing = Seen {
-                        partition_epoch: -1,
-                        high_watermark: 0,
-                        limit,
-                    };
-                    self.0.insert(partition.key(), nothing);
-                }
-                continue;
-            };
-            if let Some(seen) = known.filter(|s| s.partition_epoch == whole.partition_epoch) {
-                limit = limit.max(seen.high_watermark);
+/// Sets the `removal_limit` of each plan, with one request to each broker that has another replica.
+pub(super) async fn set_removal_limits(context: &BrokerContext, due: &mut [Due]) {
+    let (image, own) = (context.quorum.image(), BrokerId(context.node_id()));
+    let others = |one: &Due| {
+        let replicas = image
+            .partition(one.partition.id())
+            .into_iter()
+            .flat_map(|state| &state.replicas);
+        replicas.copied().filter(|replica| *replica != own)
+    };
+    let mut asked = BTreeMap::<BrokerId, Vec<TopicPartition>>::new();
+    for one in due.iter_mut() {
+        one.plan.removal_limit = match one.reach {
+            Reach::Whole => one.plan.first_dirty_offset,
+            // The cold tier may have older values of any key.
+            Reach::BehindCopies => 0,
+        };
+        if one.plan.removal_limit > 0 {
+            for broker in others(one).filter(|broker| image.is_active(*broker)) {
+                asked
+                    .entry(broker)
+                    .or_default()
+                    .push(one.partition.topic_partition.clone());
             }
-            let seen = Seen {
-                partition_epoch: whole.partition_epoch,
-                high_watermark: partition.view().high_watermark,
-                limit,
-            };
-            self.0.insert(partition.key(), seen);
         }
     }
-
-    pub fn limit(&self, partition: &Partition) -> Offset {
-        self.0.get(&partition.key()).map_or(0, |seen| seen.limit)
+    let asking = asked.into_iter().map(|(broker, partitions)| async move {
+        (
+            broker,
+            first_dirty_offsets(context, broker, partitions).await,
+        )
+    });
+    let answers: BTreeMap<_, _> = join_all(asking).await.into_iter().collect();
+    for one in due {
+        let name = &one.partition.topic_partition;
+        let cleaned = others(one).map(|broker| answers.get(&broker)?.get(name).copied());
+        one.plan.removal_limit = cleaned
+            .map(Option::unwrap_or_default)
+            .fold(one.plan.removal_limit, Offset::min);
     }
+}
+
+/// Where the dirty parts of a broker's replicas begin, as far as the broker answers.
+async fn first_dirty_offsets(
+    context: &BrokerContext,
+    broker: BrokerId,
+    partitions: Vec<TopicPartition>,
+) -> HashMap<TopicPartition, Offset> {
+    let topics = partitions.into_iter().map(|name| {
+        let partition = ListOffsetsPartition::default()
+            .with_partition_index(name.partition)
+            .with_timestamp(FIRST_DIRTY);
+        ListOffsetsTopic::default()
+            .with_name(m::TopicName(text(name.topic.to_string())))
+            .with_partitions(vec![partition])
+    });
+    let request = m::ListOffsetsRequest::default()
+        .with_replica_id(m::BrokerId(context.node_id()))
+        .with_topics(topics.collect());
+    let answer = context.links.call(context, broker, API, &request, TIMEOUT);
+    let answer = answer.await.unwrap_or_else(|error| {
+        tracing::debug!(%broker, %error, "a broker does not say how far its logs are cleaned");
+        m::ListOffsetsResponse::default()
+    });
+    let mut offsets = HashMap::new();
+    for topic in answer.topics {
+        for found in topic.partitions {
+            let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
+            if found.error_code == ErrorCode::None.code() {
+                offsets.insert(partition, found.offset);
+            } else if found.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+                tracing::warn!(%broker, %partition, "tombstones stay, because this broker may not describe the topic (super.users)");
+            }
+        }
+    }
+    offsets
 }

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use strandline_log::{
-    Cleaned, CleanedGroup, Cleaner, CleaningPlan, CleaningRound, CompactionRules, LogError,
-};
+use strandline_log::{Cleaned, CleanedGroup, Cleaner, CleaningRound, LogError};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::copied_end;
+use super::{Due, cleanable};
 use crate::clock::now_ms;
 use crate::context::BrokerContext;
 use crate::partition::{Partition, PartitionError};
@@ -34,28 +32,27 @@ pub(super) enum Outcome {
 /// Cleans a log.
 pub(super) async fn clean(
     context: &Arc<BrokerContext>,
-    partition: Arc<Partition>,
+    due: Due,
     mut cleaner: Cleaner,
-    rules: CompactionRules,
-    plan: CleaningPlan,
     stop: CancellationToken,
 ) -> Outcome {
+    let Due {
+        partition,
+        rules,
+        plan,
+        reach,
+    } = due;
     let Some(_claim) = context.cleaning.claim(&partition) else {
         return Outcome::NotNow;
     };
     if !partition.has_room_to_clean() {
         return Outcome::NotNow;
     }
-    // Copies may have been made since the plan.
-    let copied = copied_end(&context.quorum.image(), &partition);
-    let plan = match copied {
-        // The cold tier may have older values of a deleted key, so its tombstone stays.
-        Some(_) => CleaningPlan {
-            removal_limit: 0,
-            ..plan
-        },
-        None => plan,
-    };
+    // Since the plan, copies may have been made, or the cold tier switched on or off.
+    let (reach_now, copied_end) = cleanable(&context.quorum.image(), &partition);
+    if reach_now != reach {
+        return Outcome::NotNow;
+    }
     // Producers and records of one moment: the last batch of each producer stays.
     let taken = partition.run(|owned| {
         let log = owned.log();
@@ -67,7 +64,7 @@ pub(super) async fn clean(
     let (broker, cleaned) = (context.clone(), partition.clone());
     let threads = context.cleaning.threads.handle();
     let working = threads.spawn_blocking(move || {
-        let view = view.behind_copies(copied.unwrap_or(0))?;
+        let view = view.behind_copies(copied_end)?;
         let round = CleaningRound {
             view: &view,
             producers: &producers,
@@ -78,7 +75,10 @@ pub(super) async fn clean(
         let mut has_room = true;
         let mut pace = |bytes: u64| {
             has_room = cleaned.has_room_to_clean();
-            if has_room { pace(&broker, &stop, bytes) } else { ControlFlow::Break(()) }
+            if !has_room {
+                return ControlFlow::Break(());
+            }
+            pace(&broker, &stop, bytes)
         };
         let mut replace = |group| replace(&cleaned, group);
         let ended = cleaner.clean(&round, &mut pace, &mut replace);
@@ -96,7 +96,7 @@ pub(super) async fn clean(
             map_was_full,
             keys,
         }))) => {
-            partition.set_cleaned_offset(end_offset);
+            partition.cleaned.set(reach, end_offset);
             context.cleaning.rounds.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(partition = %name, end_offset, keys, map_was_full, "a log was cleaned");
             if map_was_full {

@@ -1,7 +1,7 @@
 //! The handle by which the rest of the broker uses a partition: its published view, and a way to ask its owner.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use strandline_wire::batch::{BatchHeader, ValidatedBatch};
 use thiserror::Error;
 use tokio::sync::oneshot;
 
+use super::cleaned::{CleanedOffsets, Reach};
 use super::gaps::Gaps;
 use super::health::Health;
 use super::owned::OwnedPartition;
@@ -139,8 +140,7 @@ pub struct Partition {
     watchers: Watchers,
     /// Batches that may come again.
     pub refusals: Refusals,
-    /// Compaction has left one record a key below; −1 where it has not been there.
-    cleaned_offset: AtomicI64,
+    pub cleaned: CleanedOffsets,
     pub gaps: Gaps,
     /// Epochs of the producers whose transactions are open in this partition, which this broker leads.
     transactions: Mutex<HashMap<i64, (i16, MonotonicMs)>>,
@@ -196,7 +196,7 @@ impl Partition {
             health,
             watchers: Watchers::default(),
             refusals: Refusals::default(),
-            cleaned_offset: AtomicI64::new(-1),
+            cleaned: CleanedOffsets::default(),
             gaps: Gaps::default(),
             transactions: Mutex::default(),
             noted: Mutex::default(),
@@ -314,23 +314,13 @@ impl Partition {
         self.health.has_room_to_clean(self.log_dir())
     }
 
-    /// Where the dirty part of the log begins, as the log cleaner left it.
-    pub fn cleaned_offset(&self) -> Option<Offset> {
-        let offset = self.cleaned_offset.load(Ordering::Acquire);
-        (offset >= 0).then_some(offset)
-    }
-
-    pub fn set_cleaned_offset(&self, offset: Offset) {
-        self.cleaned_offset.store(offset, Ordering::Release);
-    }
-
     /// The partition's entry in `cleaner-offset-checkpoint`; −1 for a log with open gaps, which is cleaned from its beginning after a
     /// restart.
     pub(super) fn cleaner_checkpoint(&self) -> Option<Offset> {
         if self.gaps.are_open() {
             Some(-1)
         } else {
-            self.cleaned_offset()
+            self.cleaned.get(Reach::Whole)
         }
     }
 
@@ -339,7 +329,8 @@ impl Partition {
         if offset < 0 {
             self.gaps.open();
         }
-        self.set_cleaned_offset(offset.min(self.view().log_end_offset));
+        self.cleaned
+            .set(Reach::Whole, offset.min(self.view().log_end_offset));
     }
 
     /// Whether the producer has an open transaction here: its next batches need no question.
@@ -378,9 +369,7 @@ impl Partition {
     }
 
     pub(super) fn publish(&self, view: LogView) {
-        // Other records take the place of those that were cleaned and truncated.
-        let end = view.log_end_offset;
-        self.cleaned_offset.fetch_min(end, Ordering::AcqRel);
+        self.cleaned.truncate(view.log_end_offset);
         let before = self.view.swap(Arc::new(view));
         let now = self.view.load();
         let committed = now.high_watermark > before.high_watermark

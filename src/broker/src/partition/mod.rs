@@ -3,6 +3,7 @@
 mod acks;
 mod by_name;
 mod checkpoints;
+mod cleaned;
 mod closing;
 mod deletions;
 mod directories;
@@ -31,6 +32,7 @@ mod watch;
 #[cfg(test)]
 mod table_tests;
 
+pub use cleaned::Reach;
 pub use gaps::{Wait, has_gaps};
 pub use handle::{
     Acks, AppendReply, FetchedRecords, Partition, PartitionError, ReplicaFetch, Role,

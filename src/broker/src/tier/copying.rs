@@ -28,7 +28,7 @@ use super::sections::{Claimed, Compacted};
 use super::segment_check::BatchCheck;
 use super::turn::{Turn, turns};
 use crate::clock::now_ms;
-use crate::partition::Partition;
+use crate::partition::{Partition, Reach};
 
 /// Copies of one partition that are under way at once, as far as `remote.log.manager.copier.thread.pool.size` and
 /// `strandline.remote.copy.memory.bytes` allow.
@@ -96,7 +96,7 @@ impl TierManager {
         let directories = &self.context.partitions.log_dirs.dirs;
         let space = directories.get(partition.log_dir()).map(|dir| &dir.space);
         CleaningProgress {
-            cleaned_offset: partition.cleaned_offset().unwrap_or(0),
+            cleaned_offset: partition.cleaned.get(Reach::BehindCopies).unwrap_or(0),
             disk_is_nearly_full: space.is_some_and(|space| {
                 !space.has_room_again()
                     || space.available_bytes() < space.total_bytes() / NEARLY_FULL_SHARE

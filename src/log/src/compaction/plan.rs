@@ -93,8 +93,8 @@ pub struct CleaningPlan {
     pub dirty_ratio: f64,
     /// A record is older than `max.compaction.lag.ms`.
     pub is_overdue: bool,
-    /// Tombstones and markers at or above this offset stay, however old they are: not every replica has the
-    /// records behind it. Otherwise a replica that was away could bring a deleted value back.
+    /// Tombstones and markers at or above this offset stay, however old they are: another copy of the log may still have the
+    /// records that they delete or abort.
     pub removal_limit: Offset,
 }
 

@@ -1,0 +1,56 @@
+//! How far the log cleaner has come in a replica.
+//!
+//! A round leaves segments with a copy in the cold tier alone, so they keep values that newer records have replaced. Such a round
+//! counts only while the cold tier lasts. Otherwise a later round would remove a tombstone and leave its value.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use strandline_types::Offset;
+
+/// The part of a log that a round cleans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Whole,
+    /// The segments without a copy in the cold tier.
+    BehindCopies,
+}
+
+/// Where the dirty part begins, for each [`Reach`]; −1 before the first round. The checkpoint has the offset of the whole log.
+#[derive(Debug)]
+pub struct CleanedOffsets {
+    whole: AtomicI64,
+    behind_copies: AtomicI64,
+}
+
+impl Default for CleanedOffsets {
+    fn default() -> Self {
+        Self {
+            whole: AtomicI64::new(-1),
+            behind_copies: AtomicI64::new(-1),
+        }
+    }
+}
+
+impl CleanedOffsets {
+    pub fn get(&self, reach: Reach) -> Option<Offset> {
+        let offset = match reach {
+            Reach::Whole => &self.whole,
+            Reach::BehindCopies => &self.behind_copies,
+        };
+        Some(offset.load(Ordering::Acquire)).filter(|offset| *offset >= 0)
+    }
+
+    pub fn set(&self, reach: Reach, offset: Offset) {
+        self.behind_copies.store(offset, Ordering::Release);
+        if reach == Reach::Whole {
+            self.whole.store(offset, Ordering::Release);
+        }
+    }
+
+    /// Other records take the place of those that were cleaned and truncated.
+    pub(super) fn truncate(&self, log_end_offset: Offset) {
+        self.whole.fetch_min(log_end_offset, Ordering::AcqRel);
+        self.behind_copies
+            .fetch_min(log_end_offset, Ordering::AcqRel);
+    }
+}
