@@ -131,7 +131,8 @@ impl Broker {
         let serving = TaskTracker::new();
         let addresses = listen(&context, listeners, &serving)?;
         context.lifecycle.wait_until_unfenced().await;
-        context.wait_until_applied().await;
+        let unfenced_at = context.quorum.image().applied_index;
+        context.partitions.wait_until_applied(unfenced_at).await;
         Ok(Self {
             context,
             addresses,

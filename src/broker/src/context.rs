@@ -30,6 +30,9 @@ use crate::throttle::Throttle;
 use crate::tier::Tier;
 use crate::transactions::Transactions;
 
+/// A disk that hangs holds up the answer to a committed change no longer than this.
+const LONGEST_APPLY: Duration = Duration::from_secs(25);
+
 /// The state that the parts of a broker share.
 pub struct BrokerContext {
     pub settings: Settings,
@@ -181,10 +184,14 @@ impl BrokerContext {
         Some(format!("{}:{}", first.host, first.port))
     }
 
-    /// Waits until partitions reflect everything that was committed before the call.
-    pub async fn wait_until_applied(&self) {
-        self.partitions
-            .wait_until_applied(self.quorum.image().applied_index)
-            .await;
+    /// Waits until this broker acts on everything that was committed before the call; `false` if [`LONGEST_APPLY`] has passed first.
+    pub async fn wait_until_applied(&self) -> bool {
+        let index = self.quorum.image().applied_index;
+        let applied = self.partitions.wait_until_applied(index);
+        let is_applied = tokio::time::timeout(LONGEST_APPLY, applied).await.is_ok();
+        if !is_applied {
+            tracing::warn!(index, limit = ?LONGEST_APPLY, "a committed change is not applied here yet");
+        }
+        is_applied
     }
 }

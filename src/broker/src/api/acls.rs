@@ -179,6 +179,17 @@ fn wanted(asked: &AclCreation) -> Result<Acl, Failure> {
     })
 }
 
+/// Commits a change of entries, and waits until it counts for the next request.
+async fn put_in_force(call: &Call, command: Command) -> Result<Answer, Failure> {
+    let submitted = call.context.submit(command, false).await;
+    let change = submitted.map_err(|error| submit_error(&error))?;
+    if !call.context.wait_until_applied().await {
+        let reason = "The change is committed, but not yet in force on this broker.";
+        return Err((ErrorCode::RequestTimedOut, reason.to_owned()));
+    }
+    Ok(change.answer)
+}
+
 pub async fn create_acls(call: &Call, request: m::CreateAclsRequest) -> m::CreateAclsResponse {
     let checked = request.creations.iter();
     let checked = checked.map(|asked| is_on(call).and_then(|()| wanted(asked)));
@@ -187,10 +198,9 @@ pub async fn create_acls(call: &Call, request: m::CreateAclsRequest) -> m::Creat
     let created = if acls.is_empty() {
         Ok(())
     } else {
-        let submitted = call.context.submit(Command::CreateAcls(acls), false).await;
-        // The entries count for the next request.
-        call.context.wait_until_applied().await;
-        submitted.map(|_| ()).map_err(|e| submit_error(&e))
+        put_in_force(call, Command::CreateAcls(acls))
+            .await
+            .map(drop)
     };
     let results = checked.into_iter().map(|entry| {
         let answer = AclCreationResult::default();
@@ -234,16 +244,11 @@ pub async fn delete_acls(call: &Call, request: m::DeleteAclsRequest) -> m::Delet
     let matched = if filters.is_empty() {
         Ok(Vec::new())
     } else {
-        let command = Command::DeleteAcls(filters);
-        let submitted = call.context.submit(command, false).await;
-        call.context.wait_until_applied().await;
-        match submitted {
-            Ok(change) => match change.answer {
-                Answer::Acls(matched) => Ok(matched),
-                _ => Err((ErrorCode::UnknownServerError, String::new())),
-            },
-            Err(error) => Err(submit_error(&error)),
-        }
+        let answer = put_in_force(call, Command::DeleteAcls(filters)).await;
+        answer.and_then(|answer| match answer {
+            Answer::Acls(matched) => Ok(matched),
+            _ => Err((ErrorCode::UnknownServerError, String::new())),
+        })
     };
     let (mut matched, failure) = match matched {
         Ok(matched) => (matched.into_iter(), None),
