@@ -63,8 +63,9 @@ impl LogDir {
         fs::create_dir(&path)?;
         let text = format!("version: 0\ntopic_id: {}\n", base64_id(id.0));
         fs::write(path.join(PARTITION_METADATA), text).inspect_err(|_| {
-            // No replica would own the directory, and the next topic of this name could not have one.
-            let _ = fs::remove_dir_all(&path);
+            // No replica would own the directory, and the next topic of this name could not have one. Neither call needs a descriptor.
+            let _ = fs::remove_file(path.join(PARTITION_METADATA));
+            let _ = fs::remove_dir(&path);
         })?;
         Ok(path)
     }
