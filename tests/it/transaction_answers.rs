@@ -1,6 +1,8 @@
 //! Error codes of the transactional APIs on the wire, for requests that no well-behaved client sends.
 
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
@@ -94,32 +96,44 @@ impl Raw {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_partition_joins_beside_an_unknown_one_and_each_version_of_produce_says_so_in_its_way() {
     let mut raw = Raw::start().await;
-    let topics = ["t", "unknown"].map(|name| {
+    let topics = [("t", vec![0, 1]), ("unknown", vec![0])].map(|(name, partitions)| {
         AddPartitionsToTxnTopic::default()
             .with_name(topic_name(name))
-            .with_partitions(vec![0])
+            .with_partitions(partitions)
     });
-    let request = m::AddPartitionsToTxnRequest::default()
+    let of_client = m::AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(transactional_id())
         .with_v3_and_below_producer_id(m::ProducerId(raw.id))
         .with_v3_and_below_producer_epoch(raw.epoch)
-        .with_v3_and_below_topics(topics.into());
-    let answer: m::AddPartitionsToTxnResponse = raw
-        .connection
-        .call(ApiKey::AddPartitionsToTxn, 3, &request)
-        .await
-        .unwrap();
-    let topics = answer.results_by_topic_v3_and_below.iter();
-    let codes: Vec<_> = topics
-        .map(|topic| code(topic.results_by_partition[0].partition_error_code))
-        .collect();
-    assert_eq!(
-        codes,
-        [
-            ErrorCode::OperationNotAttempted,
-            ErrorCode::UnknownTopicOrPartition
-        ]
-    );
+        .with_v3_and_below_topics(topics.to_vec());
+    // A leader may know a partition before the coordinator does, which would send no marker there.
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(transactional_id())
+        .with_producer_id(m::ProducerId(raw.id))
+        .with_producer_epoch(raw.epoch)
+        .with_topics(topics.into());
+    let of_leader = m::AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    for (version, request) in [(3, of_client), (5, of_leader)] {
+        let answer: m::AddPartitionsToTxnResponse = raw
+            .connection
+            .call(ApiKey::AddPartitionsToTxn, version, &request)
+            .await
+            .unwrap();
+        let topics = answer
+            .results_by_transaction
+            .into_iter()
+            .flat_map(|one| one.topic_results);
+        let partitions = topics
+            .chain(answer.results_by_topic_v3_and_below)
+            .flat_map(|topic| topic.results_by_partition);
+        let codes: Vec<_> = partitions.map(|p| code(p.partition_error_code)).collect();
+        let unknown = ErrorCode::UnknownTopicOrPartition;
+        assert_eq!(
+            codes,
+            [ErrorCode::OperationNotAttempted, unknown, unknown],
+            "version {version}"
+        );
+    }
     assert_eq!(raw.produce(10, 0).await, ErrorCode::InvalidTxnState);
     assert_eq!(raw.produce(11, 0).await, ErrorCode::TransactionAbortable);
     assert_eq!(raw.produce(12, 0).await, ErrorCode::None);

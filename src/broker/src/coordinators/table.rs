@@ -85,17 +85,16 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    async fn send(&self, partition: i32, message: Message<M>) -> Result<(), ErrorCode> {
+    /// Waits for a place in the mailbox of the coordinator of `partition`.
+    async fn reserve(&self, partition: i32) -> Result<mpsc::OwnedPermit<Message<M>>, ErrorCode> {
         let sender = {
             let running = self.running.lock().expect("no holder panics");
             let found = running.get(&partition).map(|c| c.sender.clone());
             found.ok_or(ErrorCode::NotCoordinator)?
         };
-        let sent = sender.send_timeout(message, FULL_PATIENCE).await;
-        sent.map_err(|error| match error {
-            mpsc::error::SendTimeoutError::Timeout(_) => ErrorCode::CoordinatorNotAvailable,
-            mpsc::error::SendTimeoutError::Closed(_) => ErrorCode::NotCoordinator,
-        })
+        let reserved = tokio::time::timeout(FULL_PATIENCE, sender.reserve_owned()).await;
+        let reserved = reserved.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+        reserved.map_err(|_| ErrorCode::NotCoordinator)
     }
 
     /// Runs a command on the coordinator of `partition` and waits for its answer, however long the command takes.
@@ -106,17 +105,24 @@ impl<M: Machine> Coordinators<M> {
     ) -> Result<M::Reply, ErrorCode> {
         let (reply, answer) = oneshot::channel();
         let message = Message::Command(Box::new(command), reply);
-        self.send(partition, message).await?;
+        self.reserve(partition).await?.send(message);
         answer.await.map_err(|_| ErrorCode::NotCoordinator)?
     }
 
-    /// Tells the coordinator of `partition` something. Does not wait until it has heard.
+    /// Tells the coordinator of `partition` something. Nobody repeats news, so it waits for a place as long as a coordinator runs.
     pub async fn tell(
         &self,
         partition: i32,
         news: impl FnOnce(&mut M, Now) -> Turn<M> + Send + 'static,
     ) -> Result<(), ErrorCode> {
-        self.send(partition, Message::News(Box::new(news))).await
+        let place = loop {
+            match self.reserve(partition).await {
+                Err(ErrorCode::CoordinatorNotAvailable) => {}
+                reserved => break reserved?,
+            }
+        };
+        place.send(Message::News(Box::new(news)));
+        Ok(())
     }
 
     /// Looks at the coordinator of `partition`.
@@ -129,7 +135,7 @@ impl<M: Machine> Coordinators<M> {
         let query: Query<M> = Box::new(move |machine| {
             let _ = reply.send(machine.map(query));
         });
-        self.send(partition, Message::Query(query)).await?;
+        self.reserve(partition).await?.send(Message::Query(query));
         answer.await.map_err(|_| ErrorCode::NotCoordinator)?
     }
 
@@ -150,5 +156,36 @@ impl<M: Machine> Coordinators<M> {
         self.running.lock().expect("no holder panics").clear();
         self.tasks.close();
         self.tasks.wait().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transactions::TransactionMachine;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_gives_up_at_a_full_mailbox_and_news_waits_while_the_coordinator_runs() {
+        let all = Coordinators::<TransactionMachine>::default();
+        let (sender, mut mailbox) = mpsc::channel(1);
+        let running = Running {
+            leader_epoch: LeaderEpoch(0),
+            sender,
+            notices: Arc::default(),
+        };
+        all.running.lock().unwrap().insert(0, running);
+        let tell = || all.tell(0, |_, _| Turn::default());
+        tell().await.unwrap();
+        assert_eq!(
+            all.query(0, |_| ()).await,
+            Err(ErrorCode::CoordinatorNotAvailable)
+        );
+        let (told, _) = tokio::join!(tell(), async {
+            tokio::time::sleep(3 * FULL_PATIENCE).await;
+            mailbox.recv().await
+        });
+        assert_eq!((told, mailbox.len()), (Ok(()), 1));
+        let (told, ()) = tokio::join!(tell(), all.shutdown());
+        assert_eq!(told, Err(ErrorCode::NotCoordinator));
     }
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::add_partitions_to_txn_request::{
 };
 use strandline_coordinator::Producer;
 use strandline_coordinator::transaction::{ClientVersion, Reply};
-use strandline_types::TopicPartition;
+use strandline_types::{BrokerId, TopicPartition};
 use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::Instant;
 
@@ -134,6 +134,27 @@ pub async fn answer(
             machine.state.verify(&id, producer, &partitions)
         };
         return transactions.running.query(partition, verify).await?;
+    }
+    // A partition that a coordinator does not know counts as deleted, and gets no marker. The leader's metadata may be ahead.
+    let image = context.quorum.image();
+    let exists = |tp: &TopicPartition| {
+        image
+            .topic(&tp.topic)
+            .is_some_and(|topic| topic.partitions.contains_key(&tp.partition))
+    };
+    if !partitions.iter().all(exists) {
+        let codes = partitions.iter().map(|tp| {
+            if exists(tp) {
+                ErrorCode::OperationNotAttempted
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            }
+        });
+        return Ok(codes.collect());
+    }
+    // Checked afterwards: the next coordinator is elected later, so it knows the partitions, too.
+    if home(context, &id)?.1 != Some(BrokerId(context.node_id())) {
+        return Err(ErrorCode::NotCoordinator);
     }
     let count = partitions.len();
     let added = transactions.ask(partition, move |state, token, now| {

@@ -1,7 +1,7 @@
 //! The coordinators of transactional ids, on partitions of `__transaction_state`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use strandline_coordinator::GroupMemory;
@@ -18,13 +18,17 @@ use tokio::sync::mpsc;
 use crate::coordinators::{Coordinators, Machine, Token, Turn};
 use crate::partition::Partition;
 
-/// The effects that coordinators ask for, with their partitions. As many entries as there are transactional ids at most.
-pub type Outbox = mpsc::UnboundedSender<(i32, Effect)>;
+/// The partition of a coordinator, as long as that coordinator lives. One that loads the log anew may have the same epoch.
+pub type Origin = Weak<i32>;
+
+/// The effects that coordinators ask for. As many entries as there are transactional ids at most.
+pub type Outbox = mpsc::UnboundedSender<(Origin, Effect)>;
 
 /// A coordinator, and the way out for its effects.
 pub struct TransactionMachine {
     pub state: TransactionCoordinator,
-    partition: i32,
+    /// See [`Origin`].
+    partition: Arc<i32>,
     outbox: Outbox,
     /// The finalised `transaction.version`.
     version: Arc<AtomicI16>,
@@ -66,7 +70,7 @@ impl Transactions {
         let memory = memory.clone();
         let make = move |partition: &Partition| TransactionMachine {
             state: TransactionCoordinator::new(config, partition.leader_epoch().0, memory.clone()),
-            partition: partition.topic_partition.partition,
+            partition: Arc::new(partition.topic_partition.partition),
             outbox: outbox.clone(),
             version: version.clone(),
         };
@@ -86,14 +90,23 @@ impl Transactions {
         self.running.command(partition, command).await
     }
 
-    /// Tells the coordinator of `partition` something that has no answer.
+    /// Tells a coordinator what became of its effect. Its successor hears nothing, and asks for the same effect again.
     pub async fn tell(
         &self,
-        partition: i32,
+        origin: Origin,
         news: impl FnOnce(&mut TransactionCoordinator, Now) -> Outcome + Send + 'static,
-    ) -> Result<(), ErrorCode> {
-        let news = |machine: &mut TransactionMachine, now| machine.turn(|state| news(state, now));
-        self.running.tell(partition, news).await
+    ) {
+        let Some(partition) = origin.upgrade().as_deref().copied() else {
+            return;
+        };
+        let news = move |machine: &mut TransactionMachine, now| {
+            if origin.ptr_eq(&Arc::downgrade(&machine.partition)) {
+                machine.turn(|state| news(state, now))
+            } else {
+                Turn::default()
+            }
+        };
+        let _ = self.running.tell(partition, news).await;
     }
 }
 
@@ -104,7 +117,7 @@ impl TransactionMachine {
         let outcome = change(&mut self.state);
         for effect in outcome.effects {
             // The receiver is gone when the broker stops.
-            let _ = self.outbox.send((self.partition, effect));
+            let _ = self.outbox.send((Arc::downgrade(&self.partition), effect));
         }
         let appends = outcome.appends.into_iter();
         Turn {

@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::coordinator::Origin;
 use super::{Destination, write_markers};
 use crate::context::BrokerContext;
 
@@ -40,15 +41,21 @@ const SHARED: usize = 1024;
 #[derive(Clone, Debug)]
 struct Letter {
     transactional_id: Arc<str>,
-    /// The partition of the coordinator.
-    from: i32,
+    from: Origin,
     destination: Destination,
 }
 
-type Delivery = (BrokerId, Vec<(Letter, ErrorCode)>);
+impl Letter {
+    /// The next coordinator sends its own markers. Behind those, this one could end the producer's next transaction.
+    fn is_wanted(&self) -> bool {
+        self.from.strong_count() > 0
+    }
+}
 
-/// In place of a broker, where no request was sent to one.
-const NOBODY: BrokerId = BrokerId(-1);
+/// One of the letters of a transaction, and the partitions that have its marker.
+type Marked = (Letter, Vec<TopicPartition>);
+
+type Delivery = (BrokerId, Vec<(Letter, ErrorCode)>);
 
 #[derive(Default)]
 struct Office {
@@ -58,12 +65,14 @@ struct Office {
     queues: HashMap<BrokerId, Vec<Letter>>,
     busy: HashSet<BrokerId>,
     under_way: FuturesUnordered<BoxFuture<'static, Delivery>>,
+    /// News for coordinators. Markers wait neither for the quorum nor for a full mailbox.
+    errands: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 /// Does what coordinators want done.
 pub async fn send_markers(
     context: Arc<BrokerContext>,
-    mut effects: mpsc::UnboundedReceiver<(i32, Effect)>,
+    mut effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
     stop: CancellationToken,
 ) {
     let mut office = Office::default();
@@ -81,8 +90,11 @@ pub async fn send_markers(
             }
             Some((broker, results)) = office.under_way.next() => {
                 office.busy.remove(&broker);
-                office.delivered(&context, results).await;
+                for marked in office.delivered(results) {
+                    office.errands.push(Box::pin(report(context.clone(), marked)));
+                }
             }
+            Some(()) = office.errands.next() => {}
             () = until(again_at) => {
                 office.again_at = None;
                 office.sort(&context);
@@ -93,20 +105,34 @@ pub async fn send_markers(
 }
 
 /// Fetches a producer id for a coordinator, which asks again if it gets none.
-async fn supply_producer_id(context: Arc<BrokerContext>, coordinator: i32) {
+async fn supply_producer_id(context: Arc<BrokerContext>, coordinator: Origin) {
     match context.producer_ids.next(&context.quorum).await {
         Ok(id) => {
-            // A coordinator that is gone needs none.
             let supplied = context.transactions.tell(coordinator, move |state, _| {
                 state.supply(id);
                 Outcome::default()
             });
-            let _ = supplied.await;
+            supplied.await;
         }
         Err(error) => {
             tracing::warn!(%error, "no producer id could be reserved for a transaction");
         }
     }
+}
+
+/// Tells a coordinator of partitions that need no marker any more.
+async fn report(context: Arc<BrokerContext>, (letter, partitions): Marked) {
+    let (id, marker) = (letter.transactional_id, letter.destination.marker);
+    let told = context.transactions.tell(letter.from, move |state, now| {
+        state.partitions_marked(
+            &id,
+            marker.producer.id,
+            marker.coordinator_epoch,
+            &partitions,
+            now,
+        )
+    });
+    told.await;
 }
 
 async fn until(at: Option<Instant>) {
@@ -117,7 +143,7 @@ async fn until(at: Option<Instant>) {
 }
 
 impl Office {
-    fn take(&mut self, context: &Arc<BrokerContext>, from: i32, effect: Effect) {
+    fn take(&mut self, context: &Arc<BrokerContext>, from: Origin, effect: Effect) {
         match effect {
             Effect::SendMarkers(markers) => {
                 let marker = ProducerMarker {
@@ -129,48 +155,44 @@ impl Office {
                 let id: Arc<str> = markers.transactional_id.into();
                 let letters = markers.partitions.into_iter().map(|partition| Letter {
                     transactional_id: id.clone(),
-                    from,
+                    from: from.clone(),
                     destination: Destination { marker, partition },
                 });
                 self.waiting.extend(letters);
             }
-            // The quorum may take its time; markers do not wait for it.
             Effect::NeedProducerId => {
-                let supplying = supply_producer_id(context.clone(), from);
-                self.under_way.push(Box::pin(async move {
-                    supplying.await;
-                    (NOBODY, Vec::new())
-                }));
+                self.errands
+                    .push(Box::pin(supply_producer_id(context.clone(), from)));
             }
         }
     }
 
     /// Gives the letters that wait to the leaders of their partitions.
-    fn sort(&mut self, context: &BrokerContext) {
+    fn sort(&mut self, context: &Arc<BrokerContext>) {
         let image = context.quorum.image();
         let coordinators = image.topic(TRANSACTIONS_TOPIC);
         let waiting = std::mem::take(&mut self.waiting);
-        let mut gone = Vec::new();
         for letter in waiting {
             // Another coordinator sends its own markers.
             let epoch = letter.destination.marker.coordinator_epoch;
-            let home = coordinators.and_then(|topic| topic.partitions.get(&letter.from));
+            let home =
+                coordinators.and_then(|topic| topic.partitions.get(&*letter.from.upgrade()?));
             if home.is_none_or(|p| p.leader_epoch.0 != epoch) {
                 continue;
             }
             let tp = &letter.destination.partition;
             let topic = image.topic(&tp.topic);
             match topic.and_then(|topic| topic.partitions.get(&tp.partition)) {
-                None => gone.push((letter, ErrorCode::None)),
+                None => {
+                    let deleted = vec![tp.clone()];
+                    self.errands
+                        .push(Box::pin(report(context.clone(), (letter, deleted))));
+                }
                 Some(partition) => match partition.leader {
                     Some(leader) => self.queues.entry(leader).or_default().push(letter),
                     None => self.wait(letter),
                 },
             }
-        }
-        if !gone.is_empty() {
-            self.under_way
-                .push(Box::pin(std::future::ready((NOBODY, gone))));
         }
     }
 
@@ -182,9 +204,14 @@ impl Office {
     /// Begins a request to each broker that has letters and no request under way.
     fn ship(&mut self, context: &Arc<BrokerContext>) {
         for (broker, queue) in &mut self.queues {
-            if queue.is_empty() || !self.busy.insert(*broker) {
+            if self.busy.contains(broker) {
                 continue;
             }
+            queue.retain(Letter::is_wanted);
+            if queue.is_empty() {
+                continue;
+            }
+            self.busy.insert(*broker);
             let letters = {
                 let kept = queue.split_off(queue.len().min(SHARED));
                 std::mem::replace(queue, kept)
@@ -198,26 +225,21 @@ impl Office {
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Tells the coordinators of the markers that are written; the others are sent again, where that helps.
-    async fn delivered(&mut self, context: &BrokerContext, results: Vec<(Letter, ErrorCode)>) {
-        type Done = BTreeMap<(i32, Arc<str>, i64, i32), Vec<TopicPartition>>;
-        let mut done = Done::new();
-        for (letter, code) in results {
-            let marker = letter.destination.marker;
+    /// Returns the markers that are written, by transaction; the others are sent again, where that helps.
+    fn delivered(&mut self, results: Vec<(Letter, ErrorCode)>) -> Vec<Marked> {
+        let mut done = BTreeMap::<_, Marked>::new();
+        for (letter, code) in results.into_iter().filter(|(letter, _)| letter.is_wanted()) {
             let tp = &letter.destination.partition;
             match code {
                 // A broker that cannot take markers has no transactions.
                 ErrorCode::None
                 | ErrorCode::UnsupportedForMessageFormat
                 | ErrorCode::UnsupportedVersion => {
-                    let id = letter.transactional_id.clone();
-                    let transaction = (
-                        letter.from,
-                        id,
-                        marker.producer.id,
-                        marker.coordinator_epoch,
-                    );
-                    done.entry(transaction).or_default().push(tp.clone());
+                    let transaction = (letter.from.as_ptr(), letter.transactional_id.clone());
+                    let marked = done
+                        .entry(transaction)
+                        .or_insert_with(|| (letter.clone(), Vec::new()));
+                    marked.1.push(tp.clone());
                 }
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
                     let id = &letter.transactional_id;
@@ -226,13 +248,7 @@ impl Office {
                 _ => self.wait(letter),
             }
         }
-        for ((from, id, producer_id, epoch), partitions) in done {
-            let marked = context.transactions.tell(from, move |state, now| {
-                state.partitions_marked(&id, producer_id, epoch, &partitions, now)
-            });
-            // A coordinator that is gone has a successor, which sends the markers again.
-            let _ = marked.await;
-        }
+        done.into_values().collect()
     }
 }
 
@@ -277,4 +293,50 @@ async fn deliver(context: &BrokerContext, broker: BrokerId, letters: &[Letter]) 
     let each = letters.iter().map(|_| answers.next().flatten());
     each.map(|code| code.unwrap_or(ErrorCode::UnknownServerError))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_coordinator::Producer;
+
+    use super::*;
+
+    #[test]
+    fn the_markers_of_a_coordinator_that_is_gone_are_neither_sent_again_nor_reported() {
+        let marker = ProducerMarker {
+            producer: Producer { id: 7, epoch: 0 },
+            result: TransactionResult::Commit,
+            coordinator_epoch: 1,
+            transaction_version: 1,
+        };
+        let letter = |from: &Arc<i32>, partition| Letter {
+            transactional_id: "x".into(),
+            from: Arc::downgrade(from),
+            destination: Destination {
+                marker,
+                partition: TopicPartition::new("t", partition),
+            },
+        };
+        let (gone, reloaded) = (Arc::new(0), Arc::new(0));
+        let results = vec![
+            (letter(&gone, 0), ErrorCode::NetworkException),
+            (letter(&gone, 1), ErrorCode::None),
+            (letter(&reloaded, 0), ErrorCode::None),
+            (letter(&reloaded, 1), ErrorCode::NetworkException),
+        ];
+        drop(gone);
+        let mut office = Office::default();
+        let marked = office
+            .delivered(results)
+            .into_iter()
+            .flat_map(|(_, partitions)| partitions);
+        assert!(marked.map(|tp| tp.partition).eq([0]));
+        assert!(
+            office
+                .waiting
+                .iter()
+                .map(|letter| letter.destination.partition.partition)
+                .eq([1])
+        );
+    }
 }

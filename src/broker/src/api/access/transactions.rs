@@ -30,11 +30,15 @@ impl Guarded for m::AddPartitionsToTxnRequest {
         let refused = if rights.transactional_id(Write, id) {
             refuse_partitions(topics, |topic| {
                 let is_allowed = rights.topic(Write, &topic.name);
-                (!is_allowed).then_some(ErrorCode::TopicAuthorizationFailed)
+                let refusal = (!is_allowed).then_some(ErrorCode::TopicAuthorizationFailed);
+                vec![refusal; topic.partitions.len()]
             })
         } else {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            Some(refuse_partitions(topics, |_| Some(code)).unwrap_or_default())
+            Some(
+                refuse_partitions(topics, |topic| vec![Some(code); topic.partitions.len()])
+                    .unwrap_or_default(),
+            )
         };
         match refused {
             Some(refused) => Verdict::Refused(Box::new(refused)),

@@ -143,6 +143,8 @@ fn shown(call: &Call, code: ErrorCode) -> ErrorCode {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::OperationNotAttempted
         | ErrorCode::NetworkException => ErrorCode::NotEnoughReplicas,
         ErrorCode::ConcurrentTransactions if call.version < ADDS => ErrorCode::NotEnoughReplicas,
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,

@@ -152,6 +152,7 @@ fn shown(call: &Call, code: ErrorCode) -> ErrorCode {
         ErrorCode::TransactionAbortable if call.version < KNOWS_ABORTABLE => {
             ErrorCode::InvalidTxnState
         }
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::GroupIdNotFound => ErrorCode::IllegalGeneration,
         other => other,
     }

@@ -34,17 +34,21 @@ pub fn topic_result(
         .with_results_by_partition(partitions.collect())
 }
 
-/// One topic that may not join fails them all: nothing was tried with the others.
+/// One partition that may not join fails them all: nothing was tried with the others. `refusals` has an entry for each partition.
 pub fn refuse_partitions(
     topics: &[AddPartitionsToTxnTopic],
-    refusal: impl Fn(&AddPartitionsToTxnTopic) -> Option<ErrorCode>,
+    refusals: impl Fn(&AddPartitionsToTxnTopic) -> Vec<Option<ErrorCode>>,
 ) -> Option<m::AddPartitionsToTxnResponse> {
-    let codes: Vec<_> = topics.iter().map(refusal).collect();
+    let codes: Vec<_> = topics.iter().flat_map(refusals).collect();
     codes.iter().find(|code| code.is_some())?;
-    let results = topics.iter().zip(codes).map(|(topic, code)| {
-        let code = code.unwrap_or(ErrorCode::OperationNotAttempted);
-        topic_result(topic, || code)
-    });
+    let mut codes = codes.into_iter();
+    let mut code = || {
+        codes
+            .next()
+            .flatten()
+            .unwrap_or(ErrorCode::OperationNotAttempted)
+    };
+    let results = topics.iter().map(|topic| topic_result(topic, &mut code));
     let results = results.collect();
     Some(m::AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results))
 }
@@ -61,12 +65,12 @@ pub async fn add_partitions_to_txn(
     let refused = refuse_partitions(&topics, |topic| {
         // As in Kafka: the positions of a group join by AddOffsetsToTxn.
         if is_internal_topic(&topic.name) {
-            return Some(ErrorCode::TopicAuthorizationFailed);
+            return vec![Some(ErrorCode::TopicAuthorizationFailed); topic.partitions.len()];
         }
         let found = image.topic(&topic.name);
         let is_there = |index: &i32| found.is_some_and(|t| t.partitions.contains_key(index));
-        let all = topic.partitions.iter().all(is_there);
-        (!all).then_some(ErrorCode::UnknownTopicOrPartition)
+        let refusal = |index| (!is_there(index)).then_some(ErrorCode::UnknownTopicOrPartition);
+        topic.partitions.iter().map(refusal).collect()
     });
     if let Some(refused) = refused {
         return refused;
@@ -119,7 +123,7 @@ async fn add(
     }
 }
 
-/// The questions of leaders, which have checked that the partitions exist.
+/// The questions of leaders.
 async fn for_brokers(
     call: &Call,
     request: m::AddPartitionsToTxnRequest,
