@@ -184,6 +184,8 @@ suite_hanging() {
     at=(--bootstrap-server "$BOOTSTRAP")
     hanging=($T.TransactionsCommand "${at[@]}" find-hanging --topic hanging --max-transaction-timeout 0)
     check "transactions: a topic, hanging" "$WORK/tools/kafka-topics.sh" "${at[@]}" --create --topic hanging --replica-assignment 1:2:3
+    # The first question for a coordinator creates its topic.
+    check "no coordinator knows the id" says 'could not be found' kafka $T.TransactionsCommand "${at[@]}" describe --transactional-id hangs
     # With verification, KIP-890, no transaction can hang.
     check "a batch without a transaction is refused" wait_for expect '^error (48|49)$' python3 "$HERE/transactions/hang.py" "127.0.0.1:${CLIENT_PORTS[1]}" hanging
     check "verification is switched off" kafka kafka.admin.ConfigCommand "${at[@]}" --alter --entity-type brokers --entity-default --add-config transaction.partition.verification.enable=false
