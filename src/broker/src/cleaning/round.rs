@@ -6,13 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use strandline_log::{Cleaned, CleanedGroup, Cleaner, CleaningRound, LogError};
+use strandline_types::Offset;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::{Due, cleanable};
 use crate::clock::now_ms;
 use crate::context::BrokerContext;
-use crate::partition::{Partition, PartitionError};
+use crate::partition::{Partition, PartitionError, Reach};
 
 /// A throttled round looks at the stop so often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(100);
@@ -56,15 +57,20 @@ pub(super) async fn clean(
     // Producers and records of one moment: the last batch of each producer stays.
     let taken = partition.run(|owned| {
         let log = owned.log();
-        (log.view(), log.producers().last_batches())
+        (log.view(), log.producers().last_batches(), log.cuts())
     });
-    let Ok((view, producers)) = taken.await else {
+    let Ok((view, producers, cuts)) = taken.await else {
         return Outcome::NotNow;
     };
-    let (broker, cleaned) = (context.clone(), partition.clone());
+    let (broker, replica) = (context.clone(), partition.clone());
     let threads = context.cleaning.threads.handle();
     let working = threads.spawn_blocking(move || {
         let view = view.behind_copies(copied_end)?;
+        // A truncation since the plan may have taken the clean part back.
+        let clean_below = replica.cleaned.get(reach).unwrap_or(0);
+        if plan.first_dirty_offset > clean_below.max(view.log_start_offset) {
+            return Ok(None);
+        }
         let round = CleaningRound {
             view: &view,
             producers: &producers,
@@ -74,18 +80,18 @@ pub(super) async fn clean(
         };
         let mut has_room = true;
         let mut pace = |bytes: u64| {
-            has_room = cleaned.has_room_to_clean();
+            has_room = replica.has_room_to_clean();
             if !has_room {
                 return ControlFlow::Break(());
             }
             pace(&broker, &stop, bytes)
         };
-        let mut replace = |group| replace(&cleaned, group);
+        let mut replace = |group| replace(&replica, group);
         let ended = cleaner.clean(&round, &mut pace, &mut replace);
         if !has_room {
             // The next round would fill the disk again.
-            broker.cleaning.leave_alone(&cleaned);
-            tracing::error!(partition = %cleaned.topic_partition, "the disk has no room to clean a log (strandline.log.dir.reserved.bytes)");
+            broker.cleaning.leave_alone(&replica);
+            tracing::error!(partition = %replica.topic_partition, "the disk has no room to clean a log (strandline.log.dir.reserved.bytes)");
         }
         ended
     });
@@ -96,7 +102,9 @@ pub(super) async fn clean(
             map_was_full,
             keys,
         }))) => {
-            partition.cleaned.set(reach, end_offset);
+            if !note_progress(&partition, cuts, reach, end_offset).await {
+                return Outcome::NotNow;
+            }
             context.cleaning.rounds.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(partition = %name, end_offset, keys, map_was_full, "a log was cleaned");
             if map_was_full {
@@ -119,6 +127,18 @@ pub(super) async fn clean(
             Outcome::Failed
         }
     }
+}
+
+/// Moves the end of the clean part, unless the log was truncated during the round: other records may lie there now.
+async fn note_progress(partition: &Partition, cuts: u64, reach: Reach, end_offset: Offset) -> bool {
+    let noted = partition.run(move |owned| {
+        let is_same = owned.log().cuts() == cuts;
+        if is_same {
+            owned.handle.cleaned.set(reach, end_offset);
+        }
+        is_same
+    });
+    noted.await.unwrap_or(false)
 }
 
 /// Hears of bytes that were read or written: holds them up where `log.cleaner.io.max.bytes.per.second` says so.

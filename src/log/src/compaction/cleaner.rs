@@ -69,8 +69,9 @@ impl Cleaner {
     /// group as soon as it is written and hands it to [`PartitionLog::replace_cleaned`]. The round ends where that refuses:
     /// a later group may lack tombstones whose values an earlier group still has.
     ///
-    /// Returns `None` if the round was ended early. The checkpoint then stays where it is, and all groups that were put in
-    /// place are right. An error for which [`LogError::is_not_found`] holds means that the log was moved or removed.
+    /// Returns `None` if the round was ended early, or its plan does not fit the log any more. The checkpoint then stays where it
+    /// is, and all groups that were put in place are right. An error for which [`LogError::is_not_found`] holds means that the log
+    /// was moved or removed.
     ///
     /// [`PartitionLog::replace_cleaned`]: crate::PartitionLog::replace_cleaned
     pub fn clean(
@@ -79,7 +80,12 @@ impl Cleaner {
         pace: &mut Pace<'_>,
         replace: &mut Replace<'_>,
     ) -> Result<Option<Cleaned>, LogError> {
-        let plan = round.plan;
+        let (plan, view) = (round.plan, round.view);
+        // A truncation since the plan may have made a sealed segment the active one, which no round reads.
+        let active_base = view.segments.last().map_or(0, |active| active.base_offset);
+        if plan.end_offset > active_base.min(view.last_stable_offset) {
+            return Ok(None);
+        }
         self.map.clear(plan.first_dirty_offset, plan.end_offset);
         let cleaned = self.run(round, pace, replace);
         self.map.release();

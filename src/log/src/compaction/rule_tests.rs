@@ -457,3 +457,25 @@ fn time_indexes_name_no_batch_without_records() {
         }
     }
 }
+
+/// A checkpoint behind unread records would let a later round remove the tombstone and keep the value.
+#[test]
+fn a_round_does_not_count_whose_last_segment_has_become_active_again() {
+    let mut log = TestLog::new(LARGE);
+    log.write(&[("a", Some("1")), ("a", None)]);
+    log.roll();
+    let border = log.write(&[("b", Some("of an old leader"))]);
+    let plan = log.plan();
+    log.log.truncate(border).unwrap();
+    let round = CleaningRound {
+        view: &log.log.view(),
+        producers: &LastBatches::new(),
+        plan: &plan,
+        rules: &log.rules(),
+        now_ms: log.now_ms,
+    };
+    let mut replace = |group| log.log.replace_cleaned(group);
+    let cleaned =
+        Cleaner::new(1 << 16).clean(&round, &mut |_| ControlFlow::Continue(()), &mut replace);
+    assert_eq!(cleaned.unwrap(), None);
+}
