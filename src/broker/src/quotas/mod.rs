@@ -35,7 +35,7 @@ pub struct QuotaWindows {
 
 /// The time of all windows but the one that is being filled.
 fn full_windows(sample: Duration, samples: u32) -> Duration {
-    sample * samples.saturating_sub(1).max(1)
+    sample.saturating_mul(samples.saturating_sub(1).max(1))
 }
 
 /// The client that uses something.
@@ -136,7 +136,7 @@ impl ClientQuotas {
             amount: amount as f64,
             rate: rate * kind.per_unit(),
             window: full_windows(sample, samples),
-            longest_wait: sample * samples,
+            longest_wait: sample.saturating_mul(samples),
         };
         self.accounts.charge(kind, owner, charge, Instant::now())
     }
