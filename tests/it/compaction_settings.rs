@@ -10,6 +10,7 @@ use super::*;
 /// Every record is overdue at once, so the active segment is rolled and cleaned.
 const AT_ONCE: (&str, &str) = ("max.compaction.lag.ms", "1");
 pub(super) const ROUNDS: &str = "strandline_log_cleaner_rounds_total";
+const MOST_DIRTY: &str = "kafka_log_logcleanermanager_max_dirty_percent";
 const CLEANED_BYTES: &str = "strandline_log_cleaner_bytes_total";
 
 async fn expect_records(address: &str, topic: &str, wanted: usize) {
@@ -64,6 +65,12 @@ async fn keys_of_a_megabyte_are_cleaned_by_threads_that_share_one_rate() {
     let began = Instant::now();
     for topic in ["a", "b"] {
         set(&broker, 2, topic, &[EAGER[0], AT_ONCE]).await;
+    }
+    for percent in [100, 0] {
+        eventually("the metric shows dirty logs, and then none", || async {
+            (sample(&broker.http_get("/metrics").await, MOST_DIRTY) == percent).then_some(())
+        })
+        .await;
     }
     for topic in ["a", "b"] {
         expect_records(&broker.address(), topic, 2).await;

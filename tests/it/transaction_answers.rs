@@ -3,6 +3,9 @@
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
@@ -67,6 +70,39 @@ impl Raw {
             .await
             .unwrap();
         code(answer.responses[0].partition_responses[0].error_code)
+    }
+
+    /// Commits a position of the group `g`, as soon as that has a coordinator.
+    async fn commit_position(&self, version: i16, epoch: i16) -> ErrorCode {
+        let find = m::FindCoordinatorRequest::default().with_key(text("g"));
+        let topic = TxnOffsetCommitRequestTopic::default()
+            .with_name(topic_name("t"))
+            .with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
+        let request = m::TxnOffsetCommitRequest::default()
+            .with_transactional_id(transactional_id())
+            .with_group_id(m::GroupId(text("g")))
+            .with_producer_id(m::ProducerId(self.id))
+            .with_producer_epoch(epoch)
+            .with_topics(vec![topic]);
+        let not_yet = [
+            ErrorCode::CoordinatorNotAvailable,
+            ErrorCode::CoordinatorLoadInProgress,
+            ErrorCode::NotCoordinator,
+        ];
+        eventually("the group has a coordinator", || async {
+            let mut connection = Connection::open(&self.broker.address()).await.unwrap();
+            let _: m::FindCoordinatorResponse = connection
+                .call(ApiKey::FindCoordinator, 3, &find)
+                .await
+                .unwrap();
+            let answer: m::TxnOffsetCommitResponse = connection
+                .call(ApiKey::TxnOffsetCommit, version, &request)
+                .await
+                .unwrap();
+            Some(code(answer.topics[0].partitions[0].error_code))
+                .filter(|code| !not_yet.contains(code))
+        })
+        .await
     }
 
     async fn abort(
@@ -137,6 +173,26 @@ async fn no_partition_joins_beside_an_unknown_one_and_each_version_of_produce_sa
     assert_eq!(raw.produce(10, 0).await, ErrorCode::InvalidTxnState);
     assert_eq!(raw.produce(11, 0).await, ErrorCode::TransactionAbortable);
     assert_eq!(raw.produce(12, 0).await, ErrorCode::None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_position_is_refused_from_an_old_epoch_and_outside_a_transaction() {
+    let raw = Raw::start().await;
+    for (version, outside) in [
+        (0, ErrorCode::InvalidTxnState),
+        (3, ErrorCode::InvalidTxnState),
+        (4, ErrorCode::TransactionAbortable),
+        // This version begins the transaction itself.
+        (5, ErrorCode::None),
+    ] {
+        let old = raw.commit_position(version, raw.epoch - 1).await;
+        let current = raw.commit_position(version, raw.epoch).await;
+        assert_eq!(
+            (old, current),
+            (ErrorCode::InvalidProducerEpoch, outside),
+            "version {version}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
