@@ -95,7 +95,9 @@ impl LogView {
 
     fn find_last_gap(&self, from: Offset, pace: &mut Pace<'_>) -> Result<Option<Offset>, Stop> {
         let sealed = self.segments.len().saturating_sub(1);
-        let mut next = from.max(self.local_log_start_offset);
+        let mut next = from
+            .max(self.local_log_start_offset)
+            .max(self.log_start_offset);
         let mut last = None;
         for (index, segment) in self.segments.iter().enumerate().take(sealed) {
             if self.segment_end_offset(index) <= from {
@@ -126,6 +128,18 @@ mod tests {
     use std::ops::ControlFlow;
 
     use super::super::test_log::TestLog;
+
+    #[test]
+    fn segments_with_a_copy_are_no_gap_before_the_others() {
+        let mut log = TestLog::new(1 << 20);
+        for value in ["1", "2", "3"] {
+            log.write(&[("a", Some(value))]);
+            log.roll();
+        }
+        let view = log.log.view().behind_copies(1).unwrap();
+        let gap = view.last_gap(0, &mut |_| ControlFlow::Continue(()));
+        assert_eq!(gap.unwrap(), None);
+    }
 
     #[test]
     fn compaction_begins_behind_the_copies_and_inside_no_aborted_transaction() {
