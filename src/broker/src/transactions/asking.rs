@@ -10,11 +10,11 @@ use kafka_protocol::messages::add_partitions_to_txn_request::{
 };
 use strandline_coordinator::Producer;
 use strandline_coordinator::transaction::{ClientVersion, Reply};
-use strandline_types::{BrokerId, TopicPartition};
+use strandline_types::TopicPartition;
 use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::Instant;
 
-use super::home;
+use super::home::{home, home_here};
 use crate::context::BrokerContext;
 
 /// The version in which brokers ask each other.
@@ -153,9 +153,7 @@ pub async fn answer(
         return Ok(codes.collect());
     }
     // Checked afterwards: the next coordinator is elected later, so it knows the partitions, too.
-    if home(context, &id)?.1 != Some(BrokerId(context.node_id())) {
-        return Err(ErrorCode::NotCoordinator);
-    }
+    home_here(context, &id)?;
     let count = partitions.len();
     let added = transactions.ask(partition, move |state, token, now| {
         let version = ClientVersion::V2;

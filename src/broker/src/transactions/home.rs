@@ -15,3 +15,13 @@ pub fn home(context: &BrokerContext, id: &str) -> Result<(i32, Option<BrokerId>)
     let leader = topic.partitions.get(&partition).and_then(|p| p.leader);
     Ok((partition, leader))
 }
+
+/// The partition that keeps an id, if the newest metadata has this broker as its leader. A coordinator may run a little longer, and
+/// must not take a partition then that its successor does not know yet.
+pub fn home_here(context: &BrokerContext, id: &str) -> Result<i32, ErrorCode> {
+    let (partition, leader) = home(context, id)?;
+    let is_here = leader == Some(BrokerId(context.node_id()));
+    is_here
+        .then_some(partition)
+        .ok_or(ErrorCode::NotCoordinator)
+}

@@ -13,6 +13,6 @@ mod writing;
 
 pub use asking::{Question, answer, ask};
 pub use coordinator::{TransactionMachine, Transactions};
-pub use home::home;
+pub use home::home_here;
 pub use sending::send_markers;
 pub use writing::{Destination, write_markers};

@@ -24,14 +24,14 @@ pub use partitions::{add_offsets_to_txn, add_partitions_to_txn, refuse_partition
 pub use producers::describe_producers;
 
 use super::Call;
-use crate::transactions::home;
+use crate::transactions::home_here;
 
 /// The partition of the coordinator of a transactional id, which must be here.
 fn coordinator(call: &Call, id: &str) -> Result<i32, ErrorCode> {
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    home(&call.context, id).map(|(partition, _)| partition)
+    home_here(&call.context, id)
 }
 
 fn failure(reply: Result<Reply, ErrorCode>) -> ErrorCode {
