@@ -41,11 +41,14 @@ mod producers;
 mod producers_shown;
 mod quotas;
 mod readiness;
+mod recovery;
 mod region;
+mod replica_life_cycle;
 mod second_process;
 #[path = "../security/mod.rs"]
 mod security;
 mod several_stores;
+mod stale_leaders;
 mod stops;
 mod store_fault_table;
 mod store_proofs;

@@ -1,0 +1,1 @@
+//! Recovery of log directories after a crash.

@@ -1,0 +1,1 @@
+//! Replicas that are created, removed and created again.

@@ -1,0 +1,1 @@
+//! A paused or replaced leader, and quorums on slow disks and networks.
