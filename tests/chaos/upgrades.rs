@@ -122,37 +122,32 @@ async fn roll(
     Ok(())
 }
 
-/// Raises the level as far as all nodes support it; returns it.
+/// Raises the level to the highest that this release supports; returns it.
 async fn raise_level(cluster: &Cluster) -> Result<i16, String> {
     let told = |e: &dyn std::fmt::Display| format!("{LEVEL}: {e}");
     let mut connection = Connection::open(&cluster.address(1))
         .await
         .map_err(|e| told(&e))?;
-    let (mut level, began) = (1, Instant::now());
+    let level = strandline_metadata::features::supported()[LEVEL].max;
+    let wish = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str(LEVEL))
+        .with_max_version_level(level)
+        .with_upgrade_type(1);
+    let request = UpdateFeaturesRequest::default()
+        .with_timeout_ms(10_000)
+        .with_feature_updates(vec![wish]);
+    let began = Instant::now();
     loop {
-        let wish = FeatureUpdateKey::default()
-            .with_feature(StrBytes::from_static_str(LEVEL))
-            .with_max_version_level(level + 1)
-            .with_upgrade_type(1);
-        let request = UpdateFeaturesRequest::default()
-            .with_timeout_ms(10_000)
-            .with_feature_updates(vec![wish]);
         let answer = connection.call(ApiKey::UpdateFeatures, 2, &request).await;
         let answer: UpdateFeaturesResponse = answer.map_err(|e| told(&e))?;
-        if answer.error_code != 0 {
-            let reason = answer.error_message.unwrap_or_default();
-            // A node that has just been restarted tells its levels when it has joined again.
-            if level == 1 && began.elapsed() < RECOVERY {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-            // Above the highest level there is nothing to raise.
-            return match level {
-                1 => Err(told(&reason)),
-                level => Ok(level),
-            };
+        if answer.error_code == 0 {
+            return Ok(level);
         }
-        level += 1;
+        // A node that has just been restarted tells its levels when it has joined again.
+        if began.elapsed() >= RECOVERY {
+            return Err(told(&answer.error_message.unwrap_or_default()));
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Data of every released level, as tests/golden/formats keeps them, opened by this release. An archive never changes.
 //!
-//! `STRANDLINE_FREEZE=2` writes the archive of level 2, once it is released.
+//! `STRANDLINE_FREEZE=3` writes the archive of level 3, once it is released.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +17,8 @@ use strandline_wire::{ApiKey, StrBytes};
 use super::manifest_pages::{TINY_SEGMENTS, objects};
 use super::{produce, read_all, value_of};
 
+/// The highest level that a release has written.
+const RELEASED_LEVEL: i16 = 2;
 const RECORDS: usize = 1500;
 const SIZE: usize = 200;
 /// A group is forgotten when it was silent for long, and an archive is.
@@ -78,7 +80,7 @@ async fn data_of_every_released_level_are_read_as_they_were_written() {
     if let Ok(level) = std::env::var("STRANDLINE_FREEZE") {
         freeze(level.parse().unwrap()).await;
     }
-    for level in 1..=supported()[STRANDLINE_VERSION].max {
+    for level in 1..=RELEASED_LEVEL {
         let archive = archive(level);
         let mut broker = TestBroker::prepare_tiered(&[FOREVER]);
         tar(&["-xzf"], &archive, broker.path());

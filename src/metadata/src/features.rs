@@ -45,7 +45,7 @@ pub type SupportedFeatures = BTreeMap<String, LevelRange>;
 
 /// Kafka's features have the levels of Kafka 4.3. The last three do not exist here yet.
 const FEATURES: [(&str, i16, i16); 8] = [
-    (STRANDLINE_VERSION, 1, 2),
+    (STRANDLINE_VERSION, 1, LEVEL_3),
     ("metadata.version", 30, 30),
     ("kraft.version", 1, 1),
     ("eligible.leader.replicas.version", 1, 1),
@@ -56,17 +56,21 @@ const FEATURES: [(&str, i16, i16); 8] = [
 ];
 
 /// Each level of [`STRANDLINE_VERSION`] with the things that it switches on, for operators.
-pub const LEVELS: [(i16, &str); 2] = [
+pub const LEVELS: [(i16, &str); 3] = [
     (1, "the first formats that can grow"),
     (
         2,
         "manifest pages for old remote segments, segments that share an object, access control entries, credentials of users, \
          delegation tokens",
     ),
+    (LEVEL_3, "records of unclean elections"),
 ];
 
 /// The level that has manifest pages.
 pub const PAGES: i16 = 2;
+
+/// The newest level. No release has it yet, so formats may still be added to it.
+pub const LEVEL_3: i16 = 3;
 
 /// The levels that this release supports.
 pub fn supported() -> SupportedFeatures {

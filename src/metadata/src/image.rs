@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, ObjectKey, ObjectName, Offset, PartitionId,
-    RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState, TopicId, TopicIdPartition,
+    BrokerEpoch, BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
 use crate::quota::{QuotaRate, Quotas};
 use crate::record::{ConfigResource, Listener, MetadataRecord};
+pub use crate::remote_log_image::RemoteLogImage;
 use crate::security::SecurityImage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -117,77 +118,6 @@ impl TopicImage {
             name: self.name.to_string(),
         };
         [topic].into_iter().chain(partitions)
-    }
-}
-
-/// The remote segments of one partition, in every state, by base offset and attempt. A page stands for the segments that it
-/// holds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RemoteLogImage {
-    segments: BTreeMap<(Offset, RemoteLogSegmentId), RemoteLogSegmentMetadata>,
-}
-
-impl RemoteLogImage {
-    pub fn segments(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
-        self.segments.values()
-    }
-
-    /// Segments that may be read, by base offset.
-    pub fn readable(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
-        self.segments.values().filter(|s| s.is_readable())
-    }
-
-    pub fn get(
-        &self,
-        base_offset: Offset,
-        id: RemoteLogSegmentId,
-    ) -> Option<&RemoteLogSegmentMetadata> {
-        self.segments.get(&(base_offset, id))
-    }
-
-    pub fn find(&self, id: RemoteLogSegmentId) -> Option<&RemoteLogSegmentMetadata> {
-        self.segments.values().find(|s| s.id == id)
-    }
-
-    /// Readable segments that begin at or below `offset`, by base offset.
-    pub fn readable_around(
-        &self,
-        offset: Offset,
-    ) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
-        let key = (offset, RemoteLogSegmentId(Uuid::max()));
-        let below = self.segments.range(..=key).map(|(_, segment)| segment);
-        below.filter(|segment| segment.is_readable())
-    }
-
-    /// Whether an object that a copy of this partition has written belongs to a readable segment. A page is taken at its word:
-    /// its segments are not looked at.
-    pub fn holds(&self, key: &ObjectKey) -> bool {
-        let mut readable = self.readable_around(key.base_offset).rev();
-        readable.any(|s| s.id == key.id || s.page().is_some() && s.end_offset > key.base_offset)
-    }
-
-    /// The readable segment that holds `offset`.
-    pub fn segment_for(&self, offset: Offset) -> Option<&RemoteLogSegmentMetadata> {
-        let mut around = self.readable_around(offset).rev();
-        around.find(|segment| segment.end_offset > offset)
-    }
-
-    /// Inclusive last offset that is in the cold tier, −1 where there is none.
-    pub fn highest_remote_offset(&self) -> Offset {
-        self.readable()
-            .map(RemoteLogSegmentMetadata::last_offset)
-            .max()
-            .unwrap_or(-1)
-    }
-
-    pub fn readable_bytes(&self) -> u64 {
-        self.readable()
-            .map(RemoteLogSegmentMetadata::log_bytes)
-            .sum()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.segments.is_empty()
     }
 }
 
@@ -374,6 +304,12 @@ impl ClusterImage {
             rates.iter().map(set)
         });
         let segments = self.remote.values().flat_map(|log| log.segments());
+        let unclean_elections = self.remote.iter().filter_map(|(partition, log)| {
+            Some(MetadataRecord::UncleanElection {
+                partition: *partition,
+                leader_epoch: log.unclean_election()?,
+            })
+        });
         let shared = self.shared_objects.iter().flat_map(|(object, topics)| {
             let named = |(topic_id, names): (&TopicId, &u32)| MetadataRecord::SharedObject {
                 object: object.clone(),
@@ -402,6 +338,7 @@ impl ClusterImage {
             .chain(quotas)
             .chain(self.security.records())
             .chain(segments.cloned().map(MetadataRecord::RemoteSegment))
+            .chain(unclean_elections)
             .chain(shared)
             .chain(lost)
             .chain(deleted)
@@ -519,16 +456,20 @@ impl ClusterImage {
                 let remote = Arc::make_mut(&mut self.remote)
                     .entry(segment.partition)
                     .or_default();
-                Arc::make_mut(remote)
-                    .segments
-                    .insert((segment.base_offset, segment.id), segment);
+                Arc::make_mut(remote).insert(segment);
+            }
+            MetadataRecord::UncleanElection {
+                partition,
+                leader_epoch,
+            } => {
+                if let Some(log) = Arc::make_mut(&mut self.remote).get_mut(&partition) {
+                    Arc::make_mut(log).note_unclean_election(leader_epoch);
+                }
             }
             MetadataRecord::RemoveRemoteSegment { partition, id } => {
                 let remote = Arc::make_mut(&mut self.remote);
                 if let Some(log) = remote.get_mut(&partition) {
-                    Arc::make_mut(log)
-                        .segments
-                        .retain(|(_, segment), _| *segment != id);
+                    Arc::make_mut(log).remove(id);
                     if log.is_empty() {
                         remote.remove(&partition);
                     }

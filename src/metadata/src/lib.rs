@@ -10,6 +10,7 @@ mod first_start;
 mod image;
 pub mod quota;
 mod record;
+mod remote_log_image;
 mod security;
 mod snapshot;
 

@@ -8,11 +8,12 @@ use strandline_types::acl::Acl;
 use strandline_types::delegation_token::DelegationToken;
 use strandline_types::scram::{ScramCredential, ScramMechanism};
 use strandline_types::{
-    BrokerId, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId,
-    TopicIdPartition,
+    BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    TopicId, TopicIdPartition,
 };
 use thiserror::Error;
 
+use crate::features::LEVEL_3;
 use crate::image::{BrokerImage, PartitionImage};
 use crate::quota::{QuotaEntity, QuotaRate};
 
@@ -149,6 +150,14 @@ pub enum MetadataRecord {
     DelegationToken(#[n(0)] DelegationToken),
     #[n(21)]
     RemoveDelegationToken(#[n(0)] String),
+    /// A partition with remote segments has elected a leader that may lack committed records.
+    #[n(22)]
+    UncleanElection {
+        #[n(0)]
+        partition: TopicIdPartition,
+        #[n(1)]
+        leader_epoch: LeaderEpoch,
+    },
 }
 
 impl MetadataRecord {
@@ -182,6 +191,7 @@ impl MetadataRecord {
             | Self::ScramCredential { .. }
             | Self::DelegationToken(_)
             | Self::RemoveDelegationToken(_) => 2,
+            Self::UncleanElection { .. } => LEVEL_3,
         }
     }
 }

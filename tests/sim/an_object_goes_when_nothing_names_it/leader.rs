@@ -348,6 +348,12 @@ impl World {
         let end = self.nodes[at].log(partition).highest_remote_offset() + 1;
         let from = end - self.random.random_range(0..20).min(end);
         let gap = self.new_id();
+        // This world has no replicas that could fall behind, so the election is only stated.
+        self.image
+            .apply(strandline_metadata::MetadataRecord::UncleanElection {
+                partition,
+                leader_epoch,
+            });
         self.submit(Command::CutRemoteLog(RemoteLogCut {
             partition,
             broker_id: self.nodes[at].id,

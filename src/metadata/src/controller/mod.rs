@@ -353,7 +353,9 @@ pub fn decide(
     context: &ControllerContext,
     command: Command,
 ) -> Result<Decision, Refusal> {
-    let decision = decide_at_any_level(image, context, command)?;
+    let mut decision = decide_at_any_level(image, context, command)?;
+    let elections = remote::unclean_elections(image, &decision.records);
+    decision.records.extend(elections);
     features::check_level(image, &decision.records)?;
     Ok(decision)
 }

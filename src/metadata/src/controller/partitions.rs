@@ -199,6 +199,8 @@ impl<'a> PartitionChange<'a> {
         {
             self.lead_alone(leader);
             self.state.leader_recovering = true;
+            // The new leader's log is the partition's from here on, and no other replica is known to have it.
+            self.state.eligible_leader_replicas.clear();
         } else {
             // Recorded as soon as the partition has no leader: the replicas that are still eligible may be forgotten
             // one by one.

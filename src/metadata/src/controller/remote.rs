@@ -8,6 +8,7 @@ use strandline_types::{
 
 use super::Refusal;
 use super::shared_objects::Names;
+use crate::features::{LEVEL_3, STRANDLINE_VERSION};
 use crate::image::ClusterImage;
 use crate::record::MetadataRecord;
 
@@ -85,6 +86,39 @@ pub(super) fn abandon_copy(
     }
 }
 
+/// The records of the unclean elections among `records`, for partitions with remote segments. Below level 3 only
+/// `leader_recovering` tells of such an election.
+pub(super) fn unclean_elections(
+    image: &ClusterImage,
+    records: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    if image.feature_level(STRANDLINE_VERSION) < LEVEL_3 {
+        return Vec::new();
+    }
+    let election = |record: &MetadataRecord| {
+        let MetadataRecord::Partition {
+            topic_id,
+            partition,
+            state,
+        } = record
+        else {
+            return None;
+        };
+        let partition = TopicIdPartition {
+            topic_id: *topic_id,
+            partition: *partition,
+        };
+        image.remote_log(partition)?;
+        let is_elected = state.leader.is_some()
+            && state.leader_epoch != image.partition(partition)?.leader_epoch;
+        (is_elected && state.leader_recovering).then_some(MetadataRecord::UncleanElection {
+            partition,
+            leader_epoch: state.leader_epoch,
+        })
+    };
+    records.iter().filter_map(election).collect()
+}
+
 /// A leader's log and its cold tier hold different records from an offset on; the leader's records win.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RemoteLogCut {
@@ -113,6 +147,8 @@ pub struct RemoteLogCut {
 
 /// Makes remote segments unreadable from `cut.from` on. A segment that begins below keeps its records below. A gap
 /// becomes a segment without bytes, so that the tier still ends where its last segment does.
+///
+/// Only an unclean election can invalidate a segment: without one, the remote segments hold committed records.
 pub(super) fn cut_remote_log(
     image: &ClusterImage,
     cut: &RemoteLogCut,
@@ -121,7 +157,17 @@ pub(super) fn cut_remote_log(
     let mut names = Names::new(image);
     let log = image.remote_log(cut.partition);
     let beyond = log.iter().flat_map(|log| log.readable());
+    let follows_unclean_election = log.is_some_and(|log| log.unclean_election().is_some())
+        || image
+            .partition(cut.partition)
+            .is_some_and(|state| state.leader_recovering);
     for segment in beyond.filter(|s| s.end_offset > cut.from) {
+        if !follows_unclean_election {
+            return Err(Refusal::InvalidRequest(format!(
+                "the remote segments of {} from offset {} on stay: no unclean election has invalidated them",
+                cut.partition, cut.from
+            )));
+        }
         if segment.base_offset >= cut.from {
             names.delete(segment, cut.event_timestamp_ms);
             continue;

@@ -154,6 +154,7 @@ fn a_cut_ends_segments_where_the_histories_part() {
     ];
     for (from, resumes_at, expected) in table {
         let mut image = image();
+        image.apply(UNCLEAN_ELECTION);
         let records = cut_remote_log(&image, &cut(from, resumes_at, 4)).unwrap();
         records.into_iter().for_each(|record| image.apply(record));
         let log = image.remote_log(PARTITION).unwrap();
@@ -169,6 +170,28 @@ fn a_cut_ends_segments_where_the_histories_part() {
         assert!(log.segments().count() >= 2);
     }
     for stale in [3, 5] {
-        assert!(cut_remote_log(&image(), &cut(20, 20, stale)).is_err());
+        let mut image = image();
+        image.apply(UNCLEAN_ELECTION);
+        assert!(cut_remote_log(&image, &cut(20, 20, stale)).is_err());
     }
+}
+
+const UNCLEAN_ELECTION: MetadataRecord = MetadataRecord::UncleanElection {
+    partition: PARTITION,
+    leader_epoch: LeaderEpoch(4),
+};
+
+#[test]
+fn only_an_unclean_election_lets_a_leader_invalidate_remote_segments() {
+    let mut image = image();
+    for from in [0, 20, 39] {
+        assert!(cut_remote_log(&image, &cut(from, from, 4)).is_err());
+    }
+    // A gap behind the last segment invalidates none.
+    assert!(cut_remote_log(&image, &cut(40, 50, 4)).is_ok());
+    image.apply(UNCLEAN_ELECTION);
+    assert!(cut_remote_log(&image, &cut(20, 20, 4)).is_ok());
+    // A copy of the new leader shows that it has accepted the segments before.
+    image.apply(MetadataRecord::RemoteSegment(segment(40, 60, &[(4, 40)])));
+    assert!(cut_remote_log(&image, &cut(20, 20, 4)).is_err());
 }

@@ -156,3 +156,20 @@ fn leaders_are_balanced_only_above_the_allowed_share() {
     assert_eq!(imbalanced_partitions(&cluster.image, 10), wanted);
     assert!(imbalanced_partitions(&cluster.image, 100).is_empty());
 }
+
+#[test]
+fn an_unclean_election_leaves_no_replica_of_the_old_log_eligible() {
+    let mut cluster = Cluster::new(2);
+    cluster.create("t", &[1, 2], &[]);
+    cluster.set_isr(1, "t", &[1]);
+    cluster.fence(1);
+    assert_eq!(cluster.partition("t").eligible_leader_replicas, ids(&[1]));
+    cluster.elect(ElectionKind::Unclean, "t").unwrap();
+    cluster.fence(2);
+    cluster.start(1, &[1], true);
+    assert_eq!(
+        cluster.partition("t").leader,
+        None,
+        "broker 2 may have acknowledged records"
+    );
+}

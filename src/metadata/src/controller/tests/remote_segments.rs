@@ -73,3 +73,45 @@ fn only_the_current_leader_may_copy_and_nothing_twice() {
         "it has finished, and others may rely on it"
     );
 }
+
+#[test]
+fn an_unclean_election_is_remembered_through_recovery_clean_elections_and_snapshots() {
+    for (level, expected) in [(3, Some(LeaderEpoch(2))), (2, None)] {
+        let mut cluster = Cluster::new(2);
+        cluster.image.apply(MetadataRecord::FeatureLevel {
+            name: crate::features::STRANDLINE_VERSION.into(),
+            level,
+        });
+        cluster.create("t", &[1, 2], &[]);
+        let partition = cluster.tp("t");
+        let segment = RemoteLogSegmentMetadata {
+            id: RemoteLogSegmentId(Uuid::from_u128(1)),
+            partition,
+            base_offset: 0,
+            end_offset: 10,
+            max_timestamp_ms: 0,
+            broker_id: BrokerId(1),
+            leader_epoch: LeaderEpoch(0),
+            event_timestamp_ms: 0,
+            segment_leader_epochs: vec![],
+            state: CopySegmentFinished,
+            contents: Contents::own((100, 0), (0, 0)),
+        };
+        cluster.image.apply(MetadataRecord::RemoteSegment(segment));
+        let remembered =
+            |image: &ClusterImage| image.remote_log(partition).unwrap().unclean_election();
+        cluster.set_isr(1, "t", &[1]);
+        cluster.fence(1);
+        assert_eq!(remembered(&cluster.image), None);
+        cluster.elect(ElectionKind::Unclean, "t").unwrap();
+        cluster.recover(2, "t");
+        cluster.start(2, &[2], false);
+        cluster.start(1, &[1], true);
+        cluster.set_isr(2, "t", &[2, 1]);
+        cluster.elect(ElectionKind::Preferred, "t").unwrap();
+        assert!(!cluster.partition("t").leader_recovering);
+        assert_eq!(remembered(&cluster.image), expected, "level {level}");
+        let restored = crate::decode_image(&crate::encode_image(&cluster.image)).unwrap();
+        assert_eq!(remembered(&restored), expected, "level {level}");
+    }
+}

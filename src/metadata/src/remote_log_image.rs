@@ -1,0 +1,102 @@
+//! The part of the cluster image that describes the remote segments of one partition.
+
+use std::collections::BTreeMap;
+
+use strandline_types::{
+    LeaderEpoch, ObjectKey, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+};
+use uuid::Uuid;
+
+/// The remote segments of one partition, in every state, by base offset and attempt. A page stands for the segments that it
+/// holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoteLogImage {
+    segments: BTreeMap<(Offset, RemoteLogSegmentId), RemoteLogSegmentMetadata>,
+    unclean_election: Option<LeaderEpoch>,
+}
+
+impl RemoteLogImage {
+    pub fn segments(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
+        self.segments.values()
+    }
+
+    /// Segments that may be read, by base offset.
+    pub fn readable(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
+        self.segments.values().filter(|s| s.is_readable())
+    }
+
+    pub fn get(
+        &self,
+        base_offset: Offset,
+        id: RemoteLogSegmentId,
+    ) -> Option<&RemoteLogSegmentMetadata> {
+        self.segments.get(&(base_offset, id))
+    }
+
+    pub fn find(&self, id: RemoteLogSegmentId) -> Option<&RemoteLogSegmentMetadata> {
+        self.segments.values().find(|s| s.id == id)
+    }
+
+    /// Readable segments that begin at or below `offset`, by base offset.
+    pub fn readable_around(
+        &self,
+        offset: Offset,
+    ) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
+        let key = (offset, RemoteLogSegmentId(Uuid::max()));
+        let below = self.segments.range(..=key).map(|(_, segment)| segment);
+        below.filter(|segment| segment.is_readable())
+    }
+
+    /// Whether an object that a copy of this partition has written belongs to a readable segment. A page is taken at its word:
+    /// its segments are not looked at.
+    pub fn holds(&self, key: &ObjectKey) -> bool {
+        let mut readable = self.readable_around(key.base_offset).rev();
+        readable.any(|s| s.id == key.id || s.page().is_some() && s.end_offset > key.base_offset)
+    }
+
+    /// The readable segment that holds `offset`.
+    pub fn segment_for(&self, offset: Offset) -> Option<&RemoteLogSegmentMetadata> {
+        let mut around = self.readable_around(offset).rev();
+        around.find(|segment| segment.end_offset > offset)
+    }
+
+    /// Inclusive last offset that is in the cold tier, −1 where there is none.
+    pub fn highest_remote_offset(&self) -> Offset {
+        self.readable()
+            .map(RemoteLogSegmentMetadata::last_offset)
+            .max()
+            .unwrap_or(-1)
+    }
+
+    pub fn readable_bytes(&self) -> u64 {
+        self.readable()
+            .map(RemoteLogSegmentMetadata::log_bytes)
+            .sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+    }
+
+    /// The leader epoch of the last unclean election, until a leader of this or a later epoch adds a segment. Such a leader
+    /// has made the remote segments agree with its log. Restarts and clean elections do not clear the epoch.
+    pub fn unclean_election(&self) -> Option<LeaderEpoch> {
+        self.unclean_election
+    }
+
+    pub(crate) fn note_unclean_election(&mut self, leader_epoch: LeaderEpoch) {
+        self.unclean_election = Some(leader_epoch);
+    }
+
+    /// Adds a segment, or moves it to its next state.
+    pub(crate) fn insert(&mut self, segment: RemoteLogSegmentMetadata) {
+        self.unclean_election
+            .take_if(|elected| segment.is_readable() && segment.leader_epoch >= *elected);
+        self.segments
+            .insert((segment.base_offset, segment.id), segment);
+    }
+
+    pub(crate) fn remove(&mut self, id: RemoteLogSegmentId) {
+        self.segments.retain(|(_, segment), _| *segment != id);
+    }
+}
