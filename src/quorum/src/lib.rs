@@ -7,11 +7,13 @@
 //! At first, the voters are the processes named by `controller.quorum.voters`. Later, they are those that an operator
 //! has added and not removed; all other processes follow as learners. `link` carries the messages between members,
 //! `peers` and `presence` know which of them are connected, `node` forms the quorum, joins it and answers, `voters` changes it.
+//! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
 
 mod alive;
 #[cfg(test)]
 mod damage_tests;
 mod door;
+mod election_gate;
 mod forms;
 mod link;
 mod log_store;
@@ -21,10 +23,12 @@ mod peers;
 mod presence;
 mod quorum;
 mod rpc;
+mod runtime;
 mod state_machine;
 mod storage_file;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod types;
 mod voters;
 

@@ -10,8 +10,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use minicbor::{Decode, Decoder, Encode};
 use strandline_security::{ReadHalf, Stream, WriteHalf};
@@ -95,6 +95,22 @@ pub(crate) struct Link {
     closed: CancellationToken,
     /// Turns of requests that wait for a decision.
     decided: Arc<Semaphore>,
+    /// Of the last request that the peer answers without waiting for anything.
+    round_trip_us: Arc<AtomicU64>,
+}
+
+/// Forgets a call when it ends, also when its caller is cancelled.
+struct PendingCall<'a> {
+    link: &'a Link,
+    id: u64,
+}
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        let waiting = self.link.waiting.lock();
+        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
+        waiting.remove(&self.id);
+    }
 }
 
 impl Link {
@@ -114,6 +130,7 @@ impl Link {
             peer,
             closed: CancellationToken::new(),
             decided: Arc::new(Semaphore::new(DECIDED)),
+            round_trip_us: Arc::default(),
         };
         let ends = move |result: io::Result<()>| match result {
             Ok(()) => {}
@@ -160,7 +177,17 @@ impl Link {
         self.closed.cancelled().await;
     }
 
-    /// Asks and waits for the answer.
+    /// Whether both are handles of one connection.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.next, &other.next)
+    }
+
+    /// Zero until the peer has answered an introduction or a sign of life.
+    pub fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
+    }
+
+    /// Asks and waits for the answer. Cancel safe: the peer may still act on the request.
     pub async fn call(&self, request: Request, limit: Duration) -> Result<Response, CallError> {
         let _turn = if request.waits_for_a_decision() {
             let turn = tokio::time::timeout(limit, self.decided.acquire()).await;
@@ -175,6 +202,8 @@ impl Link {
             .lock()
             .expect("no holder panics")
             .insert(id, sender);
+        let _pending = PendingCall { link: self, id };
+        let sent_at = Instant::now();
         let sent = self
             .closed
             .run_until_cancelled(self.outgoing.send(frame))
@@ -191,7 +220,10 @@ impl Link {
         } else {
             Err(CallError::NotSent)
         };
-        self.waiting.lock().expect("no holder panics").remove(&id);
+        if matches!(result, Ok(Response::Hello(_) | Response::Alive { .. })) {
+            let micros = sent_at.elapsed().as_micros() as u64;
+            self.round_trip_us.store(micros, Ordering::Relaxed);
+        }
         result
     }
 

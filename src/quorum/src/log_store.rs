@@ -2,8 +2,7 @@
 //!
 //! `log`: a first frame with the id up to which entries were purged, then one frame an entry. `vote`: one frame. All
 //! entries since the last purge are also in memory; snapshots bound them. A thread of its own writes, in the order of
-//! the requests, so that a slow disk delays the writes and not the heartbeats; appends that gather meanwhile share a
-//! flush.
+//! the requests, so that a slow disk blocks no thread of the runtime; appends that gather meanwhile share a flush.
 //!
 //! Crash consistency: an append is acknowledged after `fdatasync`. A torn tail is an entry that was never acknowledged,
 //! and the next start truncates it. A damaged entry may have been acknowledged: nothing is truncated, and the node does
@@ -16,8 +15,9 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Instant;
 
 use minicbor::{Decode, Encode};
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 
 use strandline_types::{Mutant, is_mutant};
 
+use crate::election_gate::DiskActivity;
 use crate::forms::{EntryForm, LogIdForm, VoteForm};
 use crate::storage_file::{
     decode, encode, frame, frames, head, is_torn, parse_head, read, replace,
@@ -37,11 +38,20 @@ use crate::types::{Entry, LogId, StorageError, TypeConfig, Vote};
 pub(crate) struct LogStore {
     inner: Arc<Mutex<Inner>>,
     writer: mpsc::Sender<WriteRequest>,
+    activity: SharedActivity,
+}
+
+#[derive(Clone, Debug, Default)]
+struct SharedActivity(Arc<Mutex<DiskActivity>>);
+
+impl SharedActivity {
+    fn lock(&self) -> MutexGuard<'_, DiskActivity> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Debug)]
 struct Inner {
-    vote_path: PathBuf,
     /// Entry and where its frame ends in the file.
     entries: BTreeMap<u64, (Entry, u64)>,
     purged: Option<LogId>,
@@ -64,6 +74,10 @@ enum WriteRequest {
         done: Done,
     },
     Replace {
+        bytes: Vec<u8>,
+        done: Done,
+    },
+    Vote {
         bytes: Vec<u8>,
         done: Done,
     },
@@ -143,20 +157,37 @@ impl LogStore {
             file.sync_all()?;
         }
         let inner = Inner {
-            vote_path,
             entries,
             purged: header.purged.map(Into::into),
             header_end: header_end as u64,
             vote,
         };
         let (writer, requests) = mpsc::channel();
+        let activity = SharedActivity::default();
+        let reported = activity.clone();
         std::thread::Builder::new()
             .name("quorum-log".into())
-            .spawn(move || write_all(file, &log_path, &requests))?;
+            .spawn(move || write_all(file, &log_path, &requests, &reported))?;
         Ok(Self {
             inner: Arc::new(Mutex::new(inner)),
             writer,
+            activity,
         })
+    }
+
+    pub fn activity(&self) -> DiskActivity {
+        *self.activity.lock()
+    }
+
+    /// The newest vote, which may not be durable yet.
+    pub fn vote(&self) -> Option<Vote> {
+        self.lock().vote
+    }
+
+    /// Whether this member has voted or has ever held an entry.
+    pub fn has_history(&self) -> bool {
+        let inner = self.lock();
+        inner.vote.is_some() || inner.purged.is_some() || !inner.entries.is_empty()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -177,10 +208,17 @@ impl LogStore {
 
 /// The writing thread; ends with the last handle. After a failed write the thread writes nothing any more: the contents
 /// of the disk are then unknown, and the next start reads them.
-fn write_all(mut file: File, path: &Path, requests: &mpsc::Receiver<WriteRequest>) {
+fn write_all(
+    mut file: File,
+    path: &Path,
+    requests: &mpsc::Receiver<WriteRequest>,
+    activity: &SharedActivity,
+) {
     let mut failed: Option<String> = None;
     let mut next = None;
     while let Some(request) = next.take().or_else(|| requests.recv().ok()) {
+        let began = Instant::now();
+        activity.lock().writing_since = Some(began);
         let mut waiting = Vec::new();
         let mut result = match &failed {
             Some(reason) => Err(io::Error::other(reason.clone())),
@@ -213,7 +251,16 @@ fn write_all(mut file: File, path: &Path, requests: &mpsc::Receiver<WriteRequest
                 });
                 let _ = done.send(copy(&result));
             }
+            WriteRequest::Vote { bytes, done } => {
+                result = result.and_then(|()| replace(&path.with_file_name(VOTE), &bytes));
+                let _ = done.send(copy(&result));
+            }
         }
+        *activity.lock() = DiskActivity {
+            writing_since: None,
+            finished_at: Some(Instant::now()),
+            latency: began.elapsed(),
+        };
         if let Err(error) = &result
             && failed.is_none()
         {
@@ -300,14 +347,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let mut inner = self.lock();
-        if !is_mutant(Mutant::ForgetVote) {
-            let bytes = frame(&head(&VoteForm::from(*vote)));
-            replace(&inner.vote_path, &bytes)
-                .map_err(|e| StorageIOError::write_vote(AnyError::new(&e)))?;
+        self.lock().vote = Some(*vote);
+        if is_mutant(Mutant::ForgetVote) {
+            return Ok(());
         }
-        inner.vote = Some(*vote);
-        Ok(())
+        let bytes = frame(&head(&VoteForm::from(*vote)));
+        let result = self
+            .send_and_wait(|done| WriteRequest::Vote { bytes, done })
+            .await;
+        result.map_err(|e| StorageIOError::write_vote(AnyError::new(&e)).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {

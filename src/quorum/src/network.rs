@@ -4,11 +4,12 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
 };
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
@@ -16,13 +17,23 @@ use openraft::raft::{
 
 use crate::peers::Peers;
 use crate::rpc::{Request, Response};
+use crate::runtime::RPC_TIMEOUT;
+use crate::timers::SharedGate;
 use crate::types::{Member, NodeId, TypeConfig};
 
-pub(crate) struct LinkNetwork(pub Arc<Peers>);
+/// Between attempts to replicate to a member that is not connected. A voter that has just connected
+/// must get a heartbeat before its election timer expires.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+pub(crate) struct LinkNetwork {
+    pub peers: Arc<Peers>,
+    pub gate: SharedGate,
+}
 
 /// The way to one member.
 pub(crate) struct ToMember {
     peers: Arc<Peers>,
+    gate: SharedGate,
     target: NodeId,
 }
 
@@ -31,7 +42,8 @@ impl RaftNetworkFactory<TypeConfig> for LinkNetwork {
 
     async fn new_client(&mut self, target: NodeId, _node: &Member) -> ToMember {
         ToMember {
-            peers: self.0.clone(),
+            peers: self.peers.clone(),
+            gate: self.gate.clone(),
             target,
         }
     }
@@ -49,7 +61,14 @@ impl ToMember {
             let reason = io::Error::new(io::ErrorKind::NotConnected, "the member is not connected");
             return Err(RPCError::Unreachable(Unreachable::new(&reason)));
         };
-        link.call(request, option.hard_ttl()).await.map_err(|_| {
+        let is_vote = matches!(request, Request::Vote(_));
+        let response = tokio::select! {
+            response = link.call(request, option.hard_ttl().max(RPC_TIMEOUT)) => response.ok(),
+            // The member has reconnected, and the old connection may be dead without a sign.
+            // openraft repeats every request except a vote.
+            () = self.peers.replaced(self.target, &link), if !is_vote => None,
+        };
+        response.ok_or_else(|| {
             let reason = io::Error::new(io::ErrorKind::TimedOut, "the member did not answer");
             RPCError::Network(NetworkError::new(&reason))
         })
@@ -99,9 +118,24 @@ impl RaftNetwork<TypeConfig> for ToMember {
         rpc: VoteRequest<NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, Error<RaftError<NodeId>>> {
-        match self.call(Request::Vote(rpc.into()), &option).await? {
-            Response::Vote(result) => result.map(Into::into).map_err(failed),
-            _ => Err(unexpected()),
+        let own_log = rpc.last_log_id;
+        self.gate.lock().vote_requested(self.target, Instant::now());
+        let response: Result<VoteResponse<NodeId>, _> =
+            match self.call(Request::Vote(rpc.into()), &option).await {
+                Ok(Response::Vote(result)) => result.map(Into::into).map_err(failed),
+                Ok(_) => Err(unexpected()),
+                Err(error) => Err(error),
+            };
+        let mut gate = self.gate.lock();
+        if response.as_ref().is_ok_and(|r| r.last_log_id > own_log) {
+            gate.longer_log_seen(self.target, Instant::now());
+        } else {
+            gate.vote_answered(self.target);
         }
+        response
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(std::iter::repeat(BACKOFF))
     }
 }

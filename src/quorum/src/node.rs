@@ -24,12 +24,13 @@ use uuid::Uuid;
 
 use crate::alive::{Alive, MAX_SUSPECTS};
 use crate::door::Door;
-use crate::forms::SnapshotAnswer;
 use crate::link::{Handler, Link, RefusedLinks};
+use crate::log_store::LogStore;
 use crate::peers::Peers;
 use crate::rpc::{
     Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
 };
+use crate::timers::SharedGate;
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,6 +45,8 @@ const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const FORM_RETRY: Duration = Duration::from_millis(200);
 /// A leader whose majority has been silent for longer does not act as leader.
 const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
+/// A slower write does not extend deadlines any further.
+const MAX_FLUSH: Duration = Duration::from_secs(1);
 /// How long a new leader may take to apply the entries that earlier leaders committed.
 const TAKE_OVER: Duration = Duration::from_secs(10);
 /// How long a majority may take to write an entry before its fate counts as unknown.
@@ -58,6 +61,9 @@ fn taken(node_id: i32, place: &str) -> String {
 
 pub(crate) struct Node {
     pub raft: Raft,
+    /// Readable while `raft` waits for a flush.
+    pub log: LogStore,
+    pub gate: SharedGate,
     pub id: NodeId,
     pub member: Member,
     pub incarnation: Uuid,
@@ -116,7 +122,7 @@ impl Node {
                                 node.peers.ended(&hello);
                             });
                         }
-                        Response::Hello(node.hello().await)
+                        Response::Hello(node.hello())
                     }
                     other => node.answer(other).await,
                 }
@@ -144,12 +150,12 @@ impl Node {
         Some(taken(node_id, &place))
     }
 
-    async fn hello(&self) -> Hello {
+    fn hello(&self) -> Hello {
         Hello {
             id: self.id,
             member: self.member.clone(),
             incarnation: self.incarnation,
-            initialized: self.remembers || self.raft.is_initialized().await.unwrap_or(true),
+            initialized: self.remembers || self.log.has_history(),
         }
     }
 
@@ -165,18 +171,9 @@ impl Node {
                     leads: self.leads_with_majority(),
                 }
             }
-            Request::Append(form) => {
-                let result = self.raft.append_entries(form.into()).await;
-                Response::Append(result.map(Into::into).map_err(|e| e.to_string()))
-            }
-            Request::Vote(form) => {
-                let result = self.raft.vote(form.into()).await;
-                Response::Vote(result.map(Into::into).map_err(|e| e.to_string()))
-            }
-            Request::Snapshot(form) => {
-                let result = self.raft.install_snapshot(form.into()).await;
-                Response::Snapshot(SnapshotAnswer::new(result))
-            }
+            Request::Append(form) => self.handle_append(form).await,
+            Request::Vote(form) => self.handle_vote(form).await,
+            Request::Snapshot(form) => self.handle_snapshot(form).await,
             Request::Join(id, member) => Response::Join(self.admit(id, member).await),
             Request::Submit(command) => Response::Submit(self.decide(*command).await),
             Request::Describe => Response::Describe(self.describe()),
@@ -189,11 +186,18 @@ impl Node {
     }
 
     pub fn leads_with_majority(&self) -> bool {
+        let limit = QUORUM_SILENCE.saturating_add(self.commit_latency());
         let metrics = self.raft.metrics().borrow().clone();
         metrics.state == ServerState::Leader
             && metrics
                 .millis_since_quorum_ack
-                .is_some_and(|ms| ms <= QUORUM_SILENCE.as_millis() as u64)
+                .is_some_and(|ms| ms <= limit.as_millis() as u64)
+    }
+
+    /// An estimate from this member's own disk and connections: two flushes and a round trip.
+    pub fn commit_latency(&self) -> Duration {
+        let flushes = self.log.activity().latency.min(MAX_FLUSH).saturating_mul(2);
+        flushes.saturating_add(self.peers.round_trip())
     }
 
     /// Decides about a command and commits its records, if this process leads.
@@ -464,7 +468,7 @@ impl Node {
             Err(_) => return None,
         };
         let link = Link::start(stream, peer, self.handler(), self.refused_links.clone());
-        let hello = Request::Hello(self.hello().await);
+        let hello = Request::Hello(self.hello());
         match link.call(hello, HELLO_TIMEOUT).await {
             Ok(Response::Hello(other)) if other.id == self.id => link.close(),
             Ok(Response::Hello(other)) => {

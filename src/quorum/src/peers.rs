@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -16,6 +16,9 @@ use crate::link::Link;
 use crate::presence::{Presence, Presences};
 use crate::rpc::Hello;
 use crate::types::NodeId;
+
+/// A slower response says that the peer was paused, not that the network is slow.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct State {
@@ -48,6 +51,32 @@ impl Peers {
             .chain(accepted)
             .find(|l| !l.is_closed())
             .cloned()
+    }
+
+    /// Returns when requests to a member use another connection than `link`.
+    pub async fn replaced(&self, id: NodeId, link: &Link) {
+        loop {
+            let changed = self.changed.notified();
+            if self.link_to(id).is_some_and(|now| !now.is_same(link)) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// The slowest of the last round trips to the controllers.
+    pub fn round_trip(&self) -> Duration {
+        let state = self.lock();
+        let open = state.dialled.values().filter(|link| !link.is_closed());
+        let slowest = open.map(Link::round_trip).max();
+        slowest.unwrap_or_default().min(MAX_ROUND_TRIP)
+    }
+
+    /// Whether a process with this `node.id` is connected and has sent a sign of life within `limit`.
+    pub fn was_heard(&self, node_id: i32, limit: Duration) -> bool {
+        let state = self.lock();
+        let presence = state.presences.newest(node_id);
+        presence.is_some_and(|p| p.gone_since.is_none() && p.last_heard.elapsed() < limit)
     }
 
     /// Whether this process keeps a link of its own to a member.

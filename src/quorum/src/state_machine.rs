@@ -5,7 +5,7 @@
 
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
@@ -22,7 +22,7 @@ use crate::types::{
 
 #[derive(Debug)]
 pub(crate) struct StateMachine {
-    snapshot_path: PathBuf,
+    file: SnapshotFile,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     image: ClusterImage,
@@ -51,9 +51,11 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 
 impl StateMachine {
     pub fn open(directory: &Path, published: watch::Sender<Arc<ClusterImage>>) -> io::Result<Self> {
-        let snapshot_path = directory.join(SNAPSHOT);
         let mut machine = Self {
-            snapshot_path,
+            file: SnapshotFile {
+                path: directory.join(SNAPSHOT),
+                written: Arc::default(),
+            },
             last_applied: None,
             membership: StoredMembership::default(),
             image: ClusterImage::default(),
@@ -67,19 +69,16 @@ impl StateMachine {
     }
 
     fn read_snapshot(&self) -> io::Result<Option<(SnapshotMeta, Vec<u8>)>> {
-        let bytes = read(&self.snapshot_path)?;
+        let bytes = read(&self.file.path)?;
         if bytes.is_empty() {
             return Ok(None);
         }
         let mut found = frames(&bytes);
         let (Some((meta, _)), Some((data, _))) = (found.next(), found.next()) else {
-            return Err(invalid(format!(
-                "{} is damaged",
-                self.snapshot_path.display()
-            )));
+            return Err(invalid(format!("{} is damaged", self.file.path.display())));
         };
         Ok(Some((
-            parse_head::<SnapshotMetaForm>(meta, &self.snapshot_path)?.into(),
+            parse_head::<SnapshotMetaForm>(meta, &self.file.path)?.into(),
             data.to_vec(),
         )))
     }
@@ -151,7 +150,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.snapshots_made += 1;
         let id = self.last_applied.map_or(0, |l| l.index);
         SnapshotBuilder {
-            path: self.snapshot_path.clone(),
+            file: self.file.clone(),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
                 last_membership: self.membership.clone(),
@@ -174,7 +173,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let failed = |e| StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&e));
         // The snapshot on the disk stays if this release does not understand the new one.
         let image = understood(&data).map_err(failed)?;
-        write_snapshot(&self.snapshot_path, meta, &data).map_err(failed)?;
+        self.file.write(meta, data).await.map_err(failed)?;
         self.restore(meta, image);
         Ok(())
     }
@@ -190,6 +189,30 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
+/// Orders the writers of the snapshot: openraft may install one while it builds another.
+#[derive(Clone, Debug)]
+struct SnapshotFile {
+    path: PathBuf,
+    /// The last entry of the snapshot that this process wrote last.
+    written: Arc<Mutex<Option<LogId>>>,
+}
+
+impl SnapshotFile {
+    /// Keeps a newer snapshot, because the log behind that one may be purged already.
+    async fn write(&self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
+        let (file, meta) = (self.clone(), meta.clone());
+        let writing = tokio::task::spawn_blocking(move || {
+            let mut written = file.written.lock().unwrap_or_else(PoisonError::into_inner);
+            if meta.last_log_id >= *written {
+                write_snapshot(&file.path, &meta, &data)?;
+                *written = meta.last_log_id;
+            }
+            Ok(())
+        });
+        writing.await.map_err(io::Error::other)?
+    }
+}
+
 pub(crate) fn write_snapshot(path: &Path, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
     let meta = head(&SnapshotMetaForm::from(meta));
     replace(path, &[frame(&meta), frame(data)].concat())
@@ -197,7 +220,7 @@ pub(crate) fn write_snapshot(path: &Path, meta: &SnapshotMeta, data: &[u8]) -> i
 
 /// Writes a snapshot of the image at the builder's creation.
 pub(crate) struct SnapshotBuilder {
-    path: PathBuf,
+    file: SnapshotFile,
     meta: SnapshotMeta,
     image: ClusterImage,
 }
@@ -208,7 +231,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             StorageIOError::write_snapshot(Some(self.meta.signature()), AnyError::new(&e))
         };
         let data = encode_image(&self.image);
-        write_snapshot(&self.path, &self.meta, &data).map_err(failed)?;
+        let written = self.file.write(&self.meta, data.clone()).await;
+        written.map_err(failed)?;
         Ok(Snapshot {
             meta: self.meta.clone(),
             snapshot: Box::new(Cursor::new(data)),

@@ -507,8 +507,8 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
         let let_others_lead = |may: bool| {
             let all = cluster.running.values();
             for quorum in all.filter(|q| !std::ptr::eq(q.raft(), by.raft())) {
-                quorum.raft().runtime_config().elect(may);
-                quorum.raft().runtime_config().heartbeat(may);
+                // Elections and heartbeats both start at a tick.
+                quorum.raft().runtime_config().tick(may);
             }
         };
         let_others_lead(false);

@@ -7,6 +7,8 @@ use strandline_metadata::features::SupportedFeatures;
 use strandline_metadata::{MetadataRecord, RecordBatchError, decode_records, encode_records};
 use uuid::Uuid;
 
+use crate::runtime::RaftRuntime;
+
 /// Names a member by its metadata directory, not by `node.id`: a node whose disk was replaced is another member, which
 /// has forgotten the old member's promises and must not vote in its name.
 pub(crate) type NodeId = u64;
@@ -74,6 +76,7 @@ openraft::declare_raft_types!(
         NodeId = NodeId,
         Node = Member,
         SnapshotData = Cursor<Vec<u8>>,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub(crate) type Raft = openraft::Raft<TypeConfig>;

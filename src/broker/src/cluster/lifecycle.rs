@@ -272,7 +272,9 @@ impl Lifecycle {
             id: self.registration.id,
             epoch: self.epoch(),
         };
-        let submitted = tokio::time::timeout(GOODBYE, self.quorum.submit(command)).await;
+        // The command may have to wait for the commit before it.
+        let limit = GOODBYE.saturating_add(self.quorum.commit_latency().saturating_mul(2));
+        let submitted = tokio::time::timeout(limit, self.quorum.submit(command)).await;
         let index = match submitted {
             Ok(Ok(change)) => change.image.applied_index as i64,
             Ok(Err(error)) => {

@@ -13,6 +13,8 @@ use strandline_wire::ApiKey;
 use crate::context::BrokerContext;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// TCP, TLS, ApiVersions and SASL together take up to this many round trips.
+const CONNECT_ROUND_TRIPS: u32 = 8;
 /// Connections to one broker that are kept for the next requests.
 const MOST_IDLE: usize = 8;
 
@@ -86,7 +88,9 @@ pub(super) async fn connect(
     // TCP's own retries come ever more rarely.
     let security = context.inter_broker.load_full();
     let opening = Connection::open_secured(&address, &security);
-    let opening = tokio::time::timeout(CONNECT_TIMEOUT, opening);
+    let round_trip = context.quorum.round_trip();
+    let limit = CONNECT_TIMEOUT.saturating_add(round_trip.saturating_mul(CONNECT_ROUND_TRIPS));
+    let opening = tokio::time::timeout(limit, opening);
     opening.await.unwrap_or_else(|_| {
         Err(ClientError::Io {
             address,

@@ -270,6 +270,17 @@ impl Quorum {
         self.node.peers.changed.notify_waiters();
     }
 
+    /// The slowest of the last round trips to the controllers, at most one second.
+    pub fn round_trip(&self) -> Duration {
+        self.node.peers.round_trip()
+    }
+
+    /// An estimate of the time that one commit takes, from this process's last flush and round
+    /// trip. At most three seconds.
+    pub fn commit_latency(&self) -> Duration {
+        self.node.commit_latency()
+    }
+
     /// How long ago an active controller answered this process.
     pub fn controller_silence(&self) -> Duration {
         if self.node.leads_with_majority() {

@@ -24,14 +24,17 @@ use crate::node::Node;
 use crate::peers::Peers;
 use crate::state_machine::{SNAPSHOT, StateMachine};
 use crate::storage_file::{read, replace};
+use crate::timers::SharedGate;
 use crate::types::{Member, NodeId, Raft};
 
 /// Entries between snapshots.
 const SNAPSHOT_EVERY: u64 = 5000;
 /// Milliseconds. A follower stands for election when the longest election time-out has passed since the last heartbeat,
-/// and after it another, random one: here after 350 to 500 ms.
+/// and after it another, random one: here after 350 to 500 ms. `election_gate.rs` extends that on slow disks and networks.
 const HEARTBEAT_MS: u64 = 50;
 const ELECTION_MS: std::ops::Range<u64> = 100..250;
+/// Milliseconds for a chunk of a snapshot. The last one is answered after up to six flushes.
+const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 
 /// Runs on the quorum's threads.
 pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumError> {
@@ -45,7 +48,8 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         heartbeat_interval: HEARTBEAT_MS,
         election_timeout_min: ELECTION_MS.start,
         election_timeout_max: ELECTION_MS.end,
-        install_snapshot_timeout: 5000,
+        install_snapshot_timeout: SNAPSHOT_CHUNK_MS,
+        enable_elect: false,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: 500,
         ..Config::default()
@@ -56,8 +60,12 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
     let log = LogStore::open(&options.directory).map_err(io)?;
     let machine = StateMachine::open(&options.directory, published).map_err(io)?;
     let peers = Arc::new(Peers::default());
-    let network = LinkNetwork(peers.clone());
-    let raft = Raft::new(id, config, network, log, machine)
+    let gate = SharedGate::default();
+    let network = LinkNetwork {
+        peers: peers.clone(),
+        gate: gate.clone(),
+    };
+    let raft = Raft::new(id, config, network, log.clone(), machine)
         .await
         .map_err(|e| raft_error(&e))?;
     let (listener, address) = match options.listener {
@@ -79,6 +87,8 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         .collect();
     let node = Arc::new(Node {
         raft,
+        log,
+        gate,
         id,
         member,
         incarnation: options.incarnation,
@@ -114,6 +124,7 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
     if options.founds && !options.remembers {
         tokio::spawn(node.clone().form());
     }
+    tokio::spawn(node.clone().run_timers());
     tokio::spawn(node.clone().join());
     tokio::spawn(node.clone().dial_controllers());
     tokio::spawn(node.clone().keep_voters());

@@ -1,0 +1,152 @@
+//! Adapts openraft's fixed timers to slow disks and networks.
+//!
+//! One task enables and disables elections as the [`ElectionGate`] says. The same task sends the
+//! leader's heartbeats while openraft waits for a flush, because openraft sends none then. The
+//! handlers of Raft's RPCs are here too, because they feed the gate.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use tokio::task::JoinHandle;
+
+use crate::election_gate::{Conditions, ElectionGate};
+use crate::forms::{AppendForm, SnapshotAnswer, SnapshotForm, VoteRequestForm};
+use crate::node::Node;
+use crate::quorum::SIGN_OF_LIFE;
+use crate::rpc::{Request, Response};
+use crate::runtime::RPC_TIMEOUT;
+use crate::types::{NodeId, StoredMembership, TypeConfig, Vote};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// A write that takes longer than this delays openraft's own heartbeats.
+const SLOW_WRITE: Duration = Duration::from_millis(50);
+/// A leader whose write takes longer than this stops its heartbeats, and another voter is elected.
+/// A vote and a purge take two flushes each.
+const STALLED_WRITE: Duration = Duration::from_secs(3);
+/// A voter that is silent for this long is not waited for.
+const VOTER_SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(3);
+
+/// The gate, shared by the RPC handlers, the transport and the timer task.
+#[derive(Clone, Default)]
+pub(crate) struct SharedGate(Arc<Mutex<ElectionGate>>);
+
+impl SharedGate {
+    pub fn lock(&self) -> MutexGuard<'_, ElectionGate> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Keeps the gate closed until dropped. A handler is cancelled when its connection closes.
+struct LeaderRequest<'a>(&'a SharedGate);
+
+impl<'a> LeaderRequest<'a> {
+    fn arrived(gate: &'a SharedGate) -> Self {
+        gate.lock().leader_request_arrived();
+        Self(gate)
+    }
+}
+
+impl Drop for LeaderRequest<'_> {
+    fn drop(&mut self) {
+        self.0.lock().leader_request_ended();
+    }
+}
+
+impl Node {
+    pub async fn handle_append(&self, form: AppendForm) -> Response {
+        let _request = LeaderRequest::arrived(&self.gate);
+        let result = self.raft.append_entries(form.into()).await;
+        if !matches!(result, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
+            self.gate.lock().leader_accepted(Instant::now());
+        }
+        Response::Append(result.map(Into::into).map_err(|e| e.to_string()))
+    }
+
+    pub async fn handle_snapshot(&self, form: SnapshotForm) -> Response {
+        let _request = LeaderRequest::arrived(&self.gate);
+        let result = self.raft.install_snapshot(form.into()).await;
+        if result.is_ok() {
+            self.gate.lock().leader_accepted(Instant::now());
+        }
+        Response::Snapshot(SnapshotAnswer::new(result))
+    }
+
+    pub async fn handle_vote(&self, form: VoteRequestForm) -> Response {
+        let request: VoteRequest<NodeId> = form.into();
+        let candidate = request.vote.leader_id.node_id;
+        let result = self.raft.vote(request).await;
+        if result.as_ref().is_ok_and(|response| response.vote_granted) {
+            self.gate.lock().vote_granted(candidate, Instant::now());
+        }
+        Response::Vote(result.map(Into::into).map_err(|e| e.to_string()))
+    }
+
+    /// Runs until the member stops.
+    pub async fn run_timers(self: Arc<Self>) {
+        let mut heartbeats = BTreeMap::new();
+        while !self.stop.is_cancelled() {
+            let membership = self.raft.metrics().borrow().membership_config.clone();
+            let conditions = Conditions {
+                disk: self.log.activity(),
+                round_trip: self.peers.round_trip(),
+                reaches_majority: self.reaches_majority(&membership),
+            };
+            let is_alive = |id| {
+                let member = membership.membership().get_node(&id);
+                member.is_some_and(|m| self.peers.was_heard(m.node_id, VOTER_SILENCE))
+            };
+            let now = Instant::now();
+            let is_open = self.gate.lock().is_open(now, conditions, is_alive);
+            self.raft.runtime_config().elect(is_open);
+
+            let writing_for = conditions.disk.writing_since.map(|since| since.elapsed());
+            if writing_for.is_some_and(|time| (SLOW_WRITE..STALLED_WRITE).contains(&time))
+                && let Some(vote) = self.log.vote()
+                && vote.committed
+                && vote.leader_id.node_id == self.id
+            {
+                self.send_heartbeats(vote, &membership, &mut heartbeats);
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// During a change of voters there are two sets, and an election needs a majority of each.
+    fn reaches_majority(&self, membership: &StoredMembership) -> bool {
+        let is_reached = |id: &&NodeId| **id == self.id || self.peers.link_to(**id).is_some();
+        let mut sets = membership.membership().get_joint_config().iter();
+        sets.all(|voters| voters.iter().filter(is_reached).count() > voters.len() / 2)
+    }
+
+    /// Sends an append without entries and without a previous entry to each voter that has none in
+    /// flight. Such an append matches every log and commits nothing.
+    fn send_heartbeats(
+        &self,
+        vote: Vote,
+        membership: &StoredMembership,
+        in_flight: &mut BTreeMap<NodeId, JoinHandle<()>>,
+    ) {
+        in_flight.retain(|_, task| !task.is_finished());
+        for voter in membership.voter_ids().filter(|id| *id != self.id) {
+            let Some(link) = self.peers.link_to(voter) else {
+                continue;
+            };
+            in_flight.entry(voter).or_insert_with(|| {
+                let request = AppendEntriesRequest::<TypeConfig> {
+                    vote,
+                    prev_log_id: None,
+                    entries: Vec::new(),
+                    leader_commit: None,
+                };
+                tokio::spawn(async move {
+                    // openraft learns of a higher vote from its own next append.
+                    let _ = link
+                        .call(Request::Append(request.into()), RPC_TIMEOUT)
+                        .await;
+                })
+            });
+        }
+    }
+}
