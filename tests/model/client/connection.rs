@@ -1,0 +1,86 @@
+//! A blocking connection. Sending and receiving are separate steps, so a reader can leave a response in the socket.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use anyhow::{Result, ensure};
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
+use strandline_wire::text;
+
+use super::{DEADLINE, Unavailable};
+use crate::violation::Rule;
+
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+
+pub struct Connection {
+    stream: TcpStream,
+    address: SocketAddr,
+    correlation_id: i32,
+}
+
+/// A request that stays without a response is a failure, not a reason to retry. So no abandoned request can overtake
+/// a later one, which the first transaction protocol does not survive (KIP-890).
+fn failure(address: SocketAddr, error: &io::Error) -> anyhow::Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            let detail = format!("{address} did not respond within {DEADLINE:?}");
+            Rule::Liveness.broken(detail).into()
+        }
+        _ => Unavailable(format!("{address}: {error}")).into(),
+    }
+}
+
+impl Connection {
+    pub fn open(address: SocketAddr) -> Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, DEADLINE);
+        let stream = stream.map_err(|error| failure(address, &error))?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(DEADLINE))?;
+        stream.set_write_timeout(Some(DEADLINE))?;
+        Ok(Self {
+            stream,
+            address,
+            correlation_id: 0,
+        })
+    }
+
+    pub fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<()> {
+        self.correlation_id += 1;
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some(text("model")));
+        let mut frame = BytesMut::new();
+        frame.put_i32(0);
+        header.encode(&mut frame, R::header_version(version))?;
+        request.encode(&mut frame, version)?;
+        let length = frame.len() as i32 - 4;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let written = self.stream.write_all(&frame);
+        written.map_err(|error| failure(self.address, &error))
+    }
+
+    pub fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
+        let mut length = [0; 4];
+        self.read(&mut length)?;
+        let length = u32::from_be_bytes(length) as usize;
+        ensure!(length <= MAX_RESPONSE_BYTES, "a response of {length} bytes");
+        let mut body = vec![0; length];
+        self.read(&mut body)?;
+        let mut body = Bytes::from(body);
+        let header = ResponseHeader::decode(&mut body, R::Response::header_version(version))?;
+        ensure!(
+            header.correlation_id == self.correlation_id,
+            "a response to another request"
+        );
+        R::Response::decode(&mut body, version)
+    }
+
+    fn read(&mut self, buffer: &mut [u8]) -> Result<()> {
+        let read = self.stream.read_exact(buffer);
+        read.map_err(|error| failure(self.address, &error))
+    }
+}

@@ -1,0 +1,284 @@
+//! The broker processes of one seed: configuration, start and stop, and the watch over their exits and logs.
+//!
+//! Layout of the run's directory: `bucket/`, and per node `nodeN.properties`, `nodeN.log` and the data in `nodeN/`.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use rand::rngs::StdRng;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::client::DEADLINE;
+use crate::disk::Disk;
+use crate::options::Options;
+use crate::random::pick;
+use crate::violation::Rule;
+
+pub type NodeId = i32;
+
+/// Below the ports of outgoing connections.
+const CLIENT_PORT: u16 = 18092;
+const CONTROLLER_PORT: u16 = 18093;
+const HTTP_PORT: u16 = 18094;
+const LOG_DIRS: [&str; 2] = ["log-a", "log-b"];
+
+/// Settings that make minutes of a broker's life fit into seconds.
+const FAST_SETTINGS: &str = "\
+process.roles=broker,controller
+controller.listener.names=CONTROLLER
+auto.create.topics.enable=false
+auto.leader.rebalance.enable=false
+offsets.topic.num.partitions=2
+transaction.state.log.num.partitions=2
+replica.fetch.wait.max.ms=100
+log.initial.task.delay.ms=0
+log.retention.check.interval.ms=100
+log.cleaner.backoff.ms=100
+log.cleaner.min.cleanable.ratio=0.01
+log.cleaner.delete.retention.ms=500
+log.cleaner.dedupe.buffer.size=4194304
+remote.log.storage.system.enable=true
+remote.log.manager.task.interval.ms=100
+strandline.remote.store.create.bucket=true
+strandline.log.dir.reserved.bytes=1048576
+";
+
+/// Each seed takes one value of each of these settings.
+const VARIED_SETTINGS: &[(&str, &[&str])] = &[
+    // Rolls the internal topics, so that they are compacted too.
+    ("log.roll.ms", &["1000", "604800000"]),
+    ("log.index.interval.bytes", &["200", "4096"]),
+    ("strandline.remote.chunk.bytes", &["65536", "4194304"]),
+    (
+        "strandline.log.dir.journal.bytes",
+        &["0", "1048576", "8388608", "8388608"],
+    ),
+];
+
+struct Node {
+    process: Mutex<Option<Child>>,
+    /// The part of the log that the watch has not read, and the start of an incomplete line.
+    log: Mutex<(BufReader<File>, Vec<u8>)>,
+    disk: Option<Disk>,
+}
+
+pub struct Cluster {
+    binary: PathBuf,
+    directory: PathBuf,
+    /// Node N listens on this address plus N.
+    network: Ipv4Addr,
+    nodes: Vec<Node>,
+    disturbed_at: Mutex<Instant>,
+}
+
+impl Cluster {
+    /// Writes the configuration and prepares the disks. `job` separates the clusters of this process.
+    pub fn new(
+        options: &Options,
+        directory: &Path,
+        (job, nodes): (u8, usize),
+        rng: &mut StdRng,
+    ) -> Result<Self> {
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let mut cluster = Self {
+            binary: options.binary.clone(),
+            directory: directory.to_owned(),
+            network: Ipv4Addr::new(127, 64 + high % 128, low, job * 4),
+            nodes: Vec::new(),
+            disturbed_at: Mutex::new(Instant::now()),
+        };
+        let file_system = (!options.power_loss.is_empty()).then(|| pick(rng, &options.power_loss));
+        for id in 1..=nodes as NodeId {
+            let data = cluster.path(id, "");
+            fs::create_dir(&data)?;
+            File::create(cluster.path(id, ".log"))?;
+            let log = BufReader::new(File::open(cluster.path(id, ".log"))?);
+            cluster.nodes.push(Node {
+                process: Mutex::new(None),
+                log: Mutex::new((log, Vec::new())),
+                disk: file_system.map(|f| Disk::new(f, &data)).transpose()?,
+            });
+        }
+        let varied = VARIED_SETTINGS.iter();
+        let varied: String = varied
+            .map(|(k, v)| format!("{k}={}\n", pick(rng, v)))
+            .collect();
+        for id in cluster.nodes() {
+            let properties = format!("{FAST_SETTINGS}{varied}{}", cluster.own_settings(id));
+            fs::write(cluster.path(id, ".properties"), properties)?;
+        }
+        Ok(cluster)
+    }
+
+    pub fn nodes(&self) -> Vec<NodeId> {
+        (1..=self.nodes.len() as NodeId).collect()
+    }
+
+    pub fn address(&self, node: NodeId) -> SocketAddr {
+        (self.host(node), CLIENT_PORT).into()
+    }
+
+    pub fn log_dirs(&self, node: NodeId) -> [PathBuf; 2] {
+        LOG_DIRS.map(|name| self.path(node, "").join(name))
+    }
+
+    pub fn disk(&self, node: NodeId) -> Result<&Disk> {
+        let disk = self.node(node).disk.as_ref();
+        disk.context("a power cut needs --power-loss")
+    }
+
+    /// The last time at which a node started or stopped.
+    pub fn disturbed_at(&self) -> Instant {
+        *self.disturbed_at.lock().unwrap()
+    }
+
+    /// Starts the process and does not wait for it.
+    pub fn start(&self, node: NodeId) -> Result<()> {
+        let log = File::options().append(true).open(self.path(node, ".log"))?;
+        let mut command = Command::new(&self.binary);
+        command.arg("server").arg(self.path(node, ".properties"));
+        command.env_clear().env("NO_COLOR", "1");
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
+        command.envs(std::env::var_os("RUST_LOG").map(|filter| ("RUST_LOG", filter)));
+        command.envs(self.node(node).disk.iter().flat_map(Disk::environment));
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        let child = command.spawn();
+        let child = child.with_context(|| format!("cannot run {}", self.binary.display()))?;
+        *self.disturb(node) = Some(child);
+        Ok(())
+    }
+
+    /// Sends SIGKILL to all of `nodes`, and returns the processes without waiting for them.
+    pub fn begin_kill(&self, nodes: &[NodeId]) -> Result<Vec<Child>> {
+        let mut killed = Vec::new();
+        for node in nodes {
+            if let Some(mut child) = self.disturb(*node).take() {
+                if let Some(status) = child.try_wait()? {
+                    bail!(Rule::BrokerFailure.broken(format!("node {node} exited: {status}")));
+                }
+                child.kill()?;
+                killed.push(child);
+            }
+        }
+        Ok(killed)
+    }
+
+    pub fn kill(&self, nodes: &[NodeId]) -> Result<()> {
+        for mut child in self.begin_kill(nodes)? {
+            child.wait()?;
+        }
+        Ok(())
+    }
+
+    /// Sends SIGTERM and waits for an exit with status 0.
+    pub fn stop(&self, node: NodeId) -> Result<()> {
+        let mut child = self.disturb(node).take().context("the node is down")?;
+        kill_process(Pid::from_child(&child), Signal::TERM)?;
+        let began = Instant::now();
+        while began.elapsed() < DEADLINE {
+            match child.try_wait()? {
+                Some(status) if status.success() => return Ok(()),
+                Some(status) => {
+                    bail!(Rule::BrokerFailure.broken(format!("node {node} stopped with {status}")))
+                }
+                None => std::thread::sleep(Duration::from_millis(10)),
+            }
+        }
+        child.kill()?;
+        child.wait()?;
+        bail!(Rule::Liveness.broken(format!("node {node} did not stop within {DEADLINE:?}")))
+    }
+
+    /// Fails if a node has logged an error or has exited by itself. The test breaks no disk and no store, so no
+    /// error is expected.
+    pub fn check_health(&self) -> Result<()> {
+        for id in self.nodes() {
+            let (reader, line) = &mut *self.node(id).log.lock().unwrap();
+            while reader.read_until(b'\n', line)? > 0 && line.ends_with(b"\n") {
+                let text = String::from_utf8_lossy(line).into_owned();
+                line.clear();
+                if text.contains(" ERROR ") || text.contains("panicked at") {
+                    bail!(Rule::BrokerFailure.broken(format!("node {id}: {}", text.trim())));
+                }
+            }
+            if let Some(child) = &mut *self.node(id).process.lock().unwrap()
+                && let Some(status) = child.try_wait()?
+            {
+                bail!(Rule::BrokerFailure.broken(format!("node {id} exited: {status}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills every process that is left.
+    pub fn shut_down(&self) {
+        for node in &self.nodes {
+            if let Some(mut child) = node.process.lock().unwrap().take() {
+                // Both calls fail only for a process that is gone.
+                let _ = child.kill();
+                let _ = child.wait();
+            }
+        }
+    }
+
+    fn own_settings(&self, id: NodeId) -> String {
+        let (host, nodes) = (self.host(id), self.nodes.len());
+        let voter = |id: NodeId| format!("{id}@{}:{CONTROLLER_PORT}", self.host(id));
+        let voters: Vec<_> = self.nodes().into_iter().map(voter).collect();
+        let log_dirs = self.log_dirs(id).map(|dir| dir.display().to_string());
+        [
+            format!("node.id={id}"),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            format!(
+                "listeners=PLAINTEXT://{host}:{CLIENT_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}"
+            ),
+            format!("advertised.listeners=PLAINTEXT://{host}:{CLIENT_PORT}"),
+            format!("strandline.http.listener={host}:{HTTP_PORT}"),
+            format!("log.dirs={}", log_dirs.join(",")),
+            format!(
+                "strandline.remote.cache.dir={}/cache",
+                self.path(id, "").display()
+            ),
+            format!(
+                "strandline.remote.store.url=file://{}/bucket",
+                self.directory.display()
+            ),
+            format!("offsets.topic.replication.factor={nodes}"),
+            format!("transaction.state.log.replication.factor={nodes}"),
+            format!("transaction.state.log.min.isr={}\n", nodes.min(2)),
+        ]
+        .join("\n")
+    }
+
+    fn disturb(&self, node: NodeId) -> MutexGuard<'_, Option<Child>> {
+        *self.disturbed_at.lock().unwrap() = Instant::now();
+        self.node(node).process.lock().unwrap()
+    }
+
+    fn node(&self, node: NodeId) -> &Node {
+        &self.nodes[node as usize - 1]
+    }
+
+    fn host(&self, node: NodeId) -> Ipv4Addr {
+        Ipv4Addr::from_bits(self.network.to_bits() + node as u32)
+    }
+
+    fn path(&self, node: NodeId, extension: &str) -> PathBuf {
+        self.directory.join(format!("node{node}{extension}"))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.shut_down();
+    }
+}

@@ -1,0 +1,126 @@
+//! Administration of live topics: settings, DeleteRecords, elections, reassignments and moves between log directories.
+
+use anyhow::Result;
+use rand::Rng;
+use rand::seq::SliceRandom;
+use strandline_wire::ErrorCode;
+use strandline_wire::special_timestamp::EARLIEST;
+
+use super::Worker;
+use crate::client::{is_retriable, tolerate};
+use crate::cluster::NodeId;
+use crate::model::TopicId;
+use crate::random::pick;
+use crate::settings::TopicSettings;
+
+impl Worker<'_> {
+    pub fn create_topic(&mut self, topic: TopicId) -> Result<()> {
+        let (settings, replicas) = (self.settings(topic), self.random_replicas());
+        let described = settings.describe(None);
+        self.event(format!("create t{topic} on {replicas:?}: {described}"));
+        self.run.model().configure(topic, &settings);
+        self.client.create_topic(topic, &replicas, &settings)?;
+        self.end_offset(topic).map(drop)
+    }
+
+    pub(super) fn change_settings(&mut self) -> Result<()> {
+        let topic = self.any_topic();
+        let mut settings = self.settings(topic);
+        for _ in 0..3 {
+            settings.change(&self.run.topics[topic].profile, &mut self.rng);
+        }
+        self.configure(topic, settings)
+    }
+
+    pub(super) fn disable_tiering(&mut self) -> Result<()> {
+        let topic = self.any_topic();
+        let mut settings = self.settings(topic);
+        settings.tiered = false;
+        self.configure(topic, settings)
+    }
+
+    pub(super) fn delete_records(&mut self) -> Result<()> {
+        let topic = self.any_topic();
+        if !self.run.topics[topic].profile.uses_delete_records {
+            return Ok(());
+        }
+        let start_offset = self.position(topic, EARLIEST)?;
+        let end_offset = self.end_offset(topic)?.max(start_offset);
+        let offset = self.rng.random_range(start_offset..=end_offset);
+        self.event(format!("delete records of t{topic} below {offset}"));
+        self.run.model().request_deletion(topic, offset);
+        let deleted = self.client.delete_records(topic, offset);
+        // A topic that is only compacted rejects the request.
+        if tolerate(deleted, &[ErrorCode::PolicyViolation])?.is_some() {
+            self.run.model().confirm_deletion(topic, offset);
+        }
+        Ok(())
+    }
+
+    /// Makes a random replica the preferred leader, and asks for its election.
+    pub(super) fn elect_leader(&mut self) -> Result<()> {
+        let topic = self.any_topic();
+        let state = self.client.retry("Metadata", |c| c.describe(topic))?;
+        let mut replicas = state.replicas;
+        replicas.shuffle(&mut self.rng);
+        if replicas.len() == 1 {
+            return Ok(());
+        }
+        self.event(format!("elect the first of {replicas:?} for t{topic}"));
+        self.client.reassign(topic, &replicas)?;
+        best_effort(self.client.elect(topic))
+    }
+
+    pub(super) fn reassign(&mut self) -> Result<()> {
+        let (topic, replicas) = (self.any_topic(), self.random_replicas());
+        if self.run.cluster.nodes().len() == 1 {
+            return Ok(());
+        }
+        self.event(format!("reassign t{topic} to {replicas:?}"));
+        self.client.reassign(topic, &replicas)
+    }
+
+    pub(super) fn move_between_log_dirs(&mut self) -> Result<()> {
+        let (topic, node) = (self.any_topic(), self.any_node());
+        let index = self.rng.random_range(0..2);
+        self.event(format!(
+            "move t{topic} of node {node} to log directory {index}"
+        ));
+        let log_dir = &self.run.cluster.log_dirs(node)[index];
+        best_effort(self.client.move_replica(node, topic, log_dir))
+    }
+
+    fn settings(&self, topic: TopicId) -> TopicSettings {
+        self.run.topics[topic].settings.lock().unwrap().clone()
+    }
+
+    fn configure(&mut self, topic: TopicId, settings: TopicSettings) -> Result<()> {
+        let changes = settings.describe(Some(&self.settings(topic)));
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.event(format!("configure t{topic}: {changes}"));
+        self.run.model().configure(topic, &settings);
+        self.client.configure_topic(topic, &settings)?;
+        *self.run.topics[topic].settings.lock().unwrap() = settings;
+        Ok(())
+    }
+
+    fn random_replicas(&mut self) -> Vec<NodeId> {
+        let mut replicas = self.run.cluster.nodes();
+        replicas.shuffle(&mut self.rng);
+        replicas.truncate(pick(&mut self.rng, &[1, 2, 2, 3, 3, 3, 3]));
+        replicas
+    }
+}
+
+/// Ignores the errors of a node that is down, out of sync or without the replica.
+fn best_effort(result: Result<()>) -> Result<()> {
+    result.or_else(|error| {
+        if is_retriable(&error) {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}

@@ -1,0 +1,77 @@
+//! Clean restarts and `kill -9`. Every operation ends with all nodes up.
+
+use anyhow::Result;
+
+use super::Worker;
+use crate::cluster::NodeId;
+use crate::random::{pause, pick};
+
+impl Worker<'_> {
+    pub(super) fn restart_cleanly(&mut self) -> Result<()> {
+        let node = self.any_node();
+        self.event(format!("stop node {node}"));
+        self.run.cluster.stop(node)?;
+        self.restart(&[node])
+    }
+
+    pub(super) fn kill(&mut self) -> Result<()> {
+        let node = self.any_node();
+        self.kill_nodes(&[node])?;
+        self.restart(&[node])
+    }
+
+    pub(super) fn kill_while_starting(&mut self) -> Result<()> {
+        let node = self.any_node();
+        self.kill_nodes(&[node])?;
+        self.start_briefly(&[node])?;
+        self.kill_nodes(&[node])?;
+        self.restart(&[node])
+    }
+
+    pub(super) fn kill_all(&mut self) -> Result<()> {
+        let nodes = self.run.cluster.nodes();
+        self.kill_nodes(&nodes)?;
+        self.start_nodes(&nodes)
+    }
+
+    /// Starts the nodes and waits until they serve.
+    pub fn start_nodes(&mut self, nodes: &[NodeId]) -> Result<()> {
+        self.spawn(nodes)?;
+        nodes
+            .iter()
+            .try_for_each(|node| self.client.await_node(*node))
+    }
+
+    /// Starts the nodes after a while. The rest of the cluster moves on in the meantime, if there is one.
+    pub(super) fn restart(&mut self, nodes: &[NodeId]) -> Result<()> {
+        if nodes.len() < self.run.cluster.nodes().len() {
+            let max_ms = pick(&mut self.rng, &[0, 1_000, 2_500]);
+            pause(&mut self.rng, max_ms);
+        }
+        self.start_nodes(nodes)
+    }
+
+    /// Starts the nodes, and returns at a random point of their recovery or just after it.
+    pub(super) fn start_briefly(&mut self, nodes: &[NodeId]) -> Result<()> {
+        self.spawn(nodes)?;
+        let max_ms = pick(&mut self.rng, &[60, 200, 700]);
+        pause(&mut self.rng, max_ms);
+        Ok(())
+    }
+
+    pub(super) fn kill_nodes(&mut self, nodes: &[NodeId]) -> Result<()> {
+        self.event(format!("kill nodes {nodes:?}"));
+        self.run.cluster.kill(nodes)
+    }
+
+    pub(super) fn any_node(&mut self) -> NodeId {
+        pick(&mut self.rng, &self.run.cluster.nodes())
+    }
+
+    fn spawn(&mut self, nodes: &[NodeId]) -> Result<()> {
+        self.event(format!("start nodes {nodes:?}"));
+        nodes
+            .iter()
+            .try_for_each(|node| self.run.cluster.start(*node))
+    }
+}

@@ -1,0 +1,177 @@
+//! The table of operations, and the workers that run them.
+//!
+//! To add an operation, write a method of [`Worker`] and list it in [`OPERATIONS`]. The method tells the model what it
+//! permits before it sends the request, and what it has achieved after the response.
+
+mod admin;
+mod faults;
+mod power;
+mod reads;
+mod transactions;
+mod writes;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use crate::client::{Batch, Client, Session};
+use crate::model::TopicId;
+use crate::options::Options;
+use crate::random::pick;
+use crate::run::Run;
+
+/// A kind of worker. Each worker is a thread that runs one operation of its role after another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Producer,
+    Transactor,
+    Reader,
+    SlowReader,
+    Admin,
+    Faults,
+}
+
+use Role::{Admin, Faults, Producer, Reader, SlowReader, Transactor};
+
+impl Role {
+    /// Topic settings and processes have one worker each, so their changes have an order.
+    pub const WORKERS: &[Self] = &[
+        Producer, Producer, Transactor, Transactor, Reader, Reader, SlowReader, SlowReader, Admin,
+        Faults,
+    ];
+
+    /// The longest pause before an operation.
+    fn pause_ms(self) -> u64 {
+        match self {
+            Producer | Transactor | Reader => 25,
+            SlowReader => 100,
+            Admin => 500,
+            Faults => 2_000,
+        }
+    }
+}
+
+pub struct Operation {
+    pub name: &'static str,
+    role: Role,
+    /// The frequency among the operations of the role.
+    weight: u32,
+    run: fn(&mut Worker) -> Result<()>,
+    is_enabled: fn(&Options) -> bool,
+}
+
+macro_rules! operation {
+    ($role:ident, $weight:literal, $method:ident) => {
+        operation!($role, $weight, $method, |_| true)
+    };
+    ($role:ident, $weight:literal, $method:ident, $is_enabled:expr) => {
+        Operation {
+            name: stringify!($method),
+            role: $role,
+            weight: $weight,
+            run: |worker| worker.$method(),
+            is_enabled: $is_enabled,
+        }
+    };
+}
+
+pub const OPERATIONS: &[Operation] = &[
+    operation!(Producer, 8, produce_plain),
+    operation!(Producer, 8, produce_idempotent),
+    operation!(Producer, 2, repeat_last_batch),
+    operation!(Producer, 2, commit_offset),
+    operation!(Transactor, 20, commit_transaction),
+    operation!(Transactor, 12, abort_transaction),
+    operation!(Transactor, 2, fence_open_transaction),
+    operation!(Transactor, 1, hold_transaction_open),
+    operation!(Transactor, 1, let_transaction_time_out),
+    operation!(Reader, 4, read_from_log_start),
+    operation!(Reader, 8, read_oldest_local),
+    operation!(Reader, 4, read_tier_boundary),
+    operation!(Reader, 2, read_anywhere),
+    operation!(Reader, 2, read_tail),
+    operation!(Reader, 3, look_up_timestamp),
+    operation!(SlowReader, 1, read_slowly),
+    operation!(Admin, 6, change_settings),
+    operation!(Admin, 3, delete_records),
+    operation!(Admin, 5, elect_leader),
+    operation!(Admin, 3, reassign),
+    operation!(Admin, 3, move_between_log_dirs),
+    operation!(Admin, 2, disable_tiering, |o| o.disable_tiering),
+    operation!(Faults, 4, restart_cleanly),
+    operation!(Faults, 4, kill),
+    operation!(Faults, 2, kill_while_starting),
+    operation!(Faults, 1, kill_all),
+    operation!(Faults, 12, cut_power, cuts_power),
+    operation!(Faults, 12, cut_power_of_all, cuts_power),
+    operation!(Faults, 16, cut_power_during_roll, cuts_power),
+    operation!(Faults, 16, fail_during_recovery, cuts_power),
+];
+
+fn cuts_power(options: &Options) -> bool {
+    !options.power_loss.is_empty()
+}
+
+/// The weights of one seed. Seeds that stress different operations find more than seeds with one mix.
+pub fn choose_weights(options: &Options, rng: &mut StdRng) -> Vec<(&'static Operation, u32)> {
+    let weighted = OPERATIONS.iter();
+    let weighted = weighted.map(|o| (o, o.weight * pick(rng, &[1, 3, 3, 9])));
+    let is_wanted = |o: &Operation| !options.without.iter().any(|name| name == o.name);
+    weighted
+        .filter(|(o, _)| (o.is_enabled)(options) && is_wanted(o))
+        .collect()
+}
+
+pub struct Worker<'a> {
+    pub run: &'a Run,
+    pub client: Client<'a>,
+    pub rng: StdRng,
+    /// Also the worker's transactional id and consumer group.
+    name: String,
+    session: Option<Session>,
+    last_idempotent_batch: Option<Batch>,
+}
+
+impl<'a> Worker<'a> {
+    pub fn new(run: &'a Run, name: String, seed: u64) -> Self {
+        Self {
+            run,
+            client: Client::new(run),
+            rng: StdRng::seed_from_u64(seed),
+            name,
+            session: None,
+            last_idempotent_batch: None,
+        }
+    }
+
+    /// Runs operations of `role` until `end`, and finishes the last one.
+    pub fn work(&mut self, role: Role, weights: &[(&Operation, u32)], end: Instant) -> Result<()> {
+        let own: Vec<_> = weights.iter().filter(|(o, _)| o.role == role).collect();
+        while let Ok((operation, _)) = own.choose_weighted(&mut self.rng, |(_, weight)| *weight) {
+            let pause = Duration::from_millis(self.rng.random_range(0..=role.pause_ms()));
+            std::thread::sleep(pause.min(end.saturating_duration_since(Instant::now())));
+            if Instant::now() >= end || self.run.has_failed() {
+                break;
+            }
+            (operation.run)(self).with_context(|| format!("{} {}", self.name, operation.name))?;
+            self.run.count(operation.name);
+        }
+        Ok(())
+    }
+
+    pub fn event(&self, text: impl AsRef<str>) {
+        self.run.history.event(text);
+    }
+
+    fn detail(&self, text: impl AsRef<str>) {
+        let line = format!("{}: {}", self.name, text.as_ref());
+        self.run.history.detail(line);
+    }
+
+    fn any_topic(&mut self) -> TopicId {
+        self.rng.random_range(0..self.run.topics.len())
+    }
+}

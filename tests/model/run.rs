@@ -1,0 +1,192 @@
+//! One seed: start a cluster, create topics, let the workers run at the same time, audit, and report.
+//!
+//! A seed fixes the settings and each worker's choices, but not the order between workers.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant};
+
+use anyhow::{Error, Result, anyhow};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::audit::audit;
+use crate::client::PartitionState;
+use crate::cluster::Cluster;
+use crate::history::History;
+use crate::model::{Model, TopicId};
+use crate::operations::{self, Role, Worker};
+use crate::options::Options;
+use crate::settings::{TopicProfile, TopicSettings};
+
+const TOPICS: usize = 3;
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+
+pub struct Topic {
+    pub profile: TopicProfile,
+    /// The settings that were sent last.
+    pub settings: Mutex<TopicSettings>,
+    state: Mutex<PartitionState>,
+}
+
+/// The state that the workers of a seed share.
+pub struct Run {
+    pub cluster: Cluster,
+    pub topics: Vec<Topic>,
+    pub history: History,
+    pub cuts: AtomicUsize,
+    model: Mutex<Model>,
+    operations: Mutex<BTreeMap<&'static str, usize>>,
+    /// The first failure. Later ones follow from the end of the run.
+    failure: OnceLock<Error>,
+}
+
+#[derive(Default)]
+pub struct Report {
+    pub failure: Option<Error>,
+    /// For a failure: the short history and the place of the files.
+    pub evidence: String,
+    pub acknowledged_records: usize,
+    pub cuts: usize,
+    pub operations: BTreeMap<&'static str, usize>,
+}
+
+impl From<Error> for Report {
+    fn from(error: Error) -> Self {
+        Self {
+            failure: Some(error),
+            ..Self::default()
+        }
+    }
+}
+
+/// Returns an error if the seed cannot be set up.
+pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<Report> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let directory = tempfile::Builder::new()
+        .prefix(&format!("strandline-model-{seed}-"))
+        .tempdir_in(options.directory.canonicalize()?)?;
+    let topics = (0..TOPICS).map(|_| {
+        let profile = TopicProfile::random(&mut rng);
+        Topic {
+            profile,
+            settings: Mutex::new(TopicSettings::random(&profile, nodes, &mut rng)),
+            state: Mutex::default(),
+        }
+    });
+    let run = Run {
+        topics: topics.collect(),
+        cluster: Cluster::new(options, directory.path(), (job, nodes), &mut rng)?,
+        history: History::default(),
+        cuts: AtomicUsize::new(0),
+        model: Mutex::new(Model::new(TOPICS)),
+        operations: Mutex::default(),
+        failure: OnceLock::new(),
+    };
+    run.watch(|| run.drive(options, &mut rng));
+    let mut report = Report {
+        failure: run.failure.into_inner(),
+        evidence: run.history.short(),
+        acknowledged_records: run.model.lock().unwrap().acknowledged_records(),
+        cuts: run.cuts.load(Ordering::Relaxed),
+        operations: run.operations.into_inner().unwrap(),
+    };
+    drop(run.cluster);
+    if report.failure.is_some() || options.keep {
+        let directory = directory.keep();
+        std::fs::write(directory.join("history.log"), run.history.full())?;
+        report.evidence += &format!("  logs, data and history.log: {}", directory.display());
+    }
+    Ok(report)
+}
+
+impl Run {
+    pub fn model(&self) -> MutexGuard<'_, Model> {
+        self.model.lock().unwrap()
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.failure.get().is_some()
+    }
+
+    /// The state with the highest leader epoch that any client has seen.
+    pub fn partition_state(&self, topic: TopicId) -> PartitionState {
+        self.topics[topic].state.lock().unwrap().clone()
+    }
+
+    pub fn learn(&self, topic: TopicId, state: &PartitionState) {
+        let mut known = self.topics[topic].state.lock().unwrap();
+        if state.leader_epoch < known.leader_epoch {
+            return;
+        }
+        if state.leader != known.leader {
+            self.history.event(format!("t{topic}: {state:?}"));
+        }
+        *known = state.clone();
+    }
+
+    pub fn count(&self, operation: &'static str) {
+        *self
+            .operations
+            .lock()
+            .unwrap()
+            .entry(operation)
+            .or_default() += 1;
+    }
+
+    /// Runs `work` for every item on a thread of its own, and waits for all. An error fails the run.
+    pub fn in_parallel<T: Send>(&self, items: Vec<T>, work: impl Fn(T) -> Result<()> + Sync) {
+        std::thread::scope(|scope| {
+            for item in items {
+                scope.spawn(|| self.note(work(item)));
+            }
+        });
+    }
+
+    fn note(&self, result: Result<()>) {
+        if let Err(error) = result {
+            let line = format!("failure: {error:#}");
+            if self.failure.set(error).is_ok() {
+                self.history.detail(line);
+            }
+        }
+    }
+
+    /// Watches the brokers while `work` runs. After a failure, kills them: their files stay as they were, and
+    /// blocked requests end.
+    fn watch(&self, work: impl FnOnce() -> Result<()> + Send) {
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(|| self.note(work()));
+            while !worker.is_finished() {
+                std::thread::sleep(WATCH_INTERVAL);
+                self.note(self.cluster.check_health());
+                if self.has_failed() {
+                    self.cluster.shut_down();
+                }
+            }
+            self.note(worker.join().map_err(|_| anyhow!("the test panicked")));
+        });
+    }
+
+    fn drive(&self, options: &Options, rng: &mut StdRng) -> Result<()> {
+        let mut setup = Worker::new(self, "setup".into(), rng.random());
+        setup.start_nodes(&self.cluster.nodes())?;
+        for topic in 0..TOPICS {
+            setup.create_topic(topic)?;
+        }
+        let end = Instant::now() + Duration::from_secs(options.seconds);
+        let weights = operations::choose_weights(options, rng);
+        let workers = Role::WORKERS.iter().enumerate().map(|(number, role)| {
+            let name = format!("{role:?}{number}").to_lowercase();
+            (Worker::new(self, name, rng.random()), *role)
+        });
+        self.in_parallel(workers.collect(), |(mut worker, role)| {
+            worker.work(role, &weights, end)
+        });
+        if self.has_failed() {
+            return Ok(());
+        }
+        audit(self, rng)
+    }
+}

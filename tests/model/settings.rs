@@ -1,0 +1,175 @@
+//! The configuration of a topic, chosen and changed at random.
+
+use rand::Rng;
+use rand::rngs::StdRng;
+
+use crate::random::pick;
+
+const MIB: i64 = 1 << 20;
+const DAY_MS: i64 = 86_400_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CleanupPolicy {
+    #[default]
+    Delete,
+    Compact,
+    CompactDelete,
+}
+
+/// Limits of a log's age and size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    pub ms: Option<i64>,
+    pub bytes: Option<i64>,
+}
+
+impl Retention {
+    /// The lower of each pair of limits.
+    pub fn tightest(self, other: Self) -> Self {
+        Self {
+            ms: self.ms.into_iter().chain(other.ms).min(),
+            bytes: self.bytes.into_iter().chain(other.bytes).min(),
+        }
+    }
+}
+
+/// Every setting that the test chooses. A request always carries all of them, so a topic has one of the combinations
+/// that were sent.
+#[derive(Clone, Debug, Default)]
+pub struct TopicSettings {
+    pub policy: CleanupPolicy,
+    pub tiered: bool,
+    pub retention: Retention,
+    pub local_retention: Retention,
+    pub delete_retention_ms: i64,
+    pub segment_bytes: i64,
+    pub segment_ms: i64,
+    pub codec: &'static str,
+    pub min_insync_replicas: usize,
+}
+
+/// The changes that a topic takes part in. Most topics keep all records, because a loss shows best there.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicProfile {
+    pub uses_retention: bool,
+    pub uses_delete_records: bool,
+    pub changes_policy: bool,
+    pub max_value_bytes: usize,
+    /// Keys that are written again and again. Other keys are written once.
+    pub hot_keys: u32,
+}
+
+impl TopicProfile {
+    pub fn random(rng: &mut StdRng) -> Self {
+        Self {
+            uses_retention: rng.random_bool(0.3),
+            uses_delete_records: rng.random_bool(0.3),
+            changes_policy: rng.random_bool(0.4),
+            max_value_bytes: pick(rng, &[40, 40, 2_000, 2_000, 90_000]),
+            hot_keys: pick(rng, &[3, 20, 200]),
+        }
+    }
+}
+
+/// Chooses one setting anew.
+type Change = fn(&mut TopicSettings, &TopicProfile, &mut StdRng);
+
+const CHANGES: &[Change] = &[
+    |settings, profile, rng| {
+        if profile.changes_policy {
+            settings.policy = random_policy(rng);
+        }
+    },
+    |settings, _, rng| settings.tiered |= rng.random_bool(0.6),
+    |settings, profile, rng| {
+        if profile.uses_retention {
+            settings.retention = Retention {
+                ms: pick(rng, &[None, Some(1_500), Some(4_000)]),
+                bytes: pick(rng, &[None, Some(50_000), Some(2 * MIB)]),
+            };
+        }
+    },
+    |settings, _, rng| {
+        settings.local_retention = Retention {
+            ms: pick(rng, &[None, Some(1), Some(700)]),
+            bytes: pick(rng, &[None, Some(1), Some(20_000), Some(MIB)]),
+        };
+    },
+    |settings, _, rng| settings.delete_retention_ms = pick(rng, &[0, 0, 500, DAY_MS]),
+    |settings, _, rng| settings.segment_bytes = rng.random_range(MIB..MIB * 3 / 2),
+    |settings, profile, rng| {
+        // Large values fill segments by size; small ones would never get there.
+        settings.segment_ms = if profile.max_value_bytes > 10_000 {
+            pick(rng, &[500, DAY_MS, DAY_MS, DAY_MS])
+        } else {
+            pick(rng, &[100, 300, 1_000])
+        };
+    },
+    |settings, _, rng| {
+        let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
+        let codec = pick(rng, &codecs);
+        settings.codec = pick(rng, &["producer", "producer", codec]);
+    },
+];
+
+fn random_policy(rng: &mut StdRng) -> CleanupPolicy {
+    use CleanupPolicy::{Compact, CompactDelete, Delete};
+    pick(rng, &[Delete, Compact, CompactDelete])
+}
+
+impl TopicSettings {
+    pub fn random(profile: &TopicProfile, nodes: usize, rng: &mut StdRng) -> Self {
+        let mut settings = Self {
+            policy: random_policy(rng),
+            min_insync_replicas: pick(rng, &[1, 2, 2]).min(nodes),
+            ..Self::default()
+        };
+        for change in CHANGES {
+            change(&mut settings, profile, rng);
+        }
+        settings
+    }
+
+    /// Chooses one setting anew. Never disables tiered storage.
+    pub fn change(&mut self, profile: &TopicProfile, rng: &mut StdRng) {
+        pick(rng, CHANGES)(self, profile, rng);
+    }
+
+    /// The local retention that is sent: a broker rejects one above the total retention.
+    pub fn effective_local_retention(&self) -> Retention {
+        self.local_retention.tightest(self.retention)
+    }
+
+    /// Names and values for CreateTopics and IncrementalAlterConfigs.
+    pub fn entries(&self) -> Vec<(&'static str, String)> {
+        let policy = match self.policy {
+            CleanupPolicy::Delete => "delete",
+            CleanupPolicy::Compact => "compact",
+            CleanupPolicy::CompactDelete => "compact,delete",
+        };
+        let limit = |limit: Option<i64>| limit.unwrap_or(-1).to_string();
+        let local = self.effective_local_retention();
+        vec![
+            ("cleanup.policy", policy.to_owned()),
+            ("remote.storage.enable", self.tiered.to_string()),
+            ("remote.log.delete.on.disable", (!self.tiered).to_string()),
+            ("retention.ms", limit(self.retention.ms)),
+            ("retention.bytes", limit(self.retention.bytes)),
+            ("local.retention.ms", limit(local.ms)),
+            ("local.retention.bytes", limit(local.bytes)),
+            ("delete.retention.ms", self.delete_retention_ms.to_string()),
+            ("segment.bytes", self.segment_bytes.to_string()),
+            ("segment.ms", self.segment_ms.to_string()),
+            ("compression.type", self.codec.to_owned()),
+            ("min.insync.replicas", self.min_insync_replicas.to_string()),
+        ]
+    }
+
+    /// The entries that differ from `before`, as one line of the history.
+    pub fn describe(&self, before: Option<&Self>) -> String {
+        let before = before.map(Self::entries).unwrap_or_default();
+        let changed = self.entries().into_iter().filter(|e| !before.contains(e));
+        let changed: Vec<_> = changed.map(|(k, v)| format!("{k}={v}")).collect();
+        changed.join(" ")
+    }
+}
