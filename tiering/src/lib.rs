@@ -19,6 +19,7 @@ pub mod marker;
 pub mod meter;
 pub mod planner;
 pub mod reader;
+pub mod reconciliation;
 pub mod side;
 pub mod store;
 pub mod throttle;

@@ -4,7 +4,7 @@
 //! topic, a leader's log can end below the cold tier's end, and its next records would get offsets that the tier has
 //! assigned already. So every use of remote segments first asks where their epochs agree with the log's:
 //!
-//! * [`compare`]: the repair that a leader needs before it serves clients;
+//! * [`compare`]: where a leader's log and its tier differ; [`crate::reconciliation`] decides what follows from that;
 //! * [`agreed_end_offset`]: the offset up to which local segments count as copied;
 //! * [`holder`]: the segment that may answer for an offset.
 //!
@@ -33,8 +33,8 @@ pub enum Comparison {
     /// The log is a prefix of the tier's. The log must begin again, empty, at `end_offset`, so that the records behind
     /// its end stay readable and their offsets are not assigned again.
     TierIsAhead { end_offset: Offset },
-    /// From `from` on, the tier does not hold this log's records. A committed record must end the tier's segments at
-    /// `from`. The log continues at `resumes_at`; nobody has the records in between.
+    /// From `from` on, the tier does not have this log's epochs. After an unclean election, a committed record ends the
+    /// tier's segments at `from`. The log continues at `resumes_at`; nobody has the records in between.
     Diverges { from: Offset, resumes_at: Offset },
 }
 

@@ -1,5 +1,7 @@
 //! The lineage of leader epochs (KIP-101): which epoch wrote from which offset on.
 
+use std::ops::Range;
+
 use strandline_types::{EpochStart, LeaderEpoch, Offset};
 
 /// Epochs in ascending order with ascending start offsets.
@@ -45,6 +47,45 @@ impl LeaderEpochs {
             start_offset,
         });
         true
+    }
+
+    /// Notes that `epoch` wrote the offsets of a batch, and drops the entries that contradict it. All others stay:
+    /// compaction may have removed the batches that showed them.
+    ///
+    /// The batch before ended at `previous_end`. An unknown epoch starts there, as early as it can have. With a later
+    /// start, a diverged follower would keep its records in the gap.
+    pub(crate) fn observe(
+        &mut self,
+        epoch: LeaderEpoch,
+        batch: Range<Offset>,
+        previous_end: Offset,
+    ) {
+        let ends = [batch.start, batch.end.saturating_sub(1)];
+        if ends.iter().all(|at| self.epoch_of(*at) == Some(epoch)) {
+            return;
+        }
+        let known = std::mem::take(&mut self.entries);
+        let is_earlier = |e: &&EpochStart| e.start_offset < batch.start && e.epoch < epoch;
+        self.entries.extend(known.iter().filter(is_earlier));
+        let has_begun = |e: &&EpochStart| e.epoch == epoch && e.start_offset <= batch.start;
+        let start_offset = match (known.iter().find(has_begun), self.entries.last()) {
+            (Some(begun), _) => begun.start_offset,
+            (None, Some(last)) if last.start_offset >= previous_end => batch.start,
+            (None, _) => previous_end.min(batch.start),
+        };
+        self.entries.push(EpochStart {
+            epoch,
+            start_offset,
+        });
+        let is_later = |e: &&EpochStart| e.start_offset >= batch.end && e.epoch > epoch;
+        self.entries.extend(known.iter().filter(is_later));
+    }
+
+    /// Lets the first epoch start at `start_offset` at the latest.
+    pub(crate) fn extend_to_start(&mut self, start_offset: Offset) {
+        if let Some(first) = self.entries.first_mut() {
+            first.start_offset = first.start_offset.min(start_offset);
+        }
     }
 
     /// The epoch that wrote `offset`.

@@ -25,7 +25,7 @@ pub enum LogError {
     #[error("{}: {reason}", path.display())]
     Damaged { path: PathBuf, reason: String },
     /// The files no longer match the log in memory. The log must not be used before the next start, which repairs the files.
-    #[error("{}: an exchange of compacted segments is unfinished: {source}", path.display())]
+    #[error("{}: an exchange of segments is unfinished: {source}", path.display())]
     Unfinished { path: PathBuf, source: Box<Self> },
 }
 

@@ -3,9 +3,12 @@
 //! On a file system that is mounted with `discard`, as cloud images mount it, a commit tells the disk which blocks are free,
 //! and every flush waits for that. Measured on ext4: to remove a file of 1 GiB holds up flushes for 97 ms, in steps of 1 MiB for less than 1 ms.
 //!
+//! Only a file that `sendfile` has never seen is shortened. A socket refers to the pages of a sent file until its peer has
+//! read them, nothing tells when that is, and a truncation fills a part of those pages with zeros (`sendfile(2)`).
+//!
 //! Crash consistency: only files without a name are shortened. A start finds none of them.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -21,18 +24,13 @@ const WAITING: usize = 64;
 /// The way to the thread that shortens files; `None` where none could be started.
 static QUEUE: OnceLock<Option<SyncSender<File>>> = OnceLock::new();
 
-/// Removes a file; see above for its space.
+/// Removes a file at once: a path does not tell whether a response still refers to its file.
+#[deprecated(note = "the same as `std::fs::remove_file`")]
 pub fn remove_gently(path: &Path) -> io::Result<()> {
-    // A file that cannot be opened can still be removed.
-    let file = OpenOptions::new().write(true).open(path);
-    std::fs::remove_file(path)?;
-    if let Ok(file) = file {
-        free(file);
-    }
-    Ok(())
+    std::fs::remove_file(path)
 }
 
-/// Closes a file that nobody reads any more. One that still has a name keeps its bytes.
+/// Closes a file that nobody reads any more, and that was never sent. One that still has a name keeps its bytes.
 pub(crate) fn free(file: File) {
     let is_large = |m: std::fs::Metadata| m.is_file() && m.nlink() == 0 && m.len() > STEP_BYTES;
     if !file.metadata().is_ok_and(is_large) {
@@ -77,16 +75,13 @@ mod tests {
         let reader = File::open(&path).unwrap();
         free(file);
         assert_eq!(reader.metadata().unwrap().len(), bytes);
-        remove_gently(&path).unwrap();
-        assert!(!path.exists());
+        let file = File::options().write(true).open(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        free(file);
         let began = Instant::now();
         while reader.metadata().unwrap().len() > STEP_BYTES {
             assert!(began.elapsed() < Duration::from_secs(30));
             std::thread::yield_now();
         }
-        assert_eq!(
-            remove_gently(&path).unwrap_err().kind(),
-            io::ErrorKind::NotFound
-        );
     }
 }

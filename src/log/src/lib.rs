@@ -13,6 +13,7 @@ mod compaction;
 mod config;
 mod directory_place;
 mod durability;
+mod epoch_checkpoint;
 mod epochs;
 mod error;
 mod flush;
@@ -34,6 +35,7 @@ mod recovery;
 mod relocation;
 pub mod retention;
 mod segment;
+mod segment_files;
 mod tail;
 mod time_search;
 mod transaction_index;
@@ -48,16 +50,18 @@ pub use compaction::{
 };
 pub use config::LogConfig;
 pub use directory_place::DirectoryPlace;
+pub use epoch_checkpoint::{EpochCheckpoint, write_leader_epochs};
 pub use epochs::LeaderEpochs;
 pub use error::{AppendError, FetchedError, LogError, ReadError};
 pub use flush::flush_segments;
+#[allow(deprecated)]
 pub use freeing::remove_gently;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 pub use journal::FlushJournal;
 pub use log_dir::{DiskSpace, LogDir, LogDirError, identify};
 pub use open_files::limit_open_files;
 pub use partition_directory::{PartitionDirectories, PartitionDirectory};
-pub use partition_log::{AppendInfo, OpenOptions, PartitionLog, write_leader_epochs};
+pub use partition_log::{AppendInfo, OpenOptions, PartitionLog};
 pub use producer_state::{
     ActiveProducer, ProducerState, SequenceError, Verifications, decode_snapshot, read_snapshot,
 };
@@ -77,11 +81,15 @@ mod crash_tests;
 #[cfg(test)]
 mod damage_tests;
 #[cfg(test)]
+mod epoch_tests;
+#[cfg(test)]
 mod index_tests;
 #[cfg(test)]
 mod producer_tests;
 #[cfg(test)]
 mod read_tests;
+#[cfg(test)]
+mod reader_tests;
 #[cfg(test)]
 mod retention_tests;
 #[cfg(test)]

@@ -36,6 +36,8 @@ struct Slot {
     /// Since it was looked at for closing.
     was_used: AtomicBool,
     stays_open: AtomicBool,
+    /// No socket can refer to pages of the file, so it may be shortened once it has no name.
+    is_unsent: AtomicBool,
 }
 
 impl Drop for Slot {
@@ -43,6 +45,7 @@ impl Drop for Slot {
         let file = self.file.get_mut();
         let file = file.unwrap_or_else(PoisonError::into_inner).take();
         if *self.stays_open.get_mut()
+            && *self.is_unsent.get_mut()
             && let Some(file) = file.and_then(Arc::into_inner)
         {
             free(file);
@@ -62,6 +65,7 @@ impl PooledFile {
             file: Mutex::new(Some(Arc::new(file))),
             was_used: AtomicBool::new(false),
             stays_open: AtomicBool::new(false),
+            is_unsent: AtomicBool::new(false),
         });
         note_open(&slot);
         Ok(Self {
@@ -87,6 +91,18 @@ impl PooledFile {
         drop(slot);
         note_open(&self.slot);
         Ok(file)
+    }
+
+    /// This process has made the file, and has sent nothing of it. A socket may outlive its process, so a file that an earlier
+    /// process has made counts as sent.
+    pub fn note_unsent(&self) {
+        self.slot.is_unsent.store(true, Ordering::Release);
+    }
+
+    /// The open file, for `sendfile`.
+    pub fn get_to_send(&self) -> io::Result<Arc<File>> {
+        self.slot.is_unsent.store(false, Ordering::Release);
+        self.get()
     }
 
     /// Keeps the file open until this value is dropped: its name is about to go, and readers may still use it.

@@ -36,7 +36,8 @@ impl LogSlice {
         if self.length < SMALLEST_SENT_BYTES || !segment.checked.cover(from, limit) {
             return Ok(None);
         }
-        let file = segment.file().map_err(LogError::io(&segment.log_path))?;
+        let file = segment.file_to_send();
+        let file = file.map_err(LogError::io(&segment.log_path))?;
         if !is_cached(&file, from, self.length as u64) {
             // The look itself may bring the bytes back. They must be checked before they are trusted again.
             segment.checked.forget(from, limit);

@@ -162,6 +162,8 @@ fn first_epochs(
         Lineage::Written(epochs) => return Ok(epochs),
         Lineage::Lost { remote } => remote,
     };
+    // The first batches of a compacted log may be gone, and with them the start of its first epoch.
+    remote.extend_to_start(log_start_offset);
     remote.truncate_from_end(first_local);
     if log_start_offset < first_local && remote.epoch_of(log_start_offset).is_none() {
         return Err(LogError::Damaged {
@@ -314,10 +316,8 @@ impl Walk<'_> {
             if marker.is_some_and(|m| m.result == TransactionResult::Abort) {
                 aborts.push((header.last_offset(), aborted));
             }
-            epochs.assign(
-                LeaderEpoch(header.partition_leader_epoch),
-                header.base_offset,
-            );
+            let epoch = LeaderEpoch(header.partition_leader_epoch);
+            epochs.observe(epoch, header.base_offset..header.end_offset(), end_offset);
             end_offset = header.end_offset();
             position += size;
         }

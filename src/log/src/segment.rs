@@ -108,6 +108,9 @@ impl Segment {
             .map_err(LogError::io(&log_path))?;
         let metadata = log.metadata().map_err(LogError::io(&log_path))?;
         let log = PooledFile::new(&log_path, log).map_err(LogError::io(&log_path))?;
+        if new {
+            log.note_unsent();
+        }
         let index_path = file_name(directory, base_offset, "index");
         let time_path = file_name(directory, base_offset, TIME_INDEX);
         let offset_index = OffsetIndex::open(&index_path).map_err(LogError::io(&index_path))?;
@@ -176,6 +179,16 @@ impl Segment {
         self.log.get()
     }
 
+    /// The file, for a response that the kernel sends from the page cache.
+    pub(crate) fn file_to_send(&self) -> io::Result<Arc<File>> {
+        self.log.get_to_send()
+    }
+
+    /// This process has written the file, and no response has referred to it.
+    pub(crate) fn note_unsent(&self) {
+        self.log.note_unsent();
+    }
+
     pub(crate) fn file_id(&self) -> FileId {
         self.log.id
     }
@@ -184,16 +197,6 @@ impl Segment {
     pub(crate) fn keep_open(&self) -> Result<(), LogError> {
         self.leaves_its_name.store(true, Ordering::Release);
         self.log.keep_open().map_err(LogError::io(&self.log_path))
-    }
-
-    /// Keeps all files of the segment for readers that hold it, although their names are about to go.
-    pub(crate) fn keep_files_open(&self) -> Result<(), LogError> {
-        self.keep_open()?;
-        for index in [&self.offset_index.0, &self.time_index.0] {
-            index.keep_open().map_err(LogError::io(&index.path))?;
-        }
-        let index = &self.transaction_index;
-        index.keep().map_err(LogError::io(&index.path))
     }
 
     /// Makes bytes that were written at the end visible to readers.
@@ -359,24 +362,5 @@ impl Segment {
             transaction_index_path: file_name(directory, self.base_offset, TRANSACTION_INDEX),
             producer_snapshot_path: file_name(directory, end_offset, "snapshot"),
         }
-    }
-
-    /// Removes the segment's files. Readers that hold the segment keep reading the unlinked file.
-    pub(crate) fn remove_files(&self) -> Result<(), LogError> {
-        let directory = self.directory();
-        self.keep_open()?;
-        for index in [&self.offset_index.0, &self.time_index.0] {
-            index.keep_open().map_err(LogError::io(&index.path))?;
-        }
-        for extension in EXTENSIONS {
-            let path = file_name(directory, self.base_offset, extension);
-            match std::fs::remove_file(&path) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                    return Err(LogError::io(&path)(e));
-                }
-                _ => {}
-            }
-        }
-        Ok(())
     }
 }

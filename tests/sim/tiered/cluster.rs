@@ -369,7 +369,7 @@ impl Cluster {
         self.advance();
     }
 
-    fn stop(&mut self, at: usize) {
+    pub fn stop(&mut self, at: usize) {
         if !self.nodes[at].up {
             return;
         }

@@ -4,12 +4,12 @@ use rand::Rng;
 use strandline_log::LeaderEpochs;
 use strandline_metadata::RemoteLogImage;
 use strandline_metadata::controller::{Command, RemoteLogCut};
-use strandline_tiering::lineage::{
-    Comparison, agreed_end_offset, compare, first_held_offset, holder, lineage_of,
-};
+use strandline_tiering::lineage::{agreed_end_offset, first_held_offset, holder, lineage_of};
 use strandline_tiering::planner::{TierRules, abandoned_copies, plan_copy, plan_local_retention};
+use strandline_tiering::reconciliation::{Election, Reconciliation, reconcile};
 use strandline_types::{
-    Contents, LeaderEpoch, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
+    Contents, EpochStart, LeaderEpoch, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState,
 };
 use uuid::Uuid;
 
@@ -51,11 +51,15 @@ impl Cluster {
         let log = self.nodes[at].image.remote_log(PARTITION).cloned();
         let log = log.unwrap_or_default();
         let compared = match self.rule {
-            Rule::Epochs => compare(log.readable(), &self.nodes[at].disk.local_log()),
-            Rule::Offsets => Comparison::Agrees,
+            Rule::Epochs => self.reconcile(at, &log),
+            Rule::Offsets => Reconciliation::Agrees,
         };
         match compared {
-            Comparison::Agrees => {
+            // Without compaction, every lineage of this world is exact.
+            Reconciliation::RepairEpochs(_) => panic!("{compared:?}"),
+            // The replica resigns; here its whole broker does.
+            Reconciliation::Conflict { .. } => self.stop(at),
+            Reconciliation::Agrees => {
                 let disk = &mut self.nodes[at].disk;
                 if self.rule == Rule::Epochs {
                     disk.log_start = first_held_offset(log.readable(), &disk.local_log());
@@ -64,7 +68,7 @@ impl Cluster {
                 disk.epochs.assign(epoch, end);
                 self.nodes[at].leads = Some(epoch);
             }
-            Comparison::TierIsAhead { end_offset } => {
+            Reconciliation::TierIsAhead { end_offset } => {
                 let lineage = self.state_at(&log, end_offset);
                 let lineage = lineage.expect("a readable segment has its objects");
                 let first = log.readable().next().map_or(0, |s| s.base_offset);
@@ -73,7 +77,7 @@ impl Cluster {
                 disk.begin_behind_tier(end_offset, log_start, lineage);
                 self.repaired.behind_tier += 1;
             }
-            Comparison::Diverges { from, resumes_at } => {
+            Reconciliation::TruncateTier { from, resumes_at } => {
                 let cut = RemoteLogCut {
                     partition: PARTITION,
                     broker_id: self.nodes[at].id,
@@ -91,6 +95,31 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    fn reconcile(&self, at: usize, log: &RemoteLogImage) -> Reconciliation {
+        let (node, disk) = (&self.nodes[at], &self.nodes[at].disk);
+        let state = node.image.partition(PARTITION).unwrap();
+        let election = Election {
+            is_recovering: state.leader_recovering,
+            unclean_epoch: log.unclean_election(),
+            has_successor: state.isr.len() > 1,
+        };
+        let first_batch_from = |offset: i64| {
+            let start_offset = offset.max(disk.start);
+            let batch = disk.get(start_offset).map(|record| EpochStart {
+                epoch: LeaderEpoch(record.epoch),
+                start_offset,
+            });
+            Ok::<_, std::convert::Infallible>(batch)
+        };
+        reconcile(
+            log.readable(),
+            &disk.local_log(),
+            election,
+            first_batch_from,
+        )
+        .unwrap()
     }
 
     /// The lineage that the side object of the segment before `offset` tells.

@@ -8,10 +8,10 @@
 use std::io;
 use std::sync::{Arc, MutexGuard};
 
-use strandline_log::{LogDir, LogView, OffsetCheckpoint, OpenOptions, write_leader_epochs};
+use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions};
 use strandline_types::{Offset, TopicPartition};
 
-use super::handle::{Partition, StoredLineage};
+use super::handle::Partition;
 use super::table::PartitionManager;
 
 /// The checkpoints of one directory.
@@ -132,13 +132,10 @@ impl PartitionManager {
             for partition in table.values().filter(|p| p.log_dir() == index) {
                 let tp = &partition.topic_partition;
                 // Recovery does not read batches below a recovery point again, so their epochs must be on disk first.
-                match partition.store_epochs(dir) {
+                match partition.store_epochs() {
                     Ok(view) => now.note(tp, &view, partition.cleaner_checkpoint()),
                     Err(error) => {
-                        // The partition may have moved to another directory meanwhile.
-                        if error.kind() != io::ErrorKind::NotFound {
-                            self.log_dirs.health.report_io(&dir.path, &error);
-                        }
+                        partition.report(&error);
                         tracing::error!(partition = %tp, %error, "the leader epochs were not written");
                         now.keep(tp, before);
                     }
@@ -194,27 +191,22 @@ impl PartitionManager {
 }
 
 impl Partition {
-    /// Writes the lineage where it has changed, and the partition has not been closed; returns the view that has it.
-    fn store_epochs(&self, dir: &LogDir) -> io::Result<Arc<LogView>> {
-        let mut stored = self.stored_lineage();
-        // Loaded behind the lock: an owner that writes a lineage itself publishes it before it releases the lock.
+    /// Writes the lineage where it has changed; returns a view whose epochs are on disk.
+    fn store_epochs(&self) -> Result<Arc<LogView>, LogError> {
         let view = self.view();
         // A log that never had a record has no epochs to be recovered.
-        let is_new = view.log_end_offset == 0;
-        if !stored.closed && !is_new && stored.epochs != view.epochs {
-            write_leader_epochs(&dir.partition_path(&self.topic_partition), &view.epochs)?;
-            stored.epochs = view.epochs.clone();
+        if let Some(checkpoint) = self.epoch_checkpoint.get()
+            && view.log_end_offset > 0
+        {
+            checkpoint.store()?;
         }
         Ok(view)
     }
 
-    /// The lineage on disk. Only the holder of this lock writes it.
-    pub(super) fn stored_lineage(&self) -> MutexGuard<'_, StoredLineage> {
-        self.stored_epochs.lock().expect("no holder panics")
-    }
-
     /// Stops all writes into the partition's directory: its name may soon belong to another topic.
     pub(super) fn close_lineage(&self) {
-        self.stored_lineage().closed = true;
+        if let Some(checkpoint) = self.epoch_checkpoint.get() {
+            checkpoint.close();
+        }
     }
 }

@@ -21,8 +21,9 @@ impl PartitionManager {
     /// Completes every log and flushes all logs of a directory at once. Returns the directories in which a log was not closed
     /// cleanly.
     pub(super) async fn complete_all(&self) -> HashSet<usize> {
-        let serving = self.all().into_iter().filter(|p| !p.is_offline());
-        let closing = join_all(serving.map(|partition| async move {
+        let (offline, serving): (Vec<_>, Vec<_>) =
+            self.all().into_iter().partition(|p| p.is_offline());
+        let closing = join_all(serving.into_iter().map(|partition| async move {
             let prepared = partition.run(|owned| {
                 owned.change_log(|log| log.prepare_to_close().map(|()| log.to_flush()))
             });
@@ -35,7 +36,7 @@ impl PartitionManager {
                 _ => Err(partition),
             }
         }));
-        let mut failed = HashSet::new();
+        let mut failed: HashSet<_> = offline.iter().map(|p| p.log_dir()).collect();
         let mut by_directory: HashMap<usize, Vec<Closing>> = HashMap::new();
         for prepared in closing.await {
             match prepared {

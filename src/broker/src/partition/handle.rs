@@ -2,16 +2,16 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use strandline_log::{AppendError, AppendInfo, LeaderEpochs, LogError, LogView};
+use strandline_log::{AppendError, AppendInfo, EpochCheckpoint, LogError, LogView};
 use strandline_metadata::config::TopicConfig;
 use strandline_replication::end_is_known;
 use strandline_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, Offset, TopicId, TopicIdPartition,
+    BrokerEpoch, BrokerId, EpochStart, LeaderEpoch, MonotonicMs, Offset, TopicId, TopicIdPartition,
     TopicPartition,
 };
 use strandline_wire::ErrorCode;
@@ -115,6 +115,8 @@ const TELL_OFFLINE: Duration = Duration::from_millis(100);
 pub struct FetchedRecords {
     pub leader_epoch: LeaderEpoch,
     pub records: Bytes,
+    /// The leader's epochs of these offsets, where the batches do not show them.
+    pub leader_epochs: Vec<EpochStart>,
     pub high_watermark: Offset,
     pub log_start_offset: Offset,
 }
@@ -146,15 +148,10 @@ pub struct Partition {
     transactions: Mutex<HashMap<i64, (i16, MonotonicMs)>>,
     /// The last fetch of each follower, and the time at which it was noted.
     noted: Mutex<Vec<(ReplicaFetch, MonotonicMs)>>,
-    pub(super) stored_epochs: Mutex<StoredLineage>,
-}
-
-/// The part of a partition's lineage that is on disk.
-#[derive(Default)]
-pub(super) struct StoredLineage {
-    pub epochs: Arc<LeaderEpochs>,
-    /// The partition was removed: its directory has no name any more, or another partition has that name.
-    pub closed: bool,
+    /// Set when the log gets its owner.
+    pub(super) epoch_checkpoint: OnceLock<Arc<EpochCheckpoint>>,
+    /// A reader did not find a file; the owner has not looked for it yet.
+    misses_file: AtomicBool,
 }
 
 impl std::fmt::Debug for Partition {
@@ -181,7 +178,8 @@ impl Partition {
             log_dir: AtomicUsize::new(log_dir),
             moving: Mutex::default(),
             key,
-            stored_epochs: Mutex::default(),
+            epoch_checkpoint: OnceLock::new(),
+            misses_file: AtomicBool::new(false),
             view: ArcSwap::from_pointee(view),
             config: ArcSwap::from_pointee(config),
             role: ArcSwap::from_pointee(Role {
@@ -268,7 +266,7 @@ impl Partition {
         end_is_known(self.leader_epoch(), last, view.high_watermark)
     }
 
-    /// Its log directory failed; reads and writes are refused until the broker restarts.
+    /// The replica or its log directory has failed; reads and writes are refused until the broker restarts.
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
@@ -290,8 +288,26 @@ impl Partition {
     }
 
     /// Reports an error of this partition's log; an I/O error takes the log directory offline. Returns whether it has.
+    ///
+    /// A reader's view may be older than a move or a removal of the directory, so only the owner can tell that a file is missing.
     pub fn report(&self, error: &LogError) -> bool {
+        self.misses_file
+            .fetch_or(error.is_not_found(), Ordering::AcqRel);
         self.health.report(error)
+    }
+
+    /// Whether a reader has missed a file since the last call.
+    pub(super) fn take_missed_file(&self) -> bool {
+        self.misses_file.swap(false, Ordering::AcqRel)
+    }
+
+    /// Takes this replica offline, and leaves its log directory alone.
+    pub(super) fn fail_replica(&self, reason: &dyn std::fmt::Display) {
+        if !self.is_offline() {
+            tracing::error!(partition = %self.topic_partition, %reason, "the replica is offline until the next start");
+            self.set_offline();
+            self.health.note_replica_failed();
+        }
     }
 
     /// Whether the log directory has failed.

@@ -33,8 +33,8 @@ fn fault_of(error: &io::Error) -> Fault {
     match errno {
         Errno::NOSPC | Errno::DQUOT => Fault::Full,
         Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::INTR | Errno::AGAIN
-        // A name that is taken, or cannot be one.
-        | Errno::EXIST | Errno::NOTEMPTY | Errno::NAMETOOLONG => Fault::Elsewhere,
+        // A name that is missing, taken, or cannot be one. `look_at` finds a directory that is gone.
+        | Errno::NOENT | Errno::EXIST | Errno::NOTEMPTY | Errno::NAMETOOLONG => Fault::Elsewhere,
         _ => Fault::Failed,
     }
 }
@@ -150,6 +150,11 @@ impl Health {
         }
     }
 
+    /// One replica is offline, and the controller must be told.
+    pub(super) fn note_replica_failed(&self) {
+        self.changed.notify_one();
+    }
+
     /// A flush has failed. After any error, the kernel may have dropped the pages, so the directory has failed.
     pub(super) fn flush_failed(&self, index: usize, error: &LogError) {
         if let Some(directory) = self.directories.get(index) {
@@ -212,7 +217,6 @@ mod tests {
             Errno::NXIO,
             Errno::NODEV,
             Errno::STALE,
-            Errno::NOENT,
         ] {
             assert_eq!(fault_of(&os(errno)), Fault::Failed, "{errno:?}");
         }
@@ -224,6 +228,7 @@ mod tests {
             Errno::NFILE,
             Errno::NOMEM,
             Errno::INTR,
+            Errno::NOENT,
             Errno::EXIST,
             Errno::NOTEMPTY,
         ] {

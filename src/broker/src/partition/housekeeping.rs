@@ -21,6 +21,9 @@ impl OwnedPartition {
         if self.handle.is_offline() {
             return false;
         }
+        if self.handle.take_missed_file() && self.change_log(|log| log.check_files()).is_err() {
+            return true;
+        }
         let changed = self.look_at_followers(look);
         let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
             && self.log.config.flush_ms < i64::MAX;

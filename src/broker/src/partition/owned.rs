@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use strandline_log::{
-    AppendError, AppendInfo, FetchedError, LogDir, LogError, PartitionLog, ProducerState,
-    Relocation, SequenceError,
+    AppendError, AppendInfo, FetchedError, LogDir, LogError, PartitionLog, Relocation,
+    SequenceError,
 };
 use strandline_replication::Leadership;
-use strandline_types::{BrokerId, EpochStart, MonotonicMs, Mutant, Offset, is_mutant};
+use strandline_types::{BrokerId, MonotonicMs, Mutant, Offset, is_mutant};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::BatchHeader;
 use tokio::sync::{mpsc, oneshot};
@@ -59,6 +59,8 @@ impl OwnedPartition {
         flusher: mpsc::UnboundedSender<FlushRequest>,
     ) -> Self {
         let high_watermark = log.high_watermark();
+        let checkpoint = log.epoch_checkpoint();
+        handle.epoch_checkpoint.get_or_init(|| checkpoint.clone());
         Self {
             log,
             handle,
@@ -109,7 +111,7 @@ impl OwnedPartition {
             }));
             return;
         } else {
-            self.log.append_fetched(&fetched.records, now_ms())
+            self.append_with_epochs(fetched)
         };
         self.log
             .advance_high_watermark(fetched.high_watermark.min(self.vouched()));
@@ -127,6 +129,13 @@ impl OwnedPartition {
         } else {
             let _ = reply.send(result);
         }
+    }
+
+    fn append_with_epochs(&mut self, fetched: &FetchedRecords) -> Result<(), FetchedError> {
+        if !fetched.leader_epochs.is_empty() {
+            self.log.learn_epochs(&fetched.leader_epochs)?;
+        }
+        self.log.append_fetched(&fetched.records, now_ms())
     }
 
     /// Follows the leader's log start as far as this replica's high watermark allows. A leader without news does not send
@@ -174,30 +183,26 @@ impl OwnedPartition {
         change(&mut self.log).inspect_err(|error| self.report(error))
     }
 
-    /// Lets the log begin again, empty, behind its cold tier: see [`PartitionLog::start_behind_cold_tier`], which writes the
-    /// lineage. A checkpoint waits meanwhile, and finds the new lineage in the view.
-    pub fn start_behind_cold_tier(
-        &mut self,
-        offset: Offset,
-        log_start_offset: Offset,
-        epochs: Vec<EpochStart>,
-        producers: ProducerState,
-    ) -> Result<(), LogError> {
-        let handle = self.handle.clone();
-        let mut stored = handle.stored_lineage();
-        self.change_log(|log| {
-            log.start_behind_cold_tier(offset, log_start_offset, epochs, producers)
-        })?;
-        let view = self.log.view();
-        stored.epochs = view.epochs.clone();
-        handle.publish(view);
-        Ok(())
-    }
-
-    fn report(&mut self, error: &LogError) {
-        if self.handle.report(error) {
+    pub(super) fn report(&mut self, error: &LogError) {
+        if self.is_fatal(error) {
             self.go_offline();
         }
+    }
+
+    /// Reports an error of the owner's own work; returns whether the replica is offline because of it. The owner holds the
+    /// current segments, so a file that it does not find is really missing.
+    fn is_fatal(&self, error: &LogError) -> bool {
+        if error.is_not_found() {
+            self.handle.fail_replica(error);
+            return true;
+        }
+        self.handle.report(error)
+    }
+
+    /// Takes this replica alone offline until the next start. Its files stay as they are, and another replica leads.
+    pub(super) fn fail_replica(&mut self, reason: &dyn std::fmt::Display) {
+        self.handle.fail_replica(reason);
+        self.go_offline();
     }
 
     /// Takes the replica offline: its log directory has failed.
@@ -225,7 +230,7 @@ impl OwnedPartition {
             others
         };
         let results = self.log.append(&appends.batches, epoch, now_ms());
-        let is_fatal = |result: &Result<AppendInfo, AppendError>| matches!(result, Err(AppendError::Log(error)) if self.handle.report(error));
+        let is_fatal = |result: &Result<AppendInfo, AppendError>| matches!(result, Err(AppendError::Log(error)) if self.is_fatal(error));
         if results.iter().any(is_fatal) {
             // Appends that wait are answered after this change.
             self.handle.set_offline();

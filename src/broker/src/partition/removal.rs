@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use strandline_log::{LogDir, remove_gently};
+use strandline_log::LogDir;
 use tokio::sync::oneshot;
 
 use super::handle::Partition;
@@ -75,7 +75,7 @@ fn unlink(directory: &Path, stopped: &AtomicBool) -> std::io::Result<()> {
         if entry.file_type()?.is_dir() {
             std::fs::remove_dir_all(entry.path())?;
         } else {
-            remove_gently(&entry.path())?;
+            std::fs::remove_file(entry.path())?;
         }
     }
     std::fs::remove_dir(directory)

@@ -1,14 +1,17 @@
 //! The first step of a new leader: compare its log with its cold tier. The broker reads, writes, copies and deletes
 //! nothing until the two are one log.
 //!
-//! If they agree, which is the rule, the broker leads at once. Otherwise the owner does not lead yet, and
-//! `tier::takeover` repairs: the repair waits for a side object and a committed record, and an owner must not wait.
+//! If they agree, which is the rule, or only the local leader epochs need a repair, the broker leads at once. If they
+//! conflict, the replica goes offline. Otherwise the owner does not lead yet, and `tier::takeover` repairs: the repair waits
+//! for a side object or a committed record, and an owner must not wait.
 
 use std::sync::atomic::Ordering;
 
+use strandline_log::LogError;
 use strandline_metadata::RemoteLogImage;
 use strandline_replication::Leadership;
-use strandline_tiering::lineage::{Comparison, LocalLog, compare, first_held_offset};
+use strandline_tiering::lineage::{LocalLog, first_held_offset};
+use strandline_tiering::reconciliation::{Election, Reconciliation, reconcile};
 use strandline_types::LeaderEpoch;
 
 use super::handle::{Partition, Role};
@@ -24,8 +27,8 @@ impl Partition {
 impl OwnedPartition {
     /// Leads, unless the cold tier says otherwise. `remote` is of the image that named this broker the leader.
     pub(super) fn take_over(&mut self, leadership: Leadership, remote: Option<&RemoteLogImage>) {
-        let agrees = remote.is_none_or(|log| self.compare_with(log) == Comparison::Agrees);
-        if agrees {
+        let step = remote.map(|log| self.reconcile_as_leader(&leadership, log));
+        if step.is_none_or(|step| matches!(step, Ok(Reconciliation::Agrees))) {
             self.forget_takeover();
             self.begin_where_held(remote);
             self.lead(leadership);
@@ -52,17 +55,93 @@ impl OwnedPartition {
         self.takeover.as_ref().map(|l| l.leader_epoch)
     }
 
-    /// Leads if log and tier agree by now; returns the repair that is still needed.
-    pub fn try_takeover(&mut self, remote: &RemoteLogImage) -> Comparison {
-        let compared = self.compare_with(remote);
-        if compared == Comparison::Agrees
-            && let Some(leadership) = self.takeover.take()
-        {
+    /// Leads if log and tier agree by now, and resigns if they conflict. Returns the leader epoch with the step that is
+    /// still needed; `None` where no takeover is in progress.
+    pub fn try_takeover(
+        &mut self,
+        remote: &RemoteLogImage,
+    ) -> Result<Option<(LeaderEpoch, Reconciliation)>, LogError> {
+        let Some(leadership) = self.takeover.clone().filter(|_| !self.handle.is_offline()) else {
             self.forget_takeover();
-            self.begin_where_held(Some(remote));
-            self.lead(leadership);
+            return Ok(None);
+        };
+        let leader_epoch = leadership.leader_epoch;
+        let step = self.reconcile_as_leader(&leadership, remote)?;
+        match step {
+            Reconciliation::Agrees => {
+                self.forget_takeover();
+                self.begin_where_held(Some(remote));
+                self.lead(leadership);
+            }
+            Reconciliation::Conflict { offset } => {
+                self.forget_takeover();
+                self.fail_replica(&format_args!(
+                    "the log and its remote segments differ from offset {offset} on, and no unclean election explains it; both are kept"
+                ));
+            }
+            _ => {}
         }
-        compared
+        Ok(Some((leader_epoch, step)))
+    }
+
+    /// Repairs the leader epochs of a follower in `leader_epoch`, if the records of both tiers are the same. Until then its
+    /// segments do not count as copied. The leader's responses correct any other difference.
+    pub fn reconcile_as_follower(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        election: Election,
+        remote: &RemoteLogImage,
+    ) -> Result<(), LogError> {
+        if self.handle.leader_epoch() == leader_epoch
+            && self.handle.role().leader != Some(self.node_id)
+        {
+            self.reconcile(election, remote)?;
+        }
+        Ok(())
+    }
+
+    fn reconcile_as_leader(
+        &mut self,
+        leadership: &Leadership,
+        remote: &RemoteLogImage,
+    ) -> Result<Reconciliation, LogError> {
+        let election = Election {
+            is_recovering: leadership.recovering,
+            unclean_epoch: remote.unclean_election(),
+            // Once tiering is disabled, every replica finds segments missing while they are deleted.
+            has_successor: leadership.isr.len() > 1 && self.handle.config().remote_storage_enable,
+        };
+        self.reconcile(election, remote)
+    }
+
+    /// Repairs the leader epochs where they need it; returns the next step.
+    fn reconcile(
+        &mut self,
+        election: Election,
+        remote: &RemoteLogImage,
+    ) -> Result<Reconciliation, LogError> {
+        let step = self.next_step(election, remote)?;
+        let Reconciliation::RepairEpochs(epochs) = step else {
+            return Ok(step);
+        };
+        self.change_log(|log| log.repair_epochs(epochs))?;
+        tracing::warn!(partition = %self.handle.topic_partition, "the leader epochs of the log were repaired from its remote segments");
+        self.next_step(election, remote)
+    }
+
+    fn next_step(
+        &mut self,
+        election: Election,
+        remote: &RemoteLogImage,
+    ) -> Result<Reconciliation, LogError> {
+        let first_batch_from = |offset| self.log.first_batch_from(offset);
+        let step = reconcile(
+            remote.readable(),
+            &self.local_log(),
+            election,
+            first_batch_from,
+        );
+        step.inspect_err(|error| self.report(error))
     }
 
     /// Raises the log start of a tiered topic to the first offset that it may begin with: see [`first_held_offset`].
@@ -83,10 +162,6 @@ impl OwnedPartition {
         if let Err(error) = self.change_log(|log| log.advance_log_start(first)) {
             tracing::error!(%partition, %error, "the log start was not raised");
         }
-    }
-
-    fn compare_with(&self, remote: &RemoteLogImage) -> Comparison {
-        compare(remote.readable(), &self.local_log())
     }
 
     fn local_log(&self) -> LocalLog<'_> {

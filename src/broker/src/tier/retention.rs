@@ -10,7 +10,8 @@ use strandline_tiering::lineage::{LocalLog, agreed_end_offset};
 use strandline_tiering::planner::{
     LocalSegment, TierRules, plan_local_retention, plan_total_retention,
 };
-use strandline_types::Offset;
+use strandline_tiering::reconciliation::Election;
+use strandline_types::{BrokerId, Offset};
 
 use super::deleting::each_of;
 use super::passes::{StepError, TierManager};
@@ -76,7 +77,33 @@ impl TierManager {
         last_copied_offset(log, &partition.view())
     }
 
+    /// Lets a follower whose leader epochs differ from the remote ones repair them. A leader has done so at its takeover.
+    async fn repair_epochs(&self, partition: &Arc<Partition>) -> Result<(), StepError> {
+        let (image, id) = (self.context.quorum.image(), partition.id());
+        let Some((log, state)) = image.remote_log(id).cloned().zip(image.partition(id)) else {
+            return Ok(());
+        };
+        if last_copied_offset(&log, &partition.view()) == log.highest_remote_offset() {
+            return Ok(());
+        }
+        let is_in_sync = state.isr.contains(&BrokerId(self.context.node_id()));
+        let election = Election {
+            // Only a replica that could be elected cleanly is known to have the history of the remote segments.
+            is_recovering: state.leader_recovering || !is_in_sync,
+            unclean_epoch: log.unclean_election(),
+            has_successor: true,
+        };
+        let leader_epoch = state.leader_epoch;
+        let repaired = partition
+            .run(move |owned| owned.reconcile_as_follower(leader_epoch, election, &log))
+            .await;
+        repaired
+            .map_err(|e| e.to_string())?
+            .map_err(|e| e.to_string())
+    }
+
     pub(super) async fn trim_local(&self, partition: &Arc<Partition>) -> Result<(), StepError> {
+        self.repair_epochs(partition).await?;
         let (sealed, active) = Self::local_segments(partition).await?;
         let highest = Some(self.highest_remote(partition));
         let plan =

@@ -1,11 +1,11 @@
-//! Makes one log of a new leader's log and its cold tier, where [`Comparison`] finds that they differ. Until the repair
+//! Makes one log of a new leader's log and its cold tier, where [`Reconciliation`] finds that they differ. Until the repair
 //! is done the broker does not lead the partition: clients and followers ask again.
 //!
 //! | repair | a crash after it leaves | who repairs |
 //! |---|---|---|
 //! | `CutRemoteLog` committed | segments in `DeleteSegmentStarted` | the tier manager deletes their objects |
-//! | lineage of the tier written | a lineage ahead of the log | opening cuts it at the log's end |
 //! | old local segments deleted | a log shorter than the tier | the next takeover |
+//! | lineage and producers of the tier written | a lineage ahead of the log | opening cuts it at the log's end |
 //! | first segment behind the tier made | nothing | – |
 
 use std::collections::HashSet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use strandline_metadata::RemoteLogImage;
 use strandline_metadata::controller::{Command, RemoteLogCut};
-use strandline_tiering::lineage::Comparison;
+use strandline_tiering::reconciliation::Reconciliation;
 use strandline_types::{BrokerId, LeaderEpoch, Offset, RemoteLogSegmentId};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,7 @@ pub async fn take_over_partitions(context: Arc<BrokerContext>, stop: Cancellatio
 /// Repairs until the broker leads the partition or need not.
 async fn take_over(context: &Arc<BrokerContext>, partition: &Arc<Partition>) {
     let (mut wait, most) = RETRY;
-    while partition.is_taking_over() {
+    while partition.is_taking_over() && !partition.is_offline() {
         match step(context, partition).await {
             Ok(()) => {}
             Err(error) => {
@@ -77,20 +77,30 @@ async fn step(context: &Arc<BrokerContext>, partition: &Arc<Partition>) -> Resul
     let image = context.quorum.image();
     let log = image.remote_log(partition.id()).cloned();
     let log = log.unwrap_or_default();
+    let Some(named) = image.partition(partition.id()).map(|p| p.leader_epoch) else {
+        return Err("the partition was deleted".into());
+    };
     let compared = {
         let log = log.clone();
         let compared = partition.run(move |owned| {
-            let epoch = owned.takeover_epoch()?;
-            Some((epoch, owned.try_takeover(&log)))
+            // An older image may lack segments, and the election that explains a difference.
+            if owned.takeover_epoch() > Some(named) {
+                return Ok(None);
+            }
+            owned.try_takeover(&log)
         });
-        compared.await.map_err(|e| e.to_string())?
+        let compared = compared.await.map_err(|e| e.to_string())?;
+        compared.map_err(|e| e.to_string())?
     };
     match compared {
-        None | Some((_, Comparison::Agrees)) => Ok(()),
-        Some((epoch, Comparison::Diverges { from, resumes_at })) => {
+        None | Some((_, Reconciliation::Agrees | Reconciliation::Conflict { .. })) => Ok(()),
+        Some((_, Reconciliation::RepairEpochs(_))) => {
+            Err("the repaired leader epochs still differ".into())
+        }
+        Some((epoch, Reconciliation::TruncateTier { from, resumes_at })) => {
             cut_remote_log(context, partition, epoch, (from, resumes_at)).await
         }
-        Some((epoch, Comparison::TierIsAhead { end_offset })) => {
+        Some((epoch, Reconciliation::TierIsAhead { end_offset })) => {
             let tier = context.tier.as_ref();
             let tier =
                 tier.ok_or("this broker has no cold tier (remote.log.storage.system.enable)")?;
@@ -138,7 +148,9 @@ async fn begin_behind_tier(
             }
             let ended = owned.log().log_end_offset();
             let start = owned.log().log_start_offset().max(first_remote);
-            owned.start_behind_cold_tier(end_offset, start, lineage, producers)?;
+            owned.change_log(|log| {
+                log.start_behind_cold_tier(end_offset, start, lineage, producers)
+            })?;
             Ok(Some(ended))
         })
         .await;

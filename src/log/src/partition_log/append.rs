@@ -4,7 +4,6 @@
 //! which recovery truncates.
 
 use std::io::IoSlice;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -142,11 +141,10 @@ impl PartitionLog {
                 .map_err(|e| FetchedError::Corrupt(e.to_string()))
                 .and_then(|(at, header)| {
                     let bytes = records.slice(at..at + header.size());
+                    let previous_end = run.end_offset.unwrap_or(self.log_end_offset);
                     self.stage_fetched(header, bytes, now_ms, &mut run, &mut results)?;
-                    epochs.assign(
-                        LeaderEpoch(header.partition_leader_epoch),
-                        header.base_offset,
-                    );
+                    let epoch = LeaderEpoch(header.partition_leader_epoch);
+                    epochs.observe(epoch, header.base_offset..header.end_offset(), previous_end);
                     Ok(())
                 });
             if let Err(error) = staged {
@@ -167,9 +165,7 @@ impl PartitionLog {
                 self.restart_at(self.log_start_offset)?;
             }
         }
-        if epochs != *self.epochs {
-            self.epochs = Arc::new(epochs);
-        }
+        self.set_epochs(epochs);
         result
     }
 

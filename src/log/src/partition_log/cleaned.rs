@@ -31,6 +31,7 @@ impl PartitionLog {
         let Some((place, end_offset)) = self.place_of(&group) else {
             return Ok(false);
         };
+        self.epoch_checkpoint.store_new_epochs()?;
         for input in &group.inputs {
             input.segment.keep_files_open()?;
         }
@@ -42,6 +43,7 @@ impl PartitionLog {
             // The next flush covers the segment once more, and lets the flush journal forget an earlier file with the same
             // identity.
             segment.new_in_directory.store(true, Ordering::Release);
+            segment.note_unsent();
             new.push(Arc::new(segment));
         }
         self.unflushed

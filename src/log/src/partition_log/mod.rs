@@ -5,6 +5,7 @@
 
 mod append;
 mod cleaned;
+mod leader_epochs;
 mod open;
 mod producers;
 mod replace;
@@ -15,11 +16,10 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use strandline_types::{
-    EpochStart, LeaderEpoch, MonotonicMs, Mutant, Offset, TimestampMs, TopicPartition, is_mutant,
-};
+use strandline_types::{MonotonicMs, Offset, TimestampMs, TopicPartition};
 
 use crate::config::LogConfig;
+use crate::epoch_checkpoint::EpochCheckpoint;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::producer_state::{ProducerState, Verifications};
@@ -28,7 +28,7 @@ use crate::segment::{SealedSegment, Segment};
 use crate::view::LogView;
 
 pub use append::AppendInfo;
-pub use open::{OpenOptions, write_leader_epochs};
+pub use open::OpenOptions;
 
 /// One partition's log. Not shared: exactly one owner holds it.
 #[derive(Debug)]
@@ -41,6 +41,7 @@ pub struct PartitionLog {
     producers: ProducerState,
     verifications: Verifications,
     epochs: Arc<LeaderEpochs>,
+    epoch_checkpoint: Arc<EpochCheckpoint>,
     log_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
@@ -91,37 +92,6 @@ impl PartitionLog {
     /// Everything below is on disk.
     pub fn flushed_offset(&self) -> Offset {
         self.flushed_offset
-    }
-
-    pub fn epochs(&self) -> &LeaderEpochs {
-        &self.epochs
-    }
-
-    /// Notes that this broker leads in `epoch` from the current end on.
-    pub fn start_leader_epoch(&mut self, epoch: LeaderEpoch) {
-        if is_mutant(Mutant::ForgetProducers) {
-            self.producers.forget_all();
-        }
-        self.verifications.forget_all();
-        if self.epochs.latest().is_none_or(|latest| latest < epoch) {
-            let start = self.log_end_offset;
-            self.change_epochs(|epochs| {
-                epochs.assign(epoch, start);
-            });
-        }
-    }
-
-    fn change_epochs(&mut self, change: impl FnOnce(&mut LeaderEpochs)) {
-        let mut epochs = LeaderEpochs::clone(&self.epochs);
-        change(&mut epochs);
-        if epochs != *self.epochs {
-            self.epochs = Arc::new(epochs);
-        }
-    }
-
-    /// Leader epochs of `[base_offset, end_offset)`.
-    pub fn epoch_range(&self, base_offset: Offset, end_offset: Offset) -> Vec<EpochStart> {
-        self.epochs.range(base_offset, end_offset)
     }
 
     /// The segments that a flush must cover now, and the offset that is durable once it has succeeded.
@@ -190,6 +160,11 @@ impl PartitionLog {
 
     pub fn active_bytes(&self) -> u64 {
         self.active().bytes()
+    }
+
+    /// Opens every file of every segment, to find one that is missing.
+    pub fn check_files(&self) -> Result<(), LogError> {
+        self.segments.iter().try_for_each(|s| s.check_files())
     }
 
     /// The picture for readers.

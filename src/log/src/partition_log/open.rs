@@ -7,15 +7,13 @@ use std::sync::atomic::Ordering;
 use strandline_types::{EpochStart, Offset, TopicPartition};
 
 use super::PartitionLog;
-use crate::checkpoint::{Found, read_epochs, write_epochs};
 use crate::config::LogConfig;
+use crate::epoch_checkpoint::{EpochCheckpoint, read_leader_epochs};
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::read_log_start;
 use crate::producer_state::Verifications;
 use crate::recovery::{Lineage, NOTHING_MAY_BE_CUT, Recovered, RecoveryInput, recover};
-
-const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 
 /// How a log is opened.
 #[derive(Clone, Debug)]
@@ -52,12 +50,6 @@ impl OpenOptions {
     }
 }
 
-/// Writes the lineage of a partition's directory. The lineage must be durable before a recovery point that covers its
-/// epochs: recovery reads the epochs of batches above the recovery point from the batches themselves.
-pub fn write_leader_epochs(directory: &Path, epochs: &LeaderEpochs) -> std::io::Result<()> {
-    write_epochs(&directory.join(EPOCH_FILE), epochs.entries())
-}
-
 impl PartitionLog {
     /// Opens or creates the log in `directory`, and repairs the traces of a crash.
     pub fn open(
@@ -65,10 +57,10 @@ impl PartitionLog {
         directory: &Path,
         options: OpenOptions,
     ) -> Result<Self, LogError> {
-        let lineage_path = directory.join(EPOCH_FILE);
-        let lineage = match read_epochs(&lineage_path).map_err(LogError::io(&lineage_path))? {
-            Found::Whole(entries) => Lineage::Written(LeaderEpochs::from_entries(entries)),
-            Found::Missing | Found::Damaged => Lineage::Lost {
+        let stored_epochs = read_leader_epochs(directory)?;
+        let lineage = match stored_epochs.clone() {
+            Some(epochs) => Lineage::Written(epochs),
+            None => Lineage::Lost {
                 remote: LeaderEpochs::from_entries(options.remote_epochs),
             },
         };
@@ -94,6 +86,8 @@ impl PartitionLog {
             .expect("a log has at least one segment")
             .clone();
         let active_first = active.header_at(0, active.bytes())?;
+        let epochs = Arc::new(epochs);
+        let epoch_checkpoint = EpochCheckpoint::new(directory, stored_epochs, epochs.clone());
         let mut log = Self {
             topic_partition,
             directory: directory.to_path_buf(),
@@ -115,7 +109,8 @@ impl PartitionLog {
             segments,
             producers,
             verifications: Verifications::default(),
-            epochs: Arc::new(epochs),
+            epochs,
+            epoch_checkpoint: Arc::new(epoch_checkpoint),
             bytes_since_index_entry,
             active_first_timestamp_ms: active_first.map(|h| h.max_timestamp),
             active_since: None,

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use strandline_types::{EpochStart, Offset};
 use strandline_wire::batch::BatchHeader;
 
-use super::{OpenOptions, PartitionLog, write_leader_epochs};
+use super::{OpenOptions, PartitionLog};
 use crate::checkpoint::sync_directory;
+use crate::epoch_checkpoint::write_leader_epochs;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::write_log_start;
@@ -21,12 +22,27 @@ impl PartitionLog {
     /// Drops all segments and begins empty at `offset`: the disk lost records that the rest of the cluster has
     /// elsewhere.
     pub(super) fn restart_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        self.remove_all_segments()?;
+        self.change_epochs(|epochs| epochs.truncate_from_end(offset));
+        self.begin_at(offset, ProducerState::default())
+    }
+
+    /// After an error the log still has its segments, though their files may be gone.
+    fn remove_all_segments(&mut self) -> Result<(), LogError> {
         self.cuts += 1;
         // The newest first: a crash leaves a log that is merely shorter.
-        for segment in self.segments.iter().rev() {
-            segment.remove_files()?;
+        let mut segments = self.segments.iter().rev();
+        segments.try_for_each(|segment| segment.remove_files())
+    }
+
+    /// Makes the only segment. The snapshot comes first: without it, a start would not know the open transactions.
+    fn begin_at(&mut self, offset: Offset, producers: ProducerState) -> Result<(), LogError> {
+        let snapshot = file_name(&self.directory, offset, "snapshot");
+        // An earlier clean stop may have left a snapshot of other records under this name.
+        if !producers.is_empty() || snapshot.exists() {
+            let written = producers.write_snapshot(&snapshot);
+            written.map_err(LogError::io(&snapshot))?;
         }
-        // After an error the log still has its segments, though their files may be gone.
         let segment = Arc::new(Segment::open(&self.directory, offset)?);
         self.segments.clear();
         self.unflushed.clear();
@@ -34,8 +50,7 @@ impl PartitionLog {
         self.log_end_offset = offset;
         self.flushed_offset = offset;
         self.high_watermark = self.high_watermark.min(offset);
-        self.producers = ProducerState::default();
-        self.change_epochs(|epochs| epochs.truncate_from_end(offset));
+        self.producers = producers;
         Ok(())
     }
 
@@ -43,31 +58,28 @@ impl PartitionLog {
     /// producer state come from there. Records in the cold tier are committed, so `offset` is the high watermark as
     /// well. Lineage and producer state may reach beyond `offset`, where segments of another leader end elsewhere; the
     /// next batches that are fetched repeat this part.
+    ///
+    /// Crash consistency: the old segments go first, so that no start finds them with the epochs of another history. Until
+    /// the new segment exists, a start finds an empty log at its log start, and the replica begins again.
     pub fn start_behind_cold_tier(
         &mut self,
         offset: Offset,
         log_start_offset: Offset,
         epochs: Vec<EpochStart>,
-        producers: ProducerState,
+        mut producers: ProducerState,
     ) -> Result<(), LogError> {
         let mut lineage = LeaderEpochs::from_entries(epochs);
         lineage.truncate_from_end(offset);
-        // Write the lineage before the log begins at `offset`: with the old lineage, a crash would make recovery read
-        // the epochs below as those of another history. A lineage that is ahead of the log is truncated at the log's
-        // end.
-        write_leader_epochs(&self.directory, &lineage).map_err(LogError::io(&self.directory))?;
+        self.remove_all_segments()?;
+        self.set_epochs(lineage);
+        self.epoch_checkpoint.store()?;
         write_log_start(&self.directory, log_start_offset)?;
         self.log_start_offset = log_start_offset;
-        self.restart_at(offset)?;
-        self.high_watermark = offset;
-        self.epochs = Arc::new(lineage);
-        self.producers = producers;
         // An earlier marker of the same producer would end such a transaction in place of its own.
-        self.producers.forget_transactions_from(offset);
-        let snapshot = file_name(&self.directory, offset, "snapshot");
-        self.producers
-            .write_snapshot(&snapshot)
-            .map_err(LogError::io(&snapshot))
+        producers.forget_transactions_from(offset);
+        self.begin_at(offset, producers)?;
+        self.high_watermark = offset;
+        Ok(())
     }
 
     /// Lets an empty log begin with `batch`, which contains the log's end offset: the log start may lie inside a batch,
@@ -82,16 +94,10 @@ impl PartitionLog {
         if !is_empty || !(batch.base_offset..=batch.last_offset()).contains(&end) {
             return Ok(false);
         }
-        let (epochs, high_watermark) = (self.epochs.clone(), self.high_watermark);
-        let producers = std::mem::take(&mut self.producers);
-        self.restart_at(batch.base_offset)?;
-        self.epochs = epochs;
+        let high_watermark = self.high_watermark;
+        self.remove_all_segments()?;
+        self.begin_at(batch.base_offset, self.producers.clone())?;
         self.high_watermark = high_watermark;
-        self.producers = producers;
-        let snapshot = file_name(&self.directory, batch.base_offset, "snapshot");
-        self.producers
-            .write_snapshot(&snapshot)
-            .map_err(LogError::io(&snapshot))?;
         Ok(true)
     }
 
@@ -184,6 +190,8 @@ impl PartitionLog {
     /// Takes over the epochs, producers and verifications of `from`, the same log in another directory.
     fn adopt(&mut self, from: &Self) {
         self.epochs = from.epochs.clone();
+        self.epoch_checkpoint = from.epoch_checkpoint.clone();
+        self.epoch_checkpoint.move_to(&self.directory);
         self.producers = from.producers.clone();
         self.verifications = from.verifications.clone();
         self.cuts = from.cuts;

@@ -37,6 +37,9 @@ impl PartitionLog {
         for gone in self.segments.split_off(keep).into_iter().rev() {
             gone.remove_files()?;
         }
+        if offset < self.high_watermark {
+            self.copy_active_below(offset)?;
+        }
         let segments = &self.segments;
         self.unflushed
             .retain(|s| segments.iter().any(|kept| Arc::ptr_eq(kept, s)));
@@ -66,6 +69,25 @@ impl PartitionLog {
             self.high_watermark = start;
         }
         Ok(true)
+    }
+
+    /// Replaces the active segment by a copy of its batches below `offset`. Consumers may have been sent the batches behind:
+    /// a socket refers to the pages of the file until its peer has read them, and a truncation fills pages with zeros.
+    /// Only an unclean election truncates below the high watermark. Above it, only followers read, and they check each batch.
+    ///
+    /// Crash consistency: the copy takes the name in one step. Recovery builds missing indexes again.
+    fn copy_active_below(&mut self, offset: Offset) -> Result<(), LogError> {
+        let old = self.active().clone();
+        let Some((position, _)) = old.find_batch(offset, old.bytes())? else {
+            return Ok(());
+        };
+        let copy = old.copy_front(position)?;
+        old.keep_files_open()?;
+        let new = old.replace_by(&copy, self.config.index_interval_bytes);
+        let new = new.map_err(|error| error.unfinished(&self.directory))?;
+        self.segments.pop();
+        self.segments.push(Arc::new(new));
+        Ok(())
     }
 
     /// Brings the producers' state to `end_offset`, after a failed write or a truncation. Where no batch of a producer is
@@ -145,6 +167,7 @@ impl PartitionLog {
         if goes == 0 {
             return Ok(());
         }
+        self.epoch_checkpoint.store_new_epochs()?;
         let gone: Vec<_> = self.segments.drain(..goes).collect();
         self.unflushed
             .retain(|s| !gone.iter().any(|g| Arc::ptr_eq(g, s)));

@@ -38,6 +38,10 @@ pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: 
                 // The local start moved past the offset since the view was taken: it is in the cold tier now.
                 reading.remote = true;
             }
+            Err(ReadError::Log(error)) if error.is_not_found() => {
+                // The next fetch has a newer view, or finds the replica offline.
+                partition.report(&error);
+            }
             Err(ReadError::Log(error)) => {
                 partition.report(&error);
                 tracing::error!(partition = %partition.topic_partition, %error, "a fetch failed");

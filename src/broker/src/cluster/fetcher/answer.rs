@@ -70,8 +70,14 @@ impl Fetcher {
                         if bytes > 0 && is_throttled(&self.context, &one.partition) {
                             self.context.follower_throttle.spend(bytes);
                         }
-                        has_new_gaps |= note_gaps(&one.partition, &answer);
-                        appends.push(append(one, answer));
+                        let records = answer.records.as_deref().unwrap_or_default();
+                        match self.leader_epochs_for(&one, records, open).await {
+                            Ok(leader_epochs) => {
+                                has_new_gaps |= note_gaps(&one.partition, &answer);
+                                appends.push(append(one, answer, leader_epochs));
+                            }
+                            Err(error) => self.does_not_follow(&one, &error),
+                        }
                     }
                 }
                 ErrorCode::OffsetMovedToTieredStorage | ErrorCode::OffsetOutOfRange => {

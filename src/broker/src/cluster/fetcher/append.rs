@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
+use strandline_types::EpochStart;
 
 use super::answer::Asked;
 use crate::partition::{FetchedRecords, PartitionError};
@@ -11,6 +12,7 @@ use crate::partition::{FetchedRecords, PartitionError};
 pub(super) fn append(
     one: Asked,
     answer: PartitionData,
+    leader_epochs: Vec<EpochStart>,
 ) -> impl Future<Output = (Asked, Result<(), PartitionError>)> {
     let records = answer.records.unwrap_or_default();
     let view = one.partition.view();
@@ -24,6 +26,7 @@ pub(super) fn append(
         let fetched = FetchedRecords {
             leader_epoch: one.leader_epoch,
             records,
+            leader_epochs,
             high_watermark: answer.high_watermark,
             log_start_offset: answer.log_start_offset,
         };

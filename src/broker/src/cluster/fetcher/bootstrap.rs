@@ -5,9 +5,6 @@ use std::sync::Arc;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
 use strandline_client::Connection;
 use strandline_types::{EpochStart, Offset};
 use strandline_wire::special_timestamp::EARLIEST_LOCAL;
@@ -21,8 +18,6 @@ use crate::tier::state_at;
 
 /// First version that knows the special timestamp −4.
 const LIST_OFFSETS_VERSION: i16 = 8;
-/// First flexible version of `OffsetForLeaderEpoch`.
-const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
 
 impl Fetcher {
     /// Follows a leader whose log does not reach to where this one ends: that part of the leader's log is deleted or in the
@@ -43,7 +38,7 @@ impl Fetcher {
         }
         // No epoch shows where the two logs diverge: the leader was elected uncleanly, on an empty disk, and has fewer
         // records than the others. Kafka truncates to the leader's end, too.
-        let end = self.leaders_end(one, open).await?;
+        let (_, end) = self.leaders_end_of(one, one.leader_epoch, open).await?;
         let cut = Truncation {
             one: one.clone(),
             cut: Cut::Offset(end),
@@ -74,7 +69,9 @@ impl Fetcher {
                 if owned.handle.leader_epoch() != epoch || owned.handle.is_leader() {
                     return Ok(());
                 }
-                owned.start_behind_cold_tier(start, log_start.min(start), epochs, producers)
+                owned.change_log(|log| {
+                    log.start_behind_cold_tier(start, log_start.min(start), epochs, producers)
+                })
             })
             .await;
         begun
@@ -82,38 +79,6 @@ impl Fetcher {
             .map_err(|e| e.to_string())?;
         tracing::info!(partition = %partition.topic_partition, start, log_start, "the log begins again where the leader's log begins");
         Ok(())
-    }
-
-    /// The end of the leader's log: its current epoch ends there.
-    async fn leaders_end(&self, one: &Asked, open: &mut Connection) -> Result<Offset, String> {
-        let tp = &one.partition.topic_partition;
-        let wanted = OffsetForLeaderPartition::default()
-            .with_partition(tp.partition)
-            .with_current_leader_epoch(one.leader_epoch.0)
-            .with_leader_epoch(one.leader_epoch.0);
-        let topic = OffsetForLeaderTopic::default()
-            .with_topic(m::TopicName(text(tp.topic.to_string())))
-            .with_partitions(vec![wanted]);
-        let request = m::OffsetForLeaderEpochRequest::default()
-            .with_replica_id(m::BrokerId(self.context.node_id()))
-            .with_topics(vec![topic]);
-        let response: m::OffsetForLeaderEpochResponse = open
-            .call(
-                ApiKey::OffsetForLeaderEpoch,
-                OFFSET_FOR_LEADER_EPOCH_VERSION,
-                &request,
-            )
-            .await
-            .map_err(|e| e.to_string())?;
-        let answer = response.topics.iter().flat_map(|t| &t.partitions).next();
-        match answer {
-            Some(found) if found.error_code == 0 && found.end_offset >= 0 => Ok(found.end_offset),
-            Some(found) => Err(format!(
-                "end of the leader's log: error {}, offset {}",
-                found.error_code, found.end_offset
-            )),
-            None => Err("end of the leader's log: no answer".into()),
-        }
     }
 
     async fn leaders_local_start(

@@ -13,6 +13,7 @@
 mod answer;
 mod append;
 mod bootstrap;
+mod leader_epochs;
 mod positions;
 mod refused;
 mod request;

@@ -1,0 +1,87 @@
+//! Changes of a log's leader epochs. [`crate::epoch_checkpoint`] says when they become durable.
+
+use std::sync::Arc;
+
+use strandline_types::{EpochStart, LeaderEpoch, Mutant, Offset, is_mutant};
+
+use super::PartitionLog;
+use crate::epoch_checkpoint::EpochCheckpoint;
+use crate::epochs::LeaderEpochs;
+use crate::error::LogError;
+
+impl PartitionLog {
+    pub fn epochs(&self) -> &LeaderEpochs {
+        &self.epochs
+    }
+
+    /// The file of the leader epochs, for the thread that writes recovery points. A relocation keeps it.
+    pub fn epoch_checkpoint(&self) -> &Arc<EpochCheckpoint> {
+        &self.epoch_checkpoint
+    }
+
+    /// Leader epochs of `[base_offset, end_offset)`.
+    pub fn epoch_range(&self, base_offset: Offset, end_offset: Offset) -> Vec<EpochStart> {
+        self.epochs.range(base_offset, end_offset)
+    }
+
+    /// Epoch and base offset of the first local batch that ends behind `offset`. Reads files.
+    pub fn first_batch_from(&self, offset: Offset) -> Result<Option<EpochStart>, LogError> {
+        let first = self.segments.partition_point(|s| s.base_offset <= offset);
+        for segment in self.segments.iter().skip(first.saturating_sub(1)) {
+            if let Some((_, header)) = segment.find_batch(offset, segment.bytes())? {
+                return Ok(Some(EpochStart {
+                    epoch: LeaderEpoch(header.partition_leader_epoch),
+                    start_offset: header.base_offset,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes that this broker leads in `epoch` from the current end on.
+    pub fn start_leader_epoch(&mut self, epoch: LeaderEpoch) {
+        if is_mutant(Mutant::ForgetProducers) {
+            self.producers.forget_all();
+        }
+        self.verifications.forget_all();
+        if self.epochs.latest().is_none_or(|latest| latest < epoch) {
+            let start = self.log_end_offset;
+            self.change_epochs(|epochs| {
+                epochs.assign(epoch, start);
+            });
+        }
+    }
+
+    /// Takes over the leader's epochs for the batches that are appended next, durably: they have gaps, so they do not show
+    /// where each epoch began. `leaders` ascend. The epochs of records that are in the log do not change.
+    pub fn learn_epochs(&mut self, leaders: &[EpochStart]) -> Result<(), LogError> {
+        let end = self.log_end_offset;
+        self.change_epochs(|epochs| {
+            epochs.truncate_from_end(end);
+            let own = epochs.latest();
+            for entry in leaders.iter().filter(|entry| Some(entry.epoch) > own) {
+                epochs.assign(entry.epoch, entry.start_offset.max(end));
+            }
+        });
+        self.epoch_checkpoint.store()
+    }
+
+    /// Replaces the leader epochs, durably. No record changes.
+    pub fn repair_epochs(&mut self, entries: Vec<EpochStart>) -> Result<(), LogError> {
+        self.set_epochs(LeaderEpochs::from_entries(entries));
+        self.epoch_checkpoint.store()
+    }
+
+    pub(super) fn change_epochs(&mut self, change: impl FnOnce(&mut LeaderEpochs)) {
+        let mut epochs = LeaderEpochs::clone(&self.epochs);
+        change(&mut epochs);
+        self.set_epochs(epochs);
+    }
+
+    pub(super) fn set_epochs(&mut self, epochs: LeaderEpochs) {
+        if epochs != *self.epochs {
+            self.epochs = Arc::new(epochs);
+            self.epoch_checkpoint.set(self.epochs.clone());
+        }
+    }
+}

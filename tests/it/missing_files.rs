@@ -1,0 +1,44 @@
+//! One missing file takes its replica offline at most, never its log directory.
+
+use strandline_tests::TestCluster;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_whose_directory_was_removed_resigns_and_its_neighbours_go_on() {
+    let mut cluster = TestCluster::start(3, &[]).await;
+    let leader = cluster.create_in_sync("t", &TIERED[1..2]).await;
+    let other_leader = cluster.create_in_sync("other", &[]).await;
+    let mut expected = produce(&mut cluster.client(leader).await, "t", 10, 200).await;
+    std::fs::remove_dir_all(cluster.path(leader).join("log/t-0")).unwrap();
+    // The next roll finds that out.
+    let record = [RecordToWrite {
+        value: Some(value_of(0, 19_000)),
+        ..RecordToWrite::default()
+    }];
+    let mut client = cluster.client(leader).await;
+    assert!(
+        client
+            .produce("t", 0, Compression::None, &record)
+            .await
+            .is_err()
+    );
+    let next = cluster
+        .wait_for("t", "another leads", |p| p.leader != leader)
+        .await
+        .leader;
+    let mut client = cluster.client(next).await;
+    expected.extend(produce(&mut client, "t", 10, 200).await);
+    assert_eq!(read_all(&mut client, "t", 0).await, expected);
+
+    let others = produce(&mut cluster.client(other_leader).await, "other", 10, 200).await;
+    assert_eq!(cluster.partition("other", 0).await.unwrap().isr.len(), 3);
+    let directory = cluster.path(leader).join("log");
+    let error = log_dir_error(&mut cluster.connection(leader).await, &directory).await;
+    assert_eq!(error, Some(0));
+    assert_eq!(
+        read_all(&mut cluster.client(other_leader).await, "other", 0).await,
+        others
+    );
+    cluster.stop_all().await;
+}
