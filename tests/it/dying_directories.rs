@@ -54,7 +54,11 @@ impl Fault {
     fn strike(self, home: &Path) {
         match self {
             Self::Gone => std::fs::rename(home, aside(home)).unwrap(),
-            Self::Roll => std::fs::rename(home.join("t-0"), home.join("aside")).unwrap(),
+            Self::Roll => {
+                // A name that is merely missing would fail the replica alone.
+                std::fs::rename(home.join("t-0"), home.join("aside")).unwrap();
+                std::fs::write(home.join("t-0"), "").unwrap();
+            }
             Self::Checkpoint => std::fs::create_dir(in_the_way(home)).unwrap(),
         }
     }
@@ -62,7 +66,10 @@ impl Fault {
     fn undo(self, home: &Path) {
         match self {
             Self::Gone => std::fs::rename(aside(home), home).unwrap(),
-            Self::Roll => std::fs::rename(home.join("aside"), home.join("t-0")).unwrap(),
+            Self::Roll => {
+                std::fs::remove_file(home.join("t-0")).unwrap();
+                std::fs::rename(home.join("aside"), home.join("t-0")).unwrap();
+            }
             Self::Checkpoint => std::fs::remove_dir(in_the_way(home)).unwrap(),
         }
     }

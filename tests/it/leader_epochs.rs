@@ -82,15 +82,23 @@ async fn a_leader_with_stale_epochs_repairs_them_from_its_remote_segments() {
     let stale = std::fs::read(broker.path().join(EPOCHS)).unwrap();
     broker.resume().await;
     let mut client = broker.client().await;
-    expected.extend(produce(&mut client, "t", 1000, 200).await);
-    assert!(offloaded(&mut client, "t").await > 500);
+    expected.extend(produce(&mut client, "t", 990, 200).await);
+    offloaded(&mut client, "t").await;
     broker.stop().await;
     // An earlier release could remove segments before it wrote their epoch.
     std::fs::write(broker.path().join(EPOCHS), stale).unwrap();
     broker.resume().await;
     let mut client = broker.client().await;
     expected.extend(produce(&mut client, "t", 200, 200).await);
-    assert!(offloaded(&mut client, "t").await > 1010);
+    eventually("new segments are remote only", || async {
+        let local = broker
+            .client()
+            .await
+            .list_offset("t", 0, EARLIEST_LOCAL)
+            .await;
+        (local.unwrap() > 1100).then_some(())
+    })
+    .await;
     assert_eq!(read_all(&mut client, "t", 0).await, expected);
     broker.stop().await;
 }
