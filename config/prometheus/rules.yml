@@ -66,7 +66,7 @@ groups:
         expr: kafka_server_replicamanager_offlinereplicacount > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} replicas of {{ $labels.instance }} are on a log directory that has failed."
+          summary: "{{ $value }} replicas of {{ $labels.instance }} are offline: their log directory or their log has failed."
           runbook: A disk is lost
       - alert: StrandlineDiskFillsUp
         expr: >

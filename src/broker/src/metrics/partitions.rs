@@ -38,7 +38,7 @@ pub(super) fn render(page: &mut Page, context: &BrokerContext, partitions: &[Arc
         ),
         (
             "kafka_server_replicamanager_offlinereplicacount",
-            "Replicas on failed log directories, or whose log does not open.",
+            "Replicas on failed log directories, or whose log does not open, lacks a file or contradicts its remote segments.",
             offline,
         ),
         (
