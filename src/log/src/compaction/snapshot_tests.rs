@@ -89,3 +89,29 @@ fn verifications_that_are_under_way_move_with_their_log() {
     assert_eq!(begin(&mut log, 8), numbers[1]);
     assert!(!numbers.contains(&begin(&mut log, 9)));
 }
+
+#[test]
+fn an_open_transaction_outlives_its_segments_where_the_next_one_had_no_snapshot() {
+    let mut log = TestLog::new(SEGMENT_BYTES);
+    log.transact(7, &[("a", Some("1"))]);
+    log.roll();
+    log.write(&[("b", Some("1"))]);
+    log.roll();
+    std::fs::remove_file(&log.log.sealed_segments()[0].producer_snapshot_path).unwrap();
+    log.log.delete_local_below(1).unwrap();
+    log.restart();
+    assert!(log.log.producers().has_open_transaction(7, 0));
+}
+
+#[test]
+fn a_truncation_of_all_local_batches_keeps_the_producers_before_them() {
+    let mut log = TestLog::new(SEGMENT_BYTES);
+    log.transact(7, &[("a", Some("1"))]);
+    log.roll();
+    log.write(&[("b", Some("1"))]);
+    log.log.delete_local_below(1).unwrap();
+    assert!(log.log.truncate(1).unwrap());
+    assert!(log.log.producers().has_open_transaction(7, 0));
+    log.restart();
+    assert!(log.log.producers().has_open_transaction(7, 0));
+}

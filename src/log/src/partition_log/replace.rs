@@ -14,17 +14,22 @@ use crate::epoch_checkpoint::write_leader_epochs;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::write_log_start;
-use crate::producer_state::ProducerState;
+use crate::producer_state::{ProducerState, load_snapshot};
 use crate::relocation::{REPLACES_ANOTHER, Relocation};
 use crate::segment::{EXTENSIONS, Segment, file_name};
 
 impl PartitionLog {
     /// Drops all segments and begins empty at `offset`: the disk lost records that the rest of the cluster has
-    /// elsewhere.
+    /// elsewhere. Where a segment began at `offset`, its snapshot stays: no batch is left that shows those producers.
     pub(super) fn restart_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        let producers = if self.segments.iter().any(|s| s.base_offset == offset) {
+            load_snapshot(&file_name(&self.directory, offset, "snapshot"))?
+        } else {
+            None
+        };
         self.remove_all_segments()?;
         self.change_epochs(|epochs| epochs.truncate_from_end(offset));
-        self.begin_at(offset, ProducerState::default())
+        self.begin_at(offset, producers.unwrap_or_default())
     }
 
     /// After an error the log still has its segments, though their files may be gone.

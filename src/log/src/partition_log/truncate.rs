@@ -1,5 +1,6 @@
 //! Dropping records: a follower truncates at the end, retention and `DeleteRecords` delete at the start.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -103,8 +104,28 @@ impl PartitionLog {
     /// snapshot before them is damaged, the replay begins at an earlier one.
     fn rebuild_producers(&mut self) -> Result<(), LogError> {
         let two = self.segments.len().saturating_sub(2);
-        let from = last_with_snapshot(&self.segments, two, &self.directory)?;
-        let last = self.segments.get(from..).unwrap_or_default();
+        self.producers = self.replay_producers(two..self.segments.len())?;
+        Ok(())
+    }
+
+    /// Writes the snapshot of the segment at `index` if it has none, while the segments before it are still there. A
+    /// segment that compaction has split off has none.
+    fn ensure_snapshot(&self, index: usize) -> Result<(), LogError> {
+        let Some(segment) = self.segments.get(index) else {
+            return Ok(());
+        };
+        let path = file_name(&self.directory, segment.base_offset, "snapshot");
+        if load_snapshot(&path)?.is_some() {
+            return Ok(());
+        }
+        let producers = self.replay_producers(index.saturating_sub(1)..index)?;
+        producers.write_snapshot(&path).map_err(LogError::io(&path))
+    }
+
+    /// The producers behind the segments at these indexes, replayed from the last snapshot that is not behind their start.
+    fn replay_producers(&self, indexes: Range<usize>) -> Result<ProducerState, LogError> {
+        let from = last_with_snapshot(&self.segments, indexes.start, &self.directory)?;
+        let last = self.segments.get(from..indexes.end).unwrap_or_default();
         let mut producers = ProducerState::default();
         if let Some(first) = last.first() {
             let snapshot = file_name(&self.directory, first.base_offset, "snapshot");
@@ -119,8 +140,7 @@ impl PartitionLog {
                 position += header.size() as u64;
             }
         }
-        self.producers = producers;
-        Ok(())
+        Ok(producers)
     }
 
     /// Raises the log start, durably, and drops segments that lie wholly below it, but never the active one.
@@ -168,6 +188,7 @@ impl PartitionLog {
             return Ok(());
         }
         self.epoch_checkpoint.store_new_epochs()?;
+        self.ensure_snapshot(goes)?;
         let gone: Vec<_> = self.segments.drain(..goes).collect();
         self.unflushed
             .retain(|s| !gone.iter().any(|g| Arc::ptr_eq(g, s)));
