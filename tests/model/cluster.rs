@@ -37,7 +37,6 @@ auto.leader.rebalance.enable=false
 offsets.topic.num.partitions=2
 transaction.state.log.num.partitions=2
 replica.fetch.wait.max.ms=100
-log.initial.task.delay.ms=0
 log.retention.check.interval.ms=100
 log.cleaner.backoff.ms=100
 log.cleaner.min.cleanable.ratio=0.01

@@ -33,7 +33,7 @@ pub struct Options {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub jobs: u8,
     /// Seconds of operations in each seed, before the final audit.
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 6)]
     pub seconds: u64,
     /// Put each node on a loop-mounted file system of one of these types, and cut its power. Needs root.
     #[arg(long, value_delimiter = ',')]

@@ -21,6 +21,7 @@ use crate::options::Options;
 use crate::settings::{TopicProfile, TopicSettings};
 
 const TOPICS: usize = 3;
+const RECORDS_PER_SECOND: usize = 150;
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Topic {
@@ -36,6 +37,9 @@ pub struct Run {
     pub topics: Vec<Topic>,
     pub history: History,
     pub cuts: AtomicUsize,
+    /// The start and the planned length of the workload.
+    began: OnceLock<Instant>,
+    duration: Duration,
     model: Mutex<Model>,
     operations: Mutex<BTreeMap<&'static str, usize>>,
     /// The first failure. Later ones follow from the end of the run.
@@ -80,6 +84,8 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
         cluster: Cluster::new(options, directory.path(), (job, nodes), &mut rng)?,
         history: History::default(),
         cuts: AtomicUsize::new(0),
+        began: OnceLock::new(),
+        duration: Duration::from_secs(options.seconds),
         model: Mutex::new(Model::new(TOPICS)),
         operations: Mutex::default(),
         failure: OnceLock::new(),
@@ -108,6 +114,15 @@ impl Run {
 
     pub fn has_failed(&self) -> bool {
         self.failure.get().is_some()
+    }
+
+    /// Whether the workers must stop. On a slow machine the workload lasts up to twice its time, to reach its records.
+    pub fn is_over(&self) -> bool {
+        let elapsed = self.began.get().map_or(Duration::ZERO, Instant::elapsed);
+        let records = self.duration.as_secs() as usize * RECORDS_PER_SECOND;
+        let is_complete =
+            elapsed >= self.duration && self.model().acknowledged_records() >= records;
+        is_complete || elapsed >= self.duration * 2 || self.has_failed()
     }
 
     /// The state with the highest leader epoch that any client has seen.
@@ -175,15 +190,16 @@ impl Run {
         for topic in 0..TOPICS {
             setup.create_topic(topic)?;
         }
-        let end = Instant::now() + Duration::from_secs(options.seconds);
+        self.began.get_or_init(Instant::now);
         let weights = operations::choose_weights(options, rng);
-        let workers = Role::WORKERS.iter().enumerate().map(|(number, role)| {
-            let name = format!("{role:?}{number}").to_lowercase();
-            (Worker::new(self, name, rng.random()), *role)
-        });
-        self.in_parallel(workers.collect(), |(mut worker, role)| {
-            worker.work(role, &weights, end)
-        });
+        let mut workers = Vec::new();
+        for (role, count) in Role::WORKERS {
+            for number in 0..*count {
+                let name = format!("{role:?}{number}").to_lowercase();
+                workers.push((Worker::new(self, name, rng.random()), *role));
+            }
+        }
+        self.in_parallel(workers, |(mut worker, role)| worker.work(role, &weights));
         if self.has_failed() {
             return Ok(());
         }

@@ -100,6 +100,7 @@ pub struct Model {
     transactions: Vec<Outcome>,
     logs: Vec<Log>,
     committed_offsets: BTreeMap<(String, TopicId), i64>,
+    acknowledged_records: usize,
     tick: u64,
     /// No request is in flight, and readers have seen every record that landed.
     settled: bool,
@@ -112,6 +113,7 @@ impl Model {
             transactions: Vec::new(),
             logs: (0..topics).map(|_| Log::default()).collect(),
             committed_offsets: BTreeMap::new(),
+            acknowledged_records: 0,
             tick: 0,
             settled: false,
         }
@@ -154,6 +156,7 @@ impl Model {
         for id in batch {
             self.records[id.0].unacknowledged = true;
         }
+        self.acknowledged_records -= batch.len();
     }
 
     pub fn acknowledge(
@@ -166,11 +169,12 @@ impl Model {
             self.place(*id, offset, now_ms)?;
             self.records[id.0].unacknowledged = false;
         }
+        self.acknowledged_records += batch.len();
         Ok(())
     }
 
     pub fn acknowledged_records(&self) -> usize {
-        self.records.iter().filter(|r| !r.unacknowledged).count()
+        self.acknowledged_records
     }
 
     pub fn begin_transaction(&mut self) -> TransactionId {

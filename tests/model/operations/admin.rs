@@ -109,7 +109,7 @@ impl Worker<'_> {
     fn random_replicas(&mut self) -> Vec<NodeId> {
         let mut replicas = self.run.cluster.nodes();
         replicas.shuffle(&mut self.rng);
-        replicas.truncate(pick(&mut self.rng, &[1, 2, 2, 3, 3, 3, 3]));
+        replicas.truncate(pick(&mut self.rng, &[1, 2, 2, 2, 3, 3, 3, 3, 3, 3]));
         replicas
     }
 }

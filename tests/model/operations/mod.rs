@@ -23,6 +23,9 @@ use crate::options::Options;
 use crate::random::pick;
 use crate::run::Run;
 
+const RECORDS_BETWEEN_FAULTS: usize = 250;
+const POLL: Duration = Duration::from_millis(10);
+
 /// A kind of worker. Each worker is a thread that runs one operation of its role after another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -37,10 +40,14 @@ pub enum Role {
 use Role::{Admin, Faults, Producer, Reader, SlowReader, Transactor};
 
 impl Role {
-    /// Topic settings and processes have one worker each, so their changes have an order.
-    pub const WORKERS: &[Self] = &[
-        Producer, Producer, Transactor, Transactor, Reader, Reader, SlowReader, SlowReader, Admin,
-        Faults,
+    /// The number of workers of each role. Topic settings and processes have one each, so their changes have an order.
+    pub const WORKERS: &[(Self, usize)] = &[
+        (Producer, 3),
+        (Transactor, 3),
+        (Reader, 2),
+        (SlowReader, 2),
+        (Admin, 1),
+        (Faults, 1),
     ];
 
     /// The longest pause before an operation.
@@ -49,7 +56,7 @@ impl Role {
             Producer | Transactor | Reader => 25,
             SlowReader => 100,
             Admin => 500,
-            Faults => 2_000,
+            Faults => 1_500,
         }
     }
 }
@@ -147,13 +154,12 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Runs operations of `role` until `end`, and finishes the last one.
-    pub fn work(&mut self, role: Role, weights: &[(&Operation, u32)], end: Instant) -> Result<()> {
+    /// Runs operations of `role` until the workload is over, and finishes the last one.
+    pub fn work(&mut self, role: Role, weights: &[(&Operation, u32)]) -> Result<()> {
         let own: Vec<_> = weights.iter().filter(|(o, _)| o.role == role).collect();
         while let Ok((operation, _)) = own.choose_weighted(&mut self.rng, |(_, weight)| *weight) {
-            let pause = Duration::from_millis(self.rng.random_range(0..=role.pause_ms()));
-            std::thread::sleep(pause.min(end.saturating_duration_since(Instant::now())));
-            if Instant::now() >= end || self.run.has_failed() {
+            self.wait_for_turn(role);
+            if self.run.is_over() {
                 break;
             }
             (operation.run)(self).with_context(|| format!("{} {}", self.name, operation.name))?;
@@ -164,6 +170,22 @@ impl<'a> Worker<'a> {
 
     pub fn event(&self, text: impl AsRef<str>) {
         self.run.history.event(text);
+    }
+
+    /// Pauses. A fault also waits for new records, so that a slow machine does not spend the run recovering.
+    fn wait_for_turn(&mut self, role: Role) {
+        let due =
+            Instant::now() + Duration::from_millis(self.rng.random_range(0..=role.pause_ms()));
+        let new_records = match role {
+            Faults => self.rng.random_range(0..RECORDS_BETWEEN_FAULTS),
+            _ => 0,
+        };
+        let records = self.run.model().acknowledged_records() + new_records;
+        while !self.run.is_over()
+            && (Instant::now() < due || self.run.model().acknowledged_records() < records)
+        {
+            std::thread::sleep(POLL);
+        }
     }
 
     fn detail(&self, text: impl AsRef<str>) {

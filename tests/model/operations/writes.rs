@@ -114,7 +114,7 @@ impl Worker<'_> {
             builder.base_sequence = session.next_sequences.get(&topic).copied().unwrap_or(0);
             builder.is_transactional = transaction.is_some();
         }
-        let count = pick(&mut self.rng, &[1, 1, 1, 2, 3, 8]);
+        let count = pick(&mut self.rng, &[1, 1, 1, 2, 3, 10]);
         let payloads: Vec<_> = (0..count).map(|_| self.new_payload(topic)).collect();
         let mut ids = Vec::new();
         for payload in payloads {
