@@ -1,8 +1,12 @@
 //! How much of a segment's file is durable, as its flusher knows it.
 
+use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::UNIX_EPOCH;
+
+use crate::error::same;
+use crate::journal::Journal;
 
 /// The identity of a file, whatever its name. Inode numbers are used again, so the time of the file's creation belongs to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,11 +42,35 @@ pub(crate) struct Durable {
 
 /// Written by the flusher, but for truncations, which the log's owner notes.
 #[derive(Debug, Default)]
-pub(crate) struct Durability(Mutex<Durable>);
+pub(crate) struct Durability {
+    state: Mutex<Durable>,
+    /// The error of a flush that has failed. Locked during a flush.
+    failure: Mutex<Option<io::Error>>,
+    journal: OnceLock<Weak<Mutex<Journal>>>,
+}
 
 impl Durability {
     fn lock(&self) -> MutexGuard<'_, Durable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a flush of the file, unless one has failed. The kernel reports a write-back error to one caller only, and
+    /// several threads flush a segment.
+    pub fn flush_with(&self, flush: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(error) = &*failure {
+            return Err(same(error));
+        }
+        flush().inspect_err(|error| *failure = Some(same(error)))
+    }
+
+    /// The journal that may have ranges of the file.
+    pub fn journal(&self) -> Option<Arc<Mutex<Journal>>> {
+        self.journal.get()?.upgrade()
+    }
+
+    pub fn set_journal(&self, journal: &Weak<Mutex<Journal>>) {
+        self.journal.get_or_init(|| journal.clone());
     }
 
     pub fn now(&self) -> Durable {
@@ -65,5 +93,20 @@ impl Durability {
             state.end = Some(end);
             state.cut = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_flush_of_a_segment_succeeds_after_one_has_failed() {
+        let durability = Durability::default();
+        durability.flush_with(|| Ok(())).unwrap();
+        let failed = || Err(io::Error::from_raw_os_error(5));
+        durability.flush_with(failed).unwrap_err();
+        let again = durability.flush_with(|| Ok(())).unwrap_err();
+        assert_eq!(again.raw_os_error(), Some(5));
     }
 }

@@ -3,8 +3,9 @@
 //! Measured on ext4: for up to about ten files `fdatasync` of all at once is as fast as anything; for hundreds of small
 //! appends one `syncfs` is ten times faster (it reports write-back errors since Linux 5.8).
 
-use std::io::ErrorKind;
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,26 +13,70 @@ use crate::checkpoint::sync_directory;
 use crate::error::LogError;
 use crate::segment::Segment;
 
-/// Makes everything durable that was written to the file system of `directory`.
-pub(crate) fn sync_file_system(directory: &Path) -> Result<(), LogError> {
-    let handle = std::fs::File::open(directory).map_err(LogError::io(directory))?;
-    rustix::fs::syncfs(handle).map_err(|e| LogError::io(directory)(e.into()))
+const SYNC_WHOLE_FILE_SYSTEM_ABOVE: usize = 12;
+
+/// The file system of a log directory.
+#[derive(Debug)]
+pub(crate) struct FileSystem {
+    directory: PathBuf,
+    /// `syncfs` reports the write-back errors since its descriptor was opened. Of earlier ones, it reports only those
+    /// that no other process has collected.
+    watching: Option<File>,
 }
 
-const SYNC_WHOLE_FILE_SYSTEM_ABOVE: usize = 12;
+impl FileSystem {
+    /// Flushes through this value fail for every write-back error from now on.
+    pub fn watch(directory: &Path) -> Self {
+        Self {
+            directory: directory.to_path_buf(),
+            watching: File::open(directory).ok(),
+        }
+    }
+
+    /// Makes everything durable that was written to the file system.
+    pub fn sync(&self) -> Result<(), LogError> {
+        let sync = |handle: &File| Ok(rustix::fs::syncfs(handle)?);
+        let synced = match &self.watching {
+            Some(handle) => sync(handle),
+            None => File::open(&self.directory).and_then(|handle| sync(&handle)),
+        };
+        synced.map_err(LogError::io(&self.directory))
+    }
+
+    /// See [`flush_segments`].
+    pub fn flush_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+        if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
+            return flush_each(&self.directory, segments);
+        }
+        self.sync()?;
+        for segment in segments {
+            segment.new_in_directory.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+}
 
 /// Flushes every segment in `segments` (all of one log directory), and the directory entries of new ones.
 ///
 /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
 /// that succeeds proves nothing.
 pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-    if segments.len() > SYNC_WHOLE_FILE_SYSTEM_ABOVE {
-        sync_file_system(directory)?;
-        for segment in segments {
-            segment.new_in_directory.store(false, Ordering::Release);
-        }
-        return Ok(());
+    let file_system = FileSystem {
+        directory: directory.to_path_buf(),
+        watching: None,
+    };
+    file_system.flush_segments(segments)
+}
+
+impl Segment {
+    /// Flushes the segment's records.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let file = self.file()?;
+        self.durability.flush_with(|| file.sync_data())
     }
+}
+
+fn flush_each(directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
     let Some((first, others)) = segments.split_first() else {
         return Ok(());
     };
@@ -43,9 +88,9 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
             .collect();
         let flushed = flush_one(first);
         others.into_iter().fold(flushed, |flushed, other| {
-            let other = other.join().unwrap_or_else(|_| {
-                Err(LogError::io(directory)(std::io::Error::other("panicked")))
-            });
+            let other = other
+                .join()
+                .unwrap_or_else(|_| Err(LogError::io(directory)(io::Error::other("panicked"))));
             flushed.and(other)
         })
     })
@@ -53,8 +98,7 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
 
 /// Flushes a segment, and its name if it is new.
 fn flush_one(segment: &Segment) -> Result<(), LogError> {
-    let flushed = segment.file().and_then(|file| file.sync_data());
-    flushed.map_err(LogError::io(&segment.log_path))?;
+    segment.sync().map_err(LogError::io(&segment.log_path))?;
     if segment.new_in_directory.swap(false, Ordering::AcqRel) {
         let parent = segment.directory();
         match sync_directory(parent) {

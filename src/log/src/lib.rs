@@ -27,6 +27,7 @@ mod log_dir;
 mod log_start;
 mod look_up;
 mod open_files;
+mod page_cache;
 mod partition_directory;
 mod partition_log;
 mod producer_state;
@@ -82,6 +83,8 @@ mod crash_tests;
 mod damage_tests;
 #[cfg(test)]
 mod epoch_tests;
+#[cfg(test)]
+mod gap_tests;
 #[cfg(test)]
 mod index_tests;
 #[cfg(test)]

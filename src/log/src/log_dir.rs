@@ -1,7 +1,8 @@
 //! One entry of `log.dirs`: its lock, identity, checkpoints, clean-shutdown marker and free space.
 //!
 //! Crash consistency: the marker `.kafka_cleanshutdown` is written last at a clean stop and removed first at the next
-//! start, so a crash at any point in between counts as unclean.
+//! start, so a crash at any point in between counts as unclean. A start flushes the file system before it
+//! reads anything that a killed process wrote, and a stop before it writes the marker.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,10 +20,13 @@ use crate::checkpoint::{
     write_offset_checkpoint,
 };
 use crate::directory_place::DirectoryPlace;
+use crate::durability::FileId;
+use crate::page_cache::{evict, flush_leftovers};
+use crate::partition_directory::PARTITION_METADATA;
 
-const META_PROPERTIES: &str = "meta.properties";
+pub(crate) const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -53,6 +57,7 @@ pub struct LogDir {
     /// The last stop was clean.
     pub clean: bool,
     lock: File,
+    pub(crate) lock_id: FileId,
     place: DirectoryPlace,
 }
 
@@ -146,13 +151,16 @@ impl LogDir {
         )?;
         // The cluster's id is written when its metadata is known to be on disk: see `adopt_cluster_id`.
         let directory_id = identify(path, node_id, None)?;
+        flush_leftovers(path).map_err(io)?;
+        let restored = crate::journal::replay(path).map_err(io)?;
         let marker = path.join(CLEAN_SHUTDOWN);
         let clean = marker.exists();
         if clean {
             fs::remove_file(&marker).map_err(io)?;
             sync_directory(path).map_err(io)?;
+        } else {
+            evict_partition_metadata(path).map_err(io)?;
         }
-        let restored = crate::journal::replay(path).map_err(io)?;
         if restored > 0 {
             tracing::warn!(directory = %path.display(), bytes = restored, "records that the disk had only in the flush journal are in their segments again");
         }
@@ -166,6 +174,7 @@ impl LogDir {
             directory_id,
             space: Arc::new(space),
             clean,
+            lock_id: FileId::of(&lock.metadata().map_err(io)?),
             lock,
             place: DirectoryPlace::of(path).map_err(io)?,
         })
@@ -240,6 +249,8 @@ impl LogDir {
 
     /// The last step of a clean stop.
     pub fn mark_clean(&self) -> io::Result<()> {
+        // No flush of a log covers the indexes of its active segment.
+        self.sync()?;
         write_atomically(&self.path.join(CLEAN_SHUTDOWN), b"{\"version\":0}\n")
     }
 
@@ -250,6 +261,18 @@ impl LogDir {
             rustix::fs::FlockOperation::Unlock,
         )?)
     }
+}
+
+/// The flush that follows the creation of a partition may have failed. Its `partition.metadata` is then in the page cache
+/// only, and no record may be appended under it.
+fn evict_partition_metadata(path: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        // Not every entry is a partition; the search for partitions reports a file that cannot be read.
+        if let Ok(file) = File::open(entry?.path().join(PARTITION_METADATA)) {
+            evict(&file)?;
+        }
+    }
+    Ok(())
 }
 
 fn check_cluster(

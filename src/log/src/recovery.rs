@@ -24,7 +24,7 @@ use crate::index_builder::IndexBuilder;
 use crate::index_check;
 use crate::log_start::log_start_at_open;
 use crate::producer_state::{ProducerState, load_snapshot};
-use crate::segment::{Segment, file_name};
+use crate::segment::{EXTENSIONS, Segment, file_name};
 use crate::tail::TailCheck;
 
 /// The recovery point if everything may have been flushed, so nothing may be truncated.
@@ -95,6 +95,7 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
         cut_from,
     };
     check.run(&mut segments)?;
+    remove_orphans(directory, &segments, log_start_offset)?;
     let behind = segments.iter().skip(1);
     for (segment, next) in segments.iter().zip(behind).take(first_to_walk) {
         mend_indexes(segment, next.base_offset, input.config)?;
@@ -201,6 +202,34 @@ fn segment_bases(directory: &Path) -> Result<Vec<Offset>, LogError> {
     }
     bases.sort_unstable();
     Ok(bases)
+}
+
+/// Removes indexes and snapshots without a segment, which a crash in a roll or in a removal leaves. A later segment with
+/// the same base offset would take them for its own.
+fn remove_orphans(
+    directory: &Path,
+    segments: &[Arc<Segment>],
+    log_start_offset: Offset,
+) -> Result<(), LogError> {
+    for entry in fs::read_dir(directory).map_err(LogError::io(directory))? {
+        let path = entry.map_err(LogError::io(directory))?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let Some((base, extension)) = name.and_then(|name| name.split_once('.')) else {
+            continue;
+        };
+        let Ok(base) = base.parse::<Offset>() else {
+            continue;
+        };
+        let has_segment = segments
+            .binary_search_by_key(&base, |s| s.base_offset)
+            .is_ok();
+        // A log that ends below its start begins again there.
+        let is_needed = extension == "snapshot" && base == log_start_offset;
+        if EXTENSIONS.contains(&extension) && !has_segment && !is_needed {
+            fs::remove_file(&path).map_err(LogError::io(&path))?;
+        }
+    }
+    Ok(())
 }
 
 /// Where the walk begins. The active segment is always walked, and the one before it where producers were active then,

@@ -4,16 +4,24 @@
 //! truncated. The same bytes below the recovery point were flushed once: nothing is truncated and no byte changes
 //! ([`LogError::Corrupt`]). A read that fails proves nothing about the bytes ([`LogError::Io`]): nothing is truncated
 //! either.
+//!
+//! A power loss may also take whole batches from the end of a segment and leave the next segment. A roll names a segment
+//! after the end of the one before it, so a gap between two segments above the recovery point is a torn tail too.
+//!
+//! Bytes above the recovery point that stay may be in the page cache only; they are made durable ([`crate::page_cache`]).
 
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
 use strandline_types::Offset;
 use strandline_wire::batch::{BatchHeader, verify_crc};
 use tracing::warn;
 
+use crate::checkpoint::sync_directory;
 use crate::error::LogError;
 use crate::header_walk::HeaderWalk;
-use crate::segment::Segment;
+use crate::page_cache::make_durable;
+use crate::segment::{Segment, file_name};
 
 /// Which batches are checked, and how.
 pub(crate) struct TailCheck {
@@ -34,20 +42,26 @@ struct Damage {
     reason: String,
 }
 
+impl Damage {
+    fn into_error(self, segment: &Segment) -> LogError {
+        LogError::Corrupt {
+            path: segment.log_path.clone(),
+            position: self.position,
+            offset: self.offset,
+            reason: self.reason,
+        }
+    }
+}
+
 impl TailCheck {
     /// Checks the segments and truncates a torn tail. Segments behind the truncation are removed from `segments`, the
     /// newest first, so that a crash leaves no hole.
     pub fn run(&self, segments: &mut Vec<Arc<Segment>>) -> Result<(), LogError> {
         let mut torn = None;
         for (at, segment) in segments.iter().enumerate().skip(self.first) {
-            if let Some(damage) = self.find_damage(at, segment)? {
+            if let Some(damage) = self.find_damage(at, segment, segments.get(at + 1))? {
                 if damage.offset < self.cut_from {
-                    return Err(LogError::Corrupt {
-                        path: segment.log_path.clone(),
-                        position: damage.position,
-                        offset: damage.offset,
-                        reason: damage.reason,
-                    });
+                    return Err(damage.into_error(segment));
                 }
                 torn = Some((at, damage));
                 break;
@@ -59,17 +73,33 @@ impl TailCheck {
         for segment in segments.drain(at + 1..).rev() {
             warn!(path = %segment.log_path.display(), "a segment behind a torn one is removed");
             segment.remove_files()?;
+            sync_directory(segment.directory()).map_err(LogError::io(segment.directory()))?;
         }
         segments.last().map_or(Ok(()), |last| cut(last, &damage))
     }
 
-    fn find_damage(&self, at: usize, segment: &Segment) -> Result<Option<Damage>, LogError> {
+    fn find_damage(
+        &self,
+        at: usize,
+        segment: &Segment,
+        next: Option<&Arc<Segment>>,
+    ) -> Result<Option<Damage>, LogError> {
+        let is_unflushed = at >= self.first_unflushed;
+        let mut is_durable = !is_unflushed;
         let limit = segment.bytes();
         let mut headers = HeaderWalk::new(segment);
         let (mut position, mut offset) = (0, segment.base_offset);
         while position < limit {
             match self.check_batch(at, segment, &mut headers, position, offset)? {
                 Ok(header) => {
+                    if !is_durable && header.end_offset() > self.verify_above {
+                        let path = &segment.log_path;
+                        let made = segment
+                            .file()
+                            .and_then(|file| make_durable(&file, path, position));
+                        made.map_err(LogError::io(path))?;
+                        is_durable = true;
+                    }
                     offset = header.end_offset();
                     position += header.size() as u64;
                 }
@@ -82,7 +112,10 @@ impl TailCheck {
                 }
             }
         }
-        Ok(None)
+        match next.filter(|_| is_unflushed) {
+            Some(next) => check_border(segment, offset, next),
+            None => Ok(None),
+        }
     }
 
     /// The header of a whole batch, or the defect of its bytes. Below the recovery point the header is enough: the
@@ -118,6 +151,41 @@ impl TailCheck {
         }
         Ok(Ok(header))
     }
+}
+
+/// Compares the end of a segment's batches with the base offset of the next segment.
+fn check_border(
+    segment: &Segment,
+    end_offset: Offset,
+    next: &Segment,
+) -> Result<Option<Damage>, LogError> {
+    let damage = Damage {
+        position: segment.bytes(),
+        offset: end_offset,
+        reason: format!("the next segment begins at offset {}", next.base_offset),
+    };
+    if end_offset > next.base_offset {
+        // No crash explains two segments with the same offsets, so neither is truncated.
+        return Err(damage.into_error(segment));
+    }
+    let is_torn = end_offset < next.base_offset && !is_split_by_cleaner(segment, next)?;
+    Ok(is_torn.then_some(damage))
+}
+
+/// Whether the log cleaner may have left the gap between two segments. Where it splits its output, the cleaner of the
+/// first release names the next segment after that segment's first batch.
+fn is_split_by_cleaner(segment: &Segment, next: &Segment) -> Result<bool, LogError> {
+    // A roll makes the producer snapshot durable before it creates the segment.
+    let snapshot = file_name(next.directory(), next.base_offset, "snapshot");
+    if !snapshot.try_exists().map_err(LogError::io(&snapshot))? {
+        return Ok(true);
+    }
+    // The cleaner flushes its output and dates it in whole milliseconds; the kernel dates an append in nanoseconds.
+    let metadata = segment.file().and_then(|file| file.metadata());
+    let nanoseconds = metadata
+        .map_err(LogError::io(&segment.log_path))?
+        .mtime_nsec();
+    Ok(nanoseconds != 0 && nanoseconds % 1_000_000 == 0)
 }
 
 fn cut(segment: &Segment, damage: &Damage) -> Result<(), LogError> {

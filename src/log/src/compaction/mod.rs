@@ -26,7 +26,7 @@ mod snapshot_tests;
 #[cfg(test)]
 mod swap_tests;
 #[cfg(test)]
-mod test_log;
+pub(crate) mod test_log;
 
 pub use cleaner::{Cleaned, Cleaner, CleaningRound, LastBatches};
 pub use output::CleanedGroup;

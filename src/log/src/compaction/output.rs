@@ -311,8 +311,9 @@ impl GroupWriter {
             .output
             .has_room(bytes, indexes, last_offset, &self.rules);
         if !has_room && self.output.log.bytes > 0 {
-            self.files.add(header.base_offset);
-            let next = OutputSegment::create(&self.directory, header.base_offset, &self.rules)?;
+            // Each segment begins where the one before it ends: recovery takes a gap between two for lost records.
+            self.files.add(self.end_offset);
+            let next = OutputSegment::create(&self.directory, self.end_offset, &self.rules)?;
             let full = std::mem::replace(&mut self.output, next);
             self.finished_bytes += full.log.bytes;
             full.finish(self.modified())?;

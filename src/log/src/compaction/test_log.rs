@@ -17,13 +17,13 @@ use super::{Cleaned, Cleaner, CleaningPlan, CleaningRound, CompactionRules, Last
 use crate::scenario_tests::{EPOCH, flush};
 use crate::{LogConfig, OpenOptions, PartitionLog};
 
-pub(super) const RETENTION_MS: i64 = 1000;
+pub(crate) const RETENTION_MS: i64 = 1000;
 const MAP_BYTES: usize = 1 << 16;
 
 /// Offset, key and value.
-pub(super) type Seen = (Offset, String, Option<String>);
+pub(crate) type Seen = (Offset, String, Option<String>);
 
-pub(super) struct TestLog {
+pub(crate) struct TestLog {
     pub directory: TempDir,
     pub log: PartitionLog,
     pub now_ms: i64,
@@ -37,7 +37,7 @@ pub(super) struct TestLog {
     segment_bytes: u64,
 }
 
-pub(super) fn open(path: &Path, segment_bytes: u64, recovery_point: Offset) -> PartitionLog {
+pub(crate) fn open(path: &Path, segment_bytes: u64, recovery_point: Offset) -> PartitionLog {
     let config = LogConfig {
         segment_bytes,
         index_interval_bytes: 200,
@@ -206,7 +206,7 @@ impl TestLog {
 }
 
 /// All batches up to `limit_offset`, whole.
-pub(super) fn batches(log: &PartitionLog, limit_offset: Offset) -> Vec<(BatchHeader, Vec<u8>)> {
+pub(crate) fn batches(log: &PartitionLog, limit_offset: Offset) -> Vec<(BatchHeader, Vec<u8>)> {
     let view = log.view();
     let mut offset = view.local_log_start_offset;
     let mut all: Vec<(BatchHeader, Vec<u8>)> = Vec::new();
@@ -226,7 +226,7 @@ pub(super) fn batches(log: &PartitionLog, limit_offset: Offset) -> Vec<(BatchHea
 }
 
 /// The records that a `read_committed` consumer gets.
-pub(super) fn committed(log: &PartitionLog) -> Vec<Seen> {
+pub(crate) fn committed(log: &PartitionLog) -> Vec<Seen> {
     let view = log.view();
     let aborted = view
         .aborted_transactions(0, view.last_stable_offset)
@@ -252,7 +252,7 @@ pub(super) fn committed(log: &PartitionLog) -> Vec<Seen> {
 }
 
 /// Offsets of the records that a consumer gets.
-pub(super) fn offsets(log: &PartitionLog) -> Vec<Offset> {
+pub(crate) fn offsets(log: &PartitionLog) -> Vec<Offset> {
     committed(log)
         .into_iter()
         .map(|(offset, ..)| offset)

@@ -4,13 +4,14 @@
 //! u32 of these 28 bytes and the CRC-32C of the entries; then the entries. An entry is inode u64, creation time in ns u64,
 //! position u64, length u32, and as many bytes of the file, which lie at that position.
 //! The length 0xffffffff has no bytes behind it: the file was truncated at the position. The first frame that is not whole, or has
-//! another generation than the first of its file, ends the journal.
+//! another generation than the first of its file, ends the journal. Entries for inode 0 hold names (`name.rs`).
 
 use std::io;
 
 use strandline_wire::batch::crc32c;
 
 use super::MOST_BYTES;
+use super::name::{NAMES_FILE, SegmentName};
 use crate::durability::FileId;
 use crate::segment::Segment;
 
@@ -89,6 +90,12 @@ impl FrameWriter {
             self.buffer.truncate(before);
         }
         read
+    }
+
+    pub fn name(&mut self, name: &SegmentName) {
+        let bytes = name.encode();
+        self.entry(NAMES_FILE, 0, bytes.len() as u32);
+        self.buffer.extend(bytes);
     }
 
     pub fn cut(&mut self, file: FileId, position: u64) {

@@ -7,11 +7,18 @@
 //! Crash consistency. A range that was acknowledged is in its segment's own file or in the journal. [`replay`] writes the
 //! ranges of the journal into the segments before any log is opened, and then removes the journal. Two files take turns;
 //! one is written over only when all segments of which it has ranges were flushed behind its last range. Ranges are
-//! found by the identity of their file, so that renames do not matter. A truncated segment gets a *cut* in the journal
-//! before its next bytes count as durable: otherwise old ranges would come back behind the truncation.
+//! found by the identity of their file, so that renames do not matter, and in a copy of the directory by its name. A
+//! truncated segment gets a *cut* in the journal before anything is appended: otherwise old ranges would come back
+//! behind the truncation.
 
+mod contents;
+mod copied;
 mod frame;
+mod name;
 mod replay;
+#[cfg(test)]
+mod replay_tests;
+mod segment_file;
 #[cfg(test)]
 mod tests;
 
@@ -21,17 +28,18 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::checkpoint::sync_directory;
 use crate::durability::{Durable, FileId};
 use crate::error::LogError;
-use crate::flush::{flush_segments, sync_file_system};
+use crate::flush::FileSystem;
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
 use frame::{FrameWriter, Turn};
+use name::{NAME_ENTRY_BYTES, SegmentName};
 
 pub(crate) use replay::replay;
 
@@ -49,8 +57,63 @@ const SHARE_OF_DISK: u64 = 64;
 
 /// The journal of one log directory. One thread flushes.
 #[derive(Debug)]
-pub struct FlushJournal {
+pub struct FlushJournal(Arc<Mutex<Journal>>);
+
+impl FlushJournal {
+    /// The journal of a directory, with at most so many bytes. With 0, segments are always flushed themselves.
+    pub fn new(directory: &LogDir, bytes: u64) -> Self {
+        Self(Arc::new_cyclic(|itself| {
+            Mutex::new(Journal::new(directory, bytes, itself.clone()))
+        }))
+    }
+
+    /// From now on the journal also names its segments, so that a copy of the directory can replay it. Names need
+    /// `strandline.version` 3.
+    pub fn name_segments(&mut self) {
+        let mut journal = self.lock();
+        journal.names_segments = true;
+    }
+
+    /// Makes all bytes of `segments`, which lie in this directory, durable, and the names of new segments.
+    ///
+    /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
+    /// that succeeds proves nothing.
+    pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+        self.lock().flush(segments)
+    }
+
+    /// Makes all segments durable in their own files and removes the journal.
+    pub fn clear(&mut self) -> Result<(), LogError> {
+        self.lock().clear()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Journal> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Makes the truncation of a segment durable, in its file and in the journal that may have ranges of it. Waits for a
+/// flush that is in flight.
+pub(crate) fn flush_truncation(segment: &Arc<Segment>) -> Result<(), LogError> {
+    // The file first: with the cut alone, a crash could leave a file of the old length that lacks the ranges.
+    segment.sync().map_err(LogError::io(&segment.log_path))?;
+    match segment.durability.journal() {
+        Some(journal) => FlushJournal(journal).flush(std::slice::from_ref(segment)),
+        None => Ok(()),
+    }
+}
+
+/// The state of a [`FlushJournal`]. The flusher shares it with owners that truncate a segment.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    itself: Weak<Mutex<Journal>>,
     directory: PathBuf,
+    file_system: FileSystem,
+    /// The identity of the directory's lock file.
+    lock: FileId,
+    names_segments: bool,
+    /// The files whose names the active file has.
+    named: HashSet<FileId>,
     /// Bytes of each of the two files. Only cuts are written behind it.
     limit: u64,
     /// The file that is written.
@@ -106,11 +169,15 @@ impl<'a> Flushing<'a> {
     }
 }
 
-impl FlushJournal {
-    /// The journal of a directory, with at most so many bytes. With 0, segments are always flushed themselves.
-    pub fn new(directory: &LogDir, bytes: u64) -> Self {
+impl Journal {
+    fn new(directory: &LogDir, bytes: u64, itself: Weak<Mutex<Self>>) -> Self {
         Self {
+            itself,
             directory: directory.path.clone(),
+            file_system: FileSystem::watch(&directory.path),
+            lock: directory.lock_id,
+            names_segments: false,
+            named: HashSet::new(),
             limit: bytes.min(directory.space.total_bytes() / SHARE_OF_DISK) / 2,
             active: None,
             other: None,
@@ -124,11 +191,7 @@ impl FlushJournal {
         }
     }
 
-    /// Makes all bytes of `segments`, which lie in this directory, durable, and the names of new segments.
-    ///
-    /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
-    /// that succeeds proves nothing.
-    pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+    fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         if self.settling.as_ref().is_some_and(JoinHandle::is_finished) {
             self.settled()?;
         }
@@ -141,6 +204,9 @@ impl FlushJournal {
         self.frame.begin(self.frame_turn());
         if is_taken {
             for f in small {
+                // Before the bytes are read, so that a truncation of these bytes finds the journal.
+                f.segment.durability.set_journal(&self.itself);
+                self.name(f.segment);
                 match self
                     .frame
                     .append(f.segment, f.began.end.unwrap_or(f.end), f.end)
@@ -159,6 +225,7 @@ impl FlushJournal {
             let is_new = f.segment.new_in_directory.load(Ordering::Acquire);
             if is_new && (self.segments.contains_key(&id) || self.earlier.contains(&id)) {
                 // The file system gave a removed file's inode to this one within a tick of its clock.
+                self.named.remove(&id);
                 self.frame.cut(id, 0);
             } else if let Some(cut) = f.began.cut.filter(|_| f.began.is_journaled) {
                 self.frame.cut(id, cut);
@@ -171,7 +238,7 @@ impl FlushJournal {
         }
         if !others.is_empty() {
             let segments: Vec<_> = others.iter().map(|f| f.segment.clone()).collect();
-            flush_segments(&self.directory, &segments)?;
+            self.file_system.flush_segments(&segments)?;
         }
         for f in others {
             f.segment.durability.flushed(&f.began, f.end, false);
@@ -184,6 +251,18 @@ impl FlushJournal {
         Ok(())
     }
 
+    /// Adds the name of a segment to the frame, once in each turn.
+    fn name(&mut self, segment: &Segment) {
+        let id = segment.file_id();
+        if self.names_segments
+            && !self.named.contains(&id)
+            && let Some(name) = SegmentName::of(segment, self.lock)
+        {
+            self.frame.name(&name);
+            self.named.insert(id);
+        }
+    }
+
     /// Whether the journal takes what was appended to these segments. Where the file that is written is full, the other one
     /// takes its place, unless it may still be needed.
     fn takes(&mut self, appends: &[Flushing<'_>]) -> Result<bool, LogError> {
@@ -192,7 +271,9 @@ impl FlushJournal {
         if bytes == 0 || bytes > MOST_BYTES.min(segments.saturating_mul(MOST_BYTES_EACH)) {
             return Ok(false);
         }
-        let frame = frame::bytes_with_headers(bytes, segments);
+        let names = if self.names_segments { segments } else { 0 };
+        let names_bytes = names.saturating_mul(NAME_ENTRY_BYTES);
+        let frame = frame::bytes_with_headers(bytes, segments).saturating_add(names_bytes);
         let is_full = self.position.saturating_add(frame) > self.limit;
         if frame > self.limit || is_full && self.settling.is_some() {
             return Ok(false);
@@ -232,6 +313,7 @@ impl FlushJournal {
             return Ok(false);
         }
         self.earlier = self.segments.keys().copied().collect();
+        self.named.clear();
         let segments: Arc<[_]> = self.segments.drain().map(|(_, segment)| segment).collect();
         let settling = std::thread::Builder::new().name("journal".into()).spawn({
             let segments = segments.clone();
@@ -259,9 +341,8 @@ impl FlushJournal {
 
     /// Writes the frame and flushes it. Returns whether there was room on the disk.
     fn write(&mut self) -> Result<bool, LogError> {
-        let [even, odd] = NAMES;
-        let is_even = self.generation.is_multiple_of(2);
-        let path = self.directory.join(if is_even { even } else { odd });
+        let [_, name] = self.file_names();
+        let path = self.directory.join(name);
         let active = &mut self.active;
         let frame = self.frame.bytes();
         let mut writing = || {
@@ -288,26 +369,37 @@ impl FlushJournal {
         Ok(true)
     }
 
-    /// Makes all segments durable in their own files and removes the journal.
-    pub fn clear(&mut self) -> Result<(), LogError> {
+    /// The names of the other file and of the active one.
+    fn file_names(&self) -> [&'static str; 2] {
+        let [even, odd] = NAMES;
+        if self.generation.is_multiple_of(2) {
+            [odd, even]
+        } else {
+            [even, odd]
+        }
+    }
+
+    fn clear(&mut self) -> Result<(), LogError> {
         self.settled()?;
+        self.named.clear();
         if self.active.is_none() && self.other.is_none() {
             return Ok(());
         }
-        sync_file_system(&self.directory)?;
+        self.file_system.sync()?;
+        let names = self.file_names();
         (self.active, self.other) = (None, None);
         self.segments.clear();
         self.earlier.clear();
         self.position = 0;
         self.generation += 1;
-        remove(&self.directory).map_err(LogError::io(&self.directory))
+        remove(&self.directory, names).map_err(LogError::io(&self.directory))
     }
 }
 
 /// Flushes segments one by one: a flush of the whole file system would hold up those of the journal for longer.
 fn settle(segments: &[Weak<Segment>]) -> Result<(), LogError> {
     for segment in segments.iter().filter_map(Weak::upgrade) {
-        match segment.file().and_then(|file| file.sync_data()) {
+        match segment.sync() {
             // The partition has left this directory.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             flushed => flushed.map_err(LogError::io(&segment.log_path))?,
@@ -316,15 +408,16 @@ fn settle(segments: &[Weak<Segment>]) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Removes the files of a journal whose ranges are in their segments.
-fn remove(directory: &Path) -> io::Result<()> {
-    for name in NAMES {
+/// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without
+/// the newer one, which has their cuts, its ranges would overwrite later records.
+fn remove(directory: &Path, names: impl IntoIterator<Item = &'static str>) -> io::Result<()> {
+    for name in names {
         match std::fs::remove_file(directory.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+            _ => sync_directory(directory)?,
         }
     }
-    sync_directory(directory)
+    Ok(())
 }
 
 fn is_full(error: &io::Error) -> bool {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use strandline_types::Offset;
@@ -44,8 +44,6 @@ struct Partition {
     written: Batches,
     /// Everything below was flushed.
     acknowledged: Offset,
-    /// Batches that were truncated, until the next flush ends.
-    may_come_back: Batches,
 }
 
 struct World {
@@ -102,7 +100,6 @@ impl World {
                 path,
                 log,
                 acknowledged: 0,
-                may_come_back: Vec::new(),
             }
         });
         let partitions = partitions.collect();
@@ -129,11 +126,21 @@ impl World {
         partition.log.truncate(to).unwrap();
         let end = partition.log.log_end_offset();
         let stays = partition.written.partition_point(|(base, _)| *base < end);
-        let gone = partition.written.split_off(stays);
-        partition.may_come_back.extend(gone);
+        partition.written.truncate(stays);
         partition.acknowledged = partition.acknowledged.min(end);
         // The next file of the same name is another one.
         self.disk.retain(|path, _| path.exists());
+        if back > 0 {
+            let path = partition
+                .log
+                .view()
+                .segments
+                .last()
+                .unwrap()
+                .log_path
+                .clone();
+            self.disk.insert(path.clone(), fs::read(path).unwrap());
+        }
     }
 
     fn segments(&self) -> Vec<PathBuf> {
@@ -160,17 +167,18 @@ impl World {
             .into_iter()
             .map(|p| (p.clone(), fs::read(p).unwrap()))
             .collect();
-        let journaled = self.journal.segments.values().filter_map(Weak::upgrade);
+        let journaled = self.journal.lock().segments.clone().into_values();
+        let journaled = journaled.filter_map(|segment| segment.upgrade());
         let journaled: HashSet<_> = journaled.map(|s| s.log_path.clone()).collect();
-        let generation = self.journal.generation;
+        let generation = self.journal.lock().generation;
         // Turns also end by time: by the world's, so that a seed decides and not how busy the machine is.
         let ages = self.random.below(8) == 0;
-        self.journal.began = Instant::now();
+        self.journal.lock().began = Instant::now();
         if ages {
-            self.journal.began -= TURN_TIME * 20;
+            self.journal.lock().began -= TURN_TIME * 20;
         }
         self.journal.flush(&segments).unwrap();
-        if self.journal.generation != generation {
+        if self.journal.lock().generation != generation {
             // The segments were flushed behind what the other file has of them.
             self.turns += 1;
             (self.disk).extend(
@@ -178,7 +186,7 @@ impl World {
                     .into_iter()
                     .filter(|(path, _)| journaled.contains(path)),
             );
-            self.journal.settled().unwrap();
+            self.journal.lock().settled().unwrap();
         }
         let journaled = self.in_last_frame();
         self.journaled += journaled.len() as u64;
@@ -195,12 +203,12 @@ impl World {
             let partition = &mut self.partitions[at];
             partition.log.mark_flushed(end);
             partition.acknowledged = end;
-            partition.may_come_back.clear();
         }
     }
 
     fn in_last_frame(&mut self) -> HashSet<FileId> {
-        let frame = self.journal.frame.bytes();
+        let mut journal = self.journal.lock();
+        let frame = journal.frame.bytes();
         let (header, entries) = frame.split_first_chunk::<FRAME_HEADER_BYTES>().unwrap();
         let entries = frame::read_entries(header, entries).unwrap();
         let appended = entries
@@ -214,12 +222,9 @@ impl World {
         for path in self.segments() {
             let cached = fs::read(&path).unwrap();
             let kept = self.disk.get(&path).cloned().unwrap_or_default();
-            let (short, long) = (kept.len().min(cached.len()), kept.len().max(cached.len()));
-            let length = if kept.len() > cached.len() {
-                // The truncation may not have reached the disk.
-                [short, long][self.random.below(2)]
-            } else {
-                short + self.random.below(long - short + 1)
+            let length = match self.random.below(3) {
+                0 => kept.len(),
+                _ => kept.len() + self.random.below(cached.len() - kept.len() + 1),
             };
             let mut left = kept;
             left.resize(length, 0);
@@ -244,12 +249,9 @@ impl World {
             let acknowledged = before.written.iter().filter(|b| b.0 < before.acknowledged);
             let acknowledged: Vec<_> = acknowledged.copied().collect();
             assert!(now.written.starts_with(&acknowledged), "lost below {at}");
-            let known =
-                |b: &&(Offset, u32)| before.written.contains(b) || before.may_come_back.contains(b);
-            assert_eq!(
-                now.written.iter().find(|b| !known(b)),
-                None,
-                "came back above {at}"
+            assert!(
+                before.written.starts_with(&now.written),
+                "a hole or a truncated batch above {at}"
             );
             now.acknowledged = before.acknowledged;
             self.partitions.push(now);
@@ -356,8 +358,8 @@ fn a_new_file_with_the_identity_of_a_removed_one_keeps_its_bytes() {
         let (directory, path, journal) = with_open_journal();
         let mut journal = journal;
         for _ in 0..turns {
-            assert!(journal.turn().unwrap());
-            journal.settled().unwrap();
+            assert!(journal.lock().turn().unwrap());
+            journal.lock().settled().unwrap();
         }
         let parent = directory.path().join("other-0");
         fs::create_dir(&parent).unwrap();
@@ -380,7 +382,7 @@ fn a_torn_frame_brings_back_nothing_of_an_earlier_turn() {
     let journal = &mut world.journal;
     let write = |journal: &mut FlushJournal, log: &mut PartitionLog, timestamp| {
         // No turn ends by time, however slow the machine is.
-        journal.began = Instant::now();
+        journal.lock().began = Instant::now();
         append(log, batch(1, timestamp)).unwrap();
         let (segments, end) = log.to_flush();
         journal.flush(&segments).unwrap();
@@ -389,16 +391,15 @@ fn a_torn_frame_brings_back_nothing_of_an_earlier_turn() {
     for timestamp in 0..3 {
         write(journal, &mut log, timestamp);
     }
-    let name = NAMES[(journal.generation % 2) as usize];
+    let name = NAMES[(journal.lock().generation % 2) as usize];
     let path = world.directory.path().join(name);
-    let first = journal.position as usize;
+    let first = journal.lock().position as usize;
     log.truncate(2).unwrap();
-    // The first flush behind a truncation is one of the segment itself.
     write(journal, &mut log, 100);
     let before = fs::read(&path).unwrap();
     for timestamp in 101..103 {
-        assert!(journal.turn().unwrap());
-        journal.settled().unwrap();
+        assert!(journal.lock().turn().unwrap());
+        journal.lock().settled().unwrap();
         write(journal, &mut log, timestamp);
     }
     let wanted = batches(&log);

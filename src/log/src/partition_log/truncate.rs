@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use strandline_types::Offset;
 
 use super::PartitionLog;
+use crate::checkpoint::sync_directory;
 use crate::error::LogError;
 use crate::header_walk::HeaderWalk;
+use crate::journal::flush_truncation;
 use crate::log_start::write_log_start;
 use crate::producer_state::{ProducerState, load_snapshot};
 use crate::recovery::last_with_snapshot;
@@ -18,8 +20,9 @@ impl PartitionLog {
     /// Truncates the log at `offset`, by whole batches only, because another leader's log continues from there. Returns
     /// whether the log became shorter.
     ///
-    /// Crash consistency: the caller writes the recovery point before anything is appended behind the truncation; until
-    /// then a crash finds a log that is merely shorter than its recovery point.
+    /// Crash consistency: the truncation is durable when this returns, so that no crash mixes old and new batches. The
+    /// caller writes the recovery point before anything is appended behind the truncation; until then a crash finds a log that
+    /// is merely shorter than its recovery point.
     pub fn truncate(&mut self, offset: Offset) -> Result<bool, LogError> {
         if offset >= self.log_end_offset {
             return Ok(false);
@@ -35,8 +38,12 @@ impl PartitionLog {
         self.cuts += 1;
         let keep = self.segments.partition_point(|s| s.base_offset < offset);
         // The newest first: a crash must not leave a hole in front of one that stays.
-        for gone in self.segments.split_off(keep).into_iter().rev() {
-            gone.remove_files()?;
+        let gone = self.segments.split_off(keep);
+        for segment in gone.iter().rev() {
+            segment.remove_files()?;
+        }
+        if !gone.is_empty() {
+            sync_directory(&self.directory).map_err(LogError::io(&self.directory))?;
         }
         if offset < self.high_watermark {
             self.copy_active_below(offset)?;
@@ -68,6 +75,8 @@ impl PartitionLog {
             }
             self.restart_at(start)?;
             self.high_watermark = start;
+        } else {
+            flush_truncation(&active)?;
         }
         Ok(true)
     }

@@ -1,0 +1,273 @@
+//! Replays after a kill, a failed flush or a second crash, and in a copy of the log directory.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Instant, UNIX_EPOCH};
+
+use strandline_types::{TopicId, TopicPartition};
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use super::contents::Contents;
+use super::{FlushJournal, NAMES, replay};
+use crate::durability::FileId;
+use crate::scenario_tests::{append, batch, open};
+use crate::segment::file_name;
+use crate::{LogDir, PartitionLog};
+
+/// Batches of each partition: the first is flushed in its segment, the others in the journal.
+const BATCHES: i64 = 6;
+
+/// A log directory with two partitions that differ in nothing but their records.
+struct Crashed {
+    directory: TempDir,
+    journal: FlushJournal,
+    logs: Vec<PartitionLog>,
+}
+
+impl Crashed {
+    fn with(prepare: fn(&mut FlushJournal)) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = LogDir::open(directory.path(), 1, None, 0).unwrap();
+        let mut journal = FlushJournal::new(&dir, 1 << 20);
+        prepare(&mut journal);
+        let logs = [0, 1].map(|number| {
+            let (name, id) = (TopicPartition::new("t", number), Uuid::from_u128(7));
+            open(&dir.create_partition(&name, TopicId(id)).unwrap(), 0, false).unwrap()
+        });
+        let mut crashed = Self {
+            directory,
+            journal,
+            logs: logs.into(),
+        };
+        for number in 0..2 * BATCHES {
+            crashed.write(number as usize % 2, number);
+        }
+        crashed
+    }
+
+    fn named() -> Self {
+        Self::with(FlushJournal::name_segments)
+    }
+
+    /// As the first release writes its journal.
+    fn unnamed() -> Self {
+        Self::with(|_| ())
+    }
+
+    fn write(&mut self, partition: usize, timestamp: i64) {
+        // No turn ends by time, however slow the machine is.
+        self.journal.lock().began = Instant::now();
+        let log = &mut self.logs[partition];
+        append(log, batch(1, timestamp)).unwrap();
+        let (segments, end) = log.to_flush();
+        self.journal.flush(&segments).unwrap();
+        log.mark_flushed(end);
+    }
+
+    fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// A copy whose files are all younger than those of the original.
+    fn copy(&self) -> TempDir {
+        let created = |path: &Path| FileId::of(&fs::metadata(path).unwrap()).created_ns;
+        let newest = created(&segment(self.path(), 1));
+        let directories = std::iter::repeat_with(|| tempfile::tempdir().unwrap());
+        let mut younger = directories.skip_while(|d| created(d.path()) <= newest);
+        let copy = younger.next().unwrap();
+        for (name, bytes) in files(self.path()) {
+            let path = copy.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, bytes).unwrap();
+        }
+        copy
+    }
+}
+
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = PathBuf::from(path.file_name().unwrap());
+        if path.is_dir() {
+            all.extend(files(&path).into_iter().map(|(n, b)| (name.join(n), b)));
+        } else {
+            all.insert(name, fs::read(path).unwrap());
+        }
+    }
+    all
+}
+
+fn segment(directory: &Path, partition: i32) -> PathBuf {
+    file_name(&directory.join(format!("t-{partition}")), 0, "log")
+}
+
+fn records(directory: &Path) -> [Vec<u8>; 2] {
+    [0, 1].map(|partition| fs::read(segment(directory, partition)).unwrap())
+}
+
+fn batch_bytes(batches: u64) -> u64 {
+    batch(1, 0).bytes.len() as u64 * batches
+}
+
+fn keep_batches(directory: &Path, partition: i32, batches: u64) {
+    let file = File::options()
+        .write(true)
+        .open(segment(directory, partition));
+    file.unwrap().set_len(batch_bytes(batches)).unwrap();
+}
+
+#[test]
+fn ranges_are_written_again_although_the_segment_shows_them() {
+    let crashed = Crashed::unnamed();
+    let (wanted, file) = (
+        records(crashed.path()),
+        File::open(segment(crashed.path(), 0)).unwrap(),
+    );
+    file.set_modified(UNIX_EPOCH).unwrap();
+    assert_eq!(replay(crashed.path()).unwrap(), 0);
+    assert_ne!(file.metadata().unwrap().modified().unwrap(), UNIX_EPOCH);
+    assert_eq!(records(crashed.path()), wanted);
+}
+
+#[test]
+fn a_directory_that_is_no_partitions_is_not_read() {
+    let crashed = Crashed::unnamed();
+    let wanted = records(crashed.path());
+    // Root reads any directory, but cannot follow this link.
+    let unreadable = file_name(&crashed.path().join("lost+found"), 0, "log");
+    fs::create_dir(unreadable.parent().unwrap()).unwrap();
+    symlink(&unreadable, &unreadable).unwrap();
+    keep_batches(crashed.path(), 0, 1);
+    LogDir::open(crashed.path(), 1, None, 0).unwrap();
+    assert_eq!(records(crashed.path()), wanted);
+}
+
+#[test]
+fn a_directory_that_was_set_aside_gets_its_ranges() {
+    let crashed = Crashed::unnamed();
+    let [wanted, _] = records(crashed.path());
+    keep_batches(crashed.path(), 0, 1);
+    let aside = LogDir::quarantine(&crashed.path().join("t-0"), 5).unwrap();
+    replay(crashed.path()).unwrap();
+    assert_eq!(fs::read(file_name(&aside, 0, "log")).unwrap(), wanted);
+}
+
+#[test]
+fn a_truncation_is_in_the_journal_before_anything_is_appended() {
+    let mut crashed = Crashed::unnamed();
+    crashed.logs[0].truncate(2).unwrap();
+    let wanted = records(crashed.path());
+    replay(crashed.path()).unwrap();
+    assert_eq!(records(crashed.path()), wanted);
+}
+
+/// The first release writes a cut with the next flush, which a kill may prevent.
+#[test]
+fn ranges_without_their_cut_overwrite_no_batch_and_leave_no_hole() {
+    let crashed = Crashed::unnamed();
+    keep_batches(crashed.path(), 0, 2);
+    let file = File::options().write(true).open(segment(crashed.path(), 0));
+    let other = batch(1, 999).bytes;
+    file.unwrap().write_all_at(&other, batch_bytes(2)).unwrap();
+    keep_batches(crashed.path(), 1, 0);
+    let wanted = records(crashed.path());
+    replay(crashed.path()).unwrap();
+    assert_eq!(records(crashed.path()), wanted);
+}
+
+#[test]
+fn the_older_file_of_a_journal_is_removed_first() {
+    for turns in 1..=2 {
+        let mut crashed = Crashed::unnamed();
+        for turn in 0..turns {
+            assert!(crashed.journal.lock().turn().unwrap());
+            crashed.journal.lock().settled().unwrap();
+            crashed.write(0, 100 + turn);
+        }
+        let newer = NAMES[(1 + turns as usize) % 2];
+        let contents = Contents::read(crashed.path()).unwrap().unwrap();
+        assert_eq!(contents.file_names().last(), Some(newer));
+        // The removal stops at the newer file.
+        fs::remove_file(crashed.path().join(newer)).unwrap();
+        fs::create_dir(crashed.path().join(newer)).unwrap();
+        crashed.journal.clear().unwrap_err();
+        assert!(!crashed.path().join(NAMES[turns as usize % 2]).exists());
+    }
+}
+
+#[test]
+fn a_copy_of_a_crashed_directory_opens_whole() {
+    for turns in 0..3 {
+        let mut crashed = Crashed::named();
+        for turn in 0..turns {
+            assert!(crashed.journal.lock().turn().unwrap());
+            crashed.journal.lock().settled().unwrap();
+            crashed.write(0, 100 + turn);
+            crashed.write(1, 200 + turn);
+        }
+        let copy = crashed.copy();
+        let durable = if turns < 2 { 1 } else { BATCHES as u64 };
+        keep_batches(copy.path(), 0, durable);
+        keep_batches(copy.path(), 1, durable);
+        LogDir::open(copy.path(), 1, None, 0).unwrap();
+        assert_eq!(records(copy.path()), records(crashed.path()), "{turns}");
+    }
+}
+
+#[test]
+fn in_a_copy_no_successor_and_no_compacted_segment_gets_the_ranges_of_its_name() {
+    let crashed = Crashed::named();
+    let copy = crashed.copy();
+    keep_batches(copy.path(), 0, 1);
+    let metadata = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAACA\n";
+    fs::write(copy.path().join("t-0/partition.metadata"), metadata).unwrap();
+    // The cleaner has split the other segment behind its third batch.
+    keep_batches(copy.path(), 1, 3);
+    fs::write(file_name(&copy.path().join("t-1"), 3, "log"), "").unwrap();
+    let wanted = records(copy.path());
+    LogDir::open(copy.path(), 1, None, 0).unwrap();
+    assert_eq!(records(copy.path()), wanted);
+}
+
+#[test]
+fn a_copy_with_a_journal_without_names_opens_whole_or_is_refused_untouched() {
+    let crashed = Crashed::unnamed();
+    let whole = crashed.copy();
+    LogDir::open(whole.path(), 1, None, 0).unwrap();
+    assert_eq!(records(whole.path()), records(crashed.path()));
+    for batches in [1, 4] {
+        let copy = crashed.copy();
+        keep_batches(copy.path(), 1, batches);
+        let before = files(copy.path());
+        let error = LogDir::open(copy.path(), 1, None, 0)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("is a copy") && error.contains("t-1"),
+            "{error}"
+        );
+        assert_eq!(files(copy.path()), before);
+    }
+}
+
+#[test]
+fn the_ranges_of_a_deleted_partition_do_not_make_a_directory_a_copy() {
+    for crashed in [Crashed::named(), Crashed::unnamed()] {
+        // Both successors exist before an inode is free.
+        let paths = [0, 1].map(|partition| segment(crashed.path(), partition));
+        for path in &paths {
+            let first = &fs::read(path).unwrap()[..batch_bytes(1) as usize];
+            fs::write(path.with_extension("new"), first).unwrap();
+        }
+        for path in &paths {
+            fs::rename(path.with_extension("new"), path).unwrap();
+        }
+        let wanted = records(crashed.path());
+        LogDir::open(crashed.path(), 1, None, 0).unwrap();
+        assert_eq!(records(crashed.path()), wanted);
+    }
+}

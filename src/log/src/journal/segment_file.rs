@@ -1,0 +1,113 @@
+//! The segment files of a log directory as a replay sees them: before any log is opened.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use strandline_types::Offset;
+use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches, verify_crc};
+
+use crate::durability::FileId;
+
+#[derive(Debug)]
+pub(super) struct SegmentFile {
+    pub path: PathBuf,
+    pub id: FileId,
+    pub bytes: u64,
+    pub base_offset: Offset,
+    /// Where the next segment begins; [`Offset::MAX`] for the last one.
+    pub end_offset: Offset,
+}
+
+/// The segments in all directories of partitions, also in those that were renamed. Other directories, such as
+/// `lost+found`, need not be readable.
+pub(super) fn segment_files(directory: &Path) -> io::Result<Vec<SegmentFile>> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        if name.is_some_and(is_of_partition) && path.is_dir() {
+            let with_path =
+                |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+            all.extend(segments_in(&path).map_err(with_path)?);
+        }
+    }
+    Ok(all)
+}
+
+/// `<topic>-<partition>`, which a rename may have continued behind a dot.
+fn is_of_partition(name: &str) -> bool {
+    name.split('-').skip(1).any(|part| {
+        let number = part.split('.').next().unwrap_or_default();
+        number.parse::<i32>().is_ok()
+    })
+}
+
+fn segments_in(partition: &Path) -> io::Result<Vec<SegmentFile>> {
+    let mut segments = Vec::new();
+    for entry in fs::read_dir(partition)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let Some(base_offset) = name.and_then(|n| n.strip_suffix(".log")?.parse().ok()) else {
+            continue;
+        };
+        let metadata = fs::metadata(&path)?;
+        segments.push(SegmentFile {
+            path,
+            id: FileId::of(&metadata),
+            bytes: metadata.len(),
+            base_offset,
+            end_offset: Offset::MAX,
+        });
+    }
+    segments.sort_unstable_by_key(|segment| segment.base_offset);
+    let mut end_offset = Offset::MAX;
+    for segment in segments.iter_mut().rev() {
+        segment.end_offset = std::mem::replace(&mut end_offset, segment.base_offset);
+    }
+    Ok(segments)
+}
+
+/// Up to `length` bytes at `position`; fewer where the file ends.
+pub(super) fn read_up_to(file: &File, position: u64, length: usize) -> io::Result<Vec<u8>> {
+    let left = file.metadata()?.len().saturating_sub(position);
+    let mut bytes = vec![0; left.min(length as u64) as usize];
+    file.read_exact_at(&mut bytes, position)?;
+    Ok(bytes)
+}
+
+/// The batch header at `position`, if the bytes there are one.
+pub(super) fn header_at(file: &File, position: u64) -> io::Result<Option<BatchHeader>> {
+    let bytes = read_up_to(file, position, BATCH_HEADER_BYTES)?;
+    Ok(BatchHeader::decode(&bytes).ok())
+}
+
+/// How many leading bytes of `range` belong into `file` at `position`. A range ends in front of a batch at or above
+/// `end_offset`, and in front of a batch in whose place the file has another whole one: the segment was truncated and
+/// appended to, or compacted, after the range was written.
+pub(super) fn current_bytes(
+    file: &File,
+    position: u64,
+    range: &[u8],
+    end_offset: Offset,
+) -> io::Result<usize> {
+    let is_there = read_up_to(file, position, range.len())? == range;
+    for (at, header) in split_batches(range).map_while(Result::ok) {
+        let place = position.saturating_add(at as u64);
+        if header.base_offset >= end_offset || !is_there && has_another(file, place, &header)? {
+            return Ok(at);
+        }
+    }
+    Ok(range.len())
+}
+
+fn has_another(file: &File, position: u64, header: &BatchHeader) -> io::Result<bool> {
+    let identity = |h: &BatchHeader| (h.crc, h.partition_leader_epoch);
+    let found = header_at(file, position)?;
+    let Some(found) = found.filter(|found| identity(found) != identity(header)) else {
+        return Ok(false);
+    };
+    let batch = read_up_to(file, position, found.size())?;
+    Ok(verify_crc(&found, &batch).is_ok())
+}
