@@ -69,6 +69,19 @@ impl TopicProfile {
             hot_keys: pick(rng, &[3, 20, 200]),
         }
     }
+
+    pub fn has_large_values(&self) -> bool {
+        self.max_value_bytes > 10_000
+    }
+
+    /// Large values get only the fast codecs: the others would take most of a seed's CPU time.
+    pub fn codecs(&self) -> &'static [&'static str] {
+        if self.has_large_values() {
+            &["snappy", "lz4"]
+        } else {
+            &["gzip", "snappy", "lz4", "zstd"]
+        }
+    }
 }
 
 /// Chooses one setting anew.
@@ -99,16 +112,15 @@ const CHANGES: &[Change] = &[
     |settings, _, rng| settings.segment_bytes = rng.random_range(MIB..MIB * 3 / 2),
     |settings, profile, rng| {
         // Large values fill segments by size; small ones would never get there.
-        settings.segment_ms = if profile.max_value_bytes > 10_000 {
+        settings.segment_ms = if profile.has_large_values() {
             pick(rng, &[500, DAY_MS, DAY_MS, DAY_MS])
         } else {
             pick(rng, &[100, 300, 1_000])
         };
     },
-    |settings, _, rng| {
-        let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
-        let codec = pick(rng, &codecs);
-        settings.codec = pick(rng, &["producer", "producer", codec]);
+    |settings, profile, rng| {
+        let codec = pick(rng, profile.codecs());
+        settings.codec = pick(rng, &["producer", "producer", "uncompressed", codec, codec]);
     },
 ];
 

@@ -106,15 +106,18 @@ impl Worker<'_> {
         session: Option<&Session>,
         transaction: Option<TransactionId>,
     ) -> Batch {
-        let codec = pick(&mut self.rng, &Compression::ALL);
-        let mut builder = BatchBuilder::new(pick(&mut self.rng, &[Compression::None, codec]));
+        let profile = self.run.topics[topic].profile;
+        let codec = Compression::from_name(pick(&mut self.rng, profile.codecs()));
+        let codec = codec.filter(|_| self.rng.random_bool(0.4));
+        let mut builder = BatchBuilder::new(codec.unwrap_or(Compression::None));
         if let Some(session) = session {
             builder.producer_id = session.producer_id;
             builder.producer_epoch = session.producer_epoch;
             builder.base_sequence = session.next_sequences.get(&topic).copied().unwrap_or(0);
             builder.is_transactional = transaction.is_some();
         }
-        let count = pick(&mut self.rng, &[1, 1, 1, 2, 3, 10]);
+        let most = if profile.has_large_values() { 3 } else { 12 };
+        let count = pick(&mut self.rng, &[1, 1, 1, 2, 3, most]);
         let payloads: Vec<_> = (0..count).map(|_| self.new_payload(topic)).collect();
         let mut ids = Vec::new();
         for payload in payloads {
