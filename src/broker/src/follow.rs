@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
-use strandline_metadata::features::TRANSACTION_VERSION;
+use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
@@ -67,10 +67,14 @@ pub(crate) async fn follow_image(context: &Arc<BrokerContext>, image: Arc<Cluste
     let (leader, follower) = (&context.leader_throttle, &context.follower_throttle);
     leader.set_rate(rate("leader.replication.throttled.rate"));
     follower.set_rate(rate("follower.replication.throttled.rate"));
-    context
-        .partitions
-        .apply(image.clone(), config.clone())
-        .await;
+    let partitions = &context.partitions;
+    let level = image.feature_level(STRANDLINE_VERSION);
+    partitions.log_dirs.set_level(level);
+    let is_first = partitions.applied_index() == 0;
+    partitions.apply(image.clone(), config.clone()).await;
+    if is_first {
+        partitions.lower_checkpoints().await;
+    }
     context
         .metrics
         .follow(image.topics().map(|t| (t.id.0, t.name.clone())));

@@ -36,6 +36,7 @@ pub async fn housekeeping(context: Arc<BrokerContext>, stop: CancellationToken) 
             now: now(),
             max_lag_ms,
             cut_off_ms: (silence_ms > session_ms).then_some(session_ms),
+            has_level_3: context.partitions.log_dirs.has_level_3(),
         };
         context.partitions.look(look).await;
     }

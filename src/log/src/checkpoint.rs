@@ -106,7 +106,7 @@ pub fn decode_leader_epochs(bytes: &[u8]) -> Option<Vec<EpochStart>> {
 }
 
 /// The lines behind version and count, if there are as many as the count says.
-fn entries(text: &str) -> Option<impl Iterator<Item = &str>> {
+pub(crate) fn entries(text: &str) -> Option<impl Iterator<Item = &str>> {
     let mut lines = text.lines();
     if lines.next()? != VERSION {
         return None;

@@ -7,6 +7,7 @@
 //! Not here: leadership, in-sync replicas, the cold tier. The owner decides how far the high watermark may advance and
 //! which segments may be deleted.
 
+mod aborted_scan;
 mod checked;
 mod checkpoint;
 mod compaction;
@@ -39,7 +40,9 @@ mod segment;
 mod segment_files;
 mod tail;
 mod time_search;
+mod transaction_checksums;
 mod transaction_index;
+mod transaction_repair;
 mod view;
 
 pub use checkpoint::{
@@ -99,3 +102,5 @@ mod retention_tests;
 mod scenario_tests;
 #[cfg(test)]
 mod time_tests;
+#[cfg(test)]
+mod transaction_repair_tests;

@@ -3,17 +3,17 @@
 //! Crash consistency. A crash can leave: a torn or garbage tail in the active segment; a segment file without indexes
 //! or with stale ones; a snapshot or checkpoint `.tmp`; a new segment without its directory entry. Repair: recovery
 //! checks the batches of the last segments from the recovery point on and truncates a torn tail ([`crate::tail`]). Then
-//! it walks the same segments and rebuilds their indexes, the lineage and the producer state. Damage in flushed bytes
-//! changes nothing on disk: the partition stays offline.
+//! it walks the same segments and rebuilds their indexes, the lineage and the producer state. The transaction indexes
+//! of earlier segments are verified too ([`crate::transaction_repair`]). Damage in flushed bytes changes nothing on disk: the partition stays offline.
 
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
 use strandline_types::{LeaderEpoch, Offset};
-use strandline_wire::batch::TransactionResult;
 use tracing::warn;
 
+use crate::aborted_scan::AbortedScan;
 use crate::compaction::finish_exchange;
 use crate::config::LogConfig;
 use crate::epochs::LeaderEpochs;
@@ -26,6 +26,8 @@ use crate::log_start::log_start_at_open;
 use crate::producer_state::{ProducerState, load_snapshot};
 use crate::segment::{EXTENSIONS, Segment, file_name};
 use crate::tail::TailCheck;
+use crate::transaction_checksums::TransactionChecksums;
+use crate::transaction_repair::repair_sealed;
 
 /// The recovery point if everything may have been flushed, so nothing may be truncated.
 pub(crate) const NOTHING_MAY_BE_CUT: Offset = Offset::MAX;
@@ -39,6 +41,15 @@ pub(crate) struct Recovered {
     pub epochs: LeaderEpochs,
     /// Bytes of the active segment since its last index entry.
     pub bytes_since_index_entry: u64,
+    pub checksums: TransactionChecksums,
+}
+
+/// Where the files of a log come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    EarlierProcess,
+    /// This process has copied them from an open log, whose transaction indexes are verified.
+    Relocation,
 }
 
 pub(crate) struct RecoveryInput<'a> {
@@ -48,6 +59,7 @@ pub(crate) struct RecoveryInput<'a> {
     pub recovery_point: Offset,
     /// The last stop was clean: everything was flushed.
     pub clean: bool,
+    pub origin: Origin,
     pub lineage: Lineage,
     /// The recorded log start. A log without any segment begins here.
     pub log_start_offset: Offset,
@@ -96,20 +108,25 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
     };
     check.run(&mut segments)?;
     remove_orphans(directory, &segments, log_start_offset)?;
+    let mut checksums = TransactionChecksums::read(directory)?;
+    if input.origin == Origin::EarlierProcess {
+        repair_sealed(directory, &segments, first_to_walk, &mut checksums)?;
+    }
     let behind = segments.iter().skip(1);
     for (segment, next) in segments.iter().zip(behind).take(first_to_walk) {
         mend_indexes(segment, next.base_offset, input.config)?;
     }
     let snapshot = file_name(directory, bases[first_to_walk], "snapshot");
-    let mut producers = load_snapshot(&snapshot)?.unwrap_or_default();
+    let producers = load_snapshot(&snapshot)?.unwrap_or_default();
     let mut log_end_offset = bases[first_to_walk];
+    let mut scan = AbortedScan::begin(producers, first_to_walk, log_end_offset);
     let mut bytes_since_index_entry = 0;
     for (at, segment) in segments.iter().enumerate().skip(first_to_walk) {
         if at > first_to_walk {
             // The walk passed a roll: its snapshot is written again in case the crash came before it, or it is damaged.
             let snapshot = file_name(directory, segment.base_offset, "snapshot");
             if load_snapshot(&snapshot)?.is_none() {
-                producers
+                scan.producers
                     .write_snapshot(&snapshot)
                     .map_err(LogError::io(&snapshot))?;
             }
@@ -122,7 +139,7 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
             rebuild: at >= first_unchecked
                 || indexes_are_damaged(segment, next_base, input.config)?,
         };
-        let end = walk.run(&mut producers, &mut epochs)?;
+        let end = walk.run(&mut scan, &mut epochs)?;
         if walk.rebuild && !is_last {
             segment.finish_indexes()?;
         }
@@ -134,9 +151,10 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
         segments,
         log_start_offset,
         log_end_offset,
-        producers,
+        producers: scan.producers,
         epochs,
         bytes_since_index_entry,
+        checksums,
     })
 }
 
@@ -315,11 +333,7 @@ struct WalkEnd {
 }
 
 impl Walk<'_> {
-    fn run(
-        &self,
-        producers: &mut ProducerState,
-        epochs: &mut LeaderEpochs,
-    ) -> Result<WalkEnd, LogError> {
+    fn run(&self, scan: &mut AbortedScan, epochs: &mut LeaderEpochs) -> Result<WalkEnd, LogError> {
         let segment = self.segment;
         segment.reset_timestamps();
         let mut spacing = EntrySpacing::new(self.config.index_interval_bytes, 0);
@@ -331,7 +345,6 @@ impl Walk<'_> {
         let mut headers = HeaderWalk::new(segment);
         let mut position = 0;
         let mut end_offset = segment.base_offset;
-        let mut aborts = Vec::new();
         while let Some(header) = headers.header_at(position)? {
             let size = header.size() as u64;
             segment.note_timestamp(header.newest_timestamp(), header.last_offset());
@@ -341,10 +354,7 @@ impl Walk<'_> {
                 indexes.push(header.last_offset(), position)?;
             }
             let marker = headers.marker_at(position, &header)?;
-            let aborted = producers.update(&header, marker.as_ref());
-            if marker.is_some_and(|m| m.result == TransactionResult::Abort) {
-                aborts.push((header.last_offset(), aborted));
-            }
+            scan.note(&header, marker.as_ref());
             let epoch = LeaderEpoch(header.partition_leader_epoch);
             epochs.observe(epoch, header.base_offset..header.end_offset(), end_offset);
             end_offset = header.end_offset();
@@ -353,8 +363,7 @@ impl Walk<'_> {
         if let Some(indexes) = indexes {
             indexes.finish()?;
         }
-        let index = &segment.transaction_index;
-        index.mend(&aborts).map_err(LogError::io(&index.path))?;
+        scan.finish_segment(segment)?;
         Ok(WalkEnd {
             end_offset,
             bytes_since_index_entry: spacing.since_entry,

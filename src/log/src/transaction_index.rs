@@ -10,7 +10,7 @@
 //! | 8 | last stable offset when the marker was appended, i64 |
 //!
 //! Crash consistency: entries are flushed when their segment is sealed. Recovery walks the segments that were not, and makes
-//! their files again from the markers.
+//! their files again from the markers; `transaction_repair.rs` verifies the others.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -226,26 +226,6 @@ impl TransactionIndex {
             .collect();
         if kept.len() < entries.len() {
             self.replace(&kept)?;
-        }
-        Ok(())
-    }
-
-    /// Makes the index fit the markers of its segment. `aborts` has the offset of each marker that aborts, with its transaction where
-    /// the batches before it show that. Entries that the index has already are kept: a walk may begin behind other transactions.
-    pub fn mend(&self, aborts: &[(Offset, Option<AbortedTransaction>)]) -> io::Result<()> {
-        let known = match self.read() {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-            read => Some(read?),
-        };
-        let known_for = |marker: Offset| {
-            let mut entries = known.iter().flatten();
-            entries.find(|entry| entry.last_offset == marker).copied()
-        };
-        let entries = aborts.iter();
-        let entries = entries.filter_map(|(marker, found)| known_for(*marker).or(*found));
-        let entries: Vec<_> = entries.collect();
-        if known.as_ref() != Some(&entries) {
-            self.replace(&entries)?;
         }
         Ok(())
     }

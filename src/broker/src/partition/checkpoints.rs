@@ -157,6 +157,22 @@ impl PartitionManager {
         }
     }
 
+    /// Writes the checkpoints at once if recovery has left a log shorter than they say. Otherwise, after a second crash,
+    /// they would vouch for the records that are appended next.
+    pub async fn lower_checkpoints(self: &Arc<Self>) {
+        let is_shorter = |partition: &Arc<Partition>| {
+            let (tp, end_offset) = (&partition.topic_partition, partition.view().log_end_offset);
+            let maps = self.checkpoints.iter();
+            let maps = maps.flat_map(|c| [&c.recovery_points, &c.high_watermarks, &c.cleaned]);
+            maps.filter_map(|map| map.get(tp))
+                .any(|offset| *offset > end_offset)
+        };
+        if self.all().iter().any(is_shorter) {
+            let manager = self.clone();
+            let _ = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
+        }
+    }
+
     fn failed_in(&self, log_dir: usize) -> Vec<TopicPartition> {
         let failed = self.failed.lock().expect("no holder panics");
         let here = failed

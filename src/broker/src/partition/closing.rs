@@ -23,8 +23,12 @@ impl PartitionManager {
     pub(super) async fn complete_all(&self) -> HashSet<usize> {
         let (offline, serving): (Vec<_>, Vec<_>) =
             self.all().into_iter().partition(|p| p.is_offline());
+        let has_level_3 = self.log_dirs.has_level_3();
         let closing = join_all(serving.into_iter().map(|partition| async move {
-            let prepared = partition.run(|owned| {
+            let prepared = partition.run(move |owned| {
+                if has_level_3 {
+                    owned.checkpoint_transaction_indexes();
+                }
                 owned.change_log(|log| log.prepare_to_close().map(|()| log.to_flush()))
             });
             match prepared.await {
@@ -57,6 +61,10 @@ impl PartitionManager {
             let segments: Vec<_> = closing.iter().flat_map(|c| c.segments.clone()).collect();
             let flushing = tokio::task::spawn_blocking(move || flush_segments(&path, &segments));
             let flushed = flushing.await;
+            if let Ok(Err(error)) = &flushed {
+                // The journal must stay: a later flush may succeed without writing the pages.
+                self.log_dirs.health.flush_failed(index, error);
+            }
             if !matches!(flushed, Ok(Ok(()))) {
                 tracing::error!(?flushed, "the logs of a directory were not closed cleanly");
                 failed.insert(index);

@@ -1,6 +1,7 @@
 //! One thread per log directory that makes appends durable: appends that gather during a flush share the next one
 //! (group commit), and small ones share one file, the flush journal.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -41,11 +42,12 @@ impl Flusher {
         index: usize,
         health: Arc<Health>,
         times: Arc<Latencies>,
+        has_level_3: Arc<AtomicBool>,
     ) -> std::io::Result<Self> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let thread = std::thread::Builder::new()
             .name("flusher".into())
-            .spawn(move || run(journal, index, receiver, &health, &times))?;
+            .spawn(move || run(journal, index, receiver, &health, &times, &has_level_3))?;
         Ok(Self {
             requests: Mutex::new(Some(requests)),
             thread: Mutex::new(Some(thread)),
@@ -72,6 +74,7 @@ fn run(
     mut requests: mpsc::UnboundedReceiver<FlushRequest>,
     health: &Health,
     times: &Latencies,
+    has_level_3: &AtomicBool,
 ) {
     let mut batch = Vec::new();
     while let Some(first) = requests.blocking_recv() {
@@ -88,6 +91,9 @@ fn run(
         let result = if health.is_failed(index) {
             Err("the log directory has failed".to_owned())
         } else {
+            if has_level_3.load(Ordering::Acquire) {
+                journal.name_segments();
+            }
             let began = Instant::now();
             let flushed = journal.flush(&segments);
             times.record(began.elapsed());

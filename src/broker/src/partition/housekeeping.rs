@@ -1,5 +1,6 @@
 //! The work of every second on each partition, in the hands of its owner: who is in sync, segments that are overdue.
 
+use strandline_log::PartitionLog;
 use strandline_types::Now;
 
 use super::leadership::ReplicaState;
@@ -13,6 +14,8 @@ pub struct Look {
     pub max_lag_ms: i64,
     /// The controller has not answered for longer than this: other brokers may lead by now. `None` if it has answered.
     pub cut_off_ms: Option<i64>,
+    /// `strandline.version` 3 is finalised.
+    pub has_level_3: bool,
 }
 
 impl OwnedPartition {
@@ -24,10 +27,20 @@ impl OwnedPartition {
         if self.handle.take_missed_file() && self.change_log(|log| log.check_files()).is_err() {
             return true;
         }
+        if look.has_level_3 {
+            self.checkpoint_transaction_indexes();
+        }
         let changed = self.look_at_followers(look);
         let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
             && self.log.config.flush_ms < i64::MAX;
         changed | may_flush | self.roll_if_overdue(look.now)
+    }
+
+    pub(super) fn checkpoint_transaction_indexes(&mut self) {
+        if let Err(error) = self.change_log(PartitionLog::checkpoint_transaction_indexes) {
+            let partition = &self.handle.topic_partition;
+            tracing::warn!(%partition, %error, "the checksums of the transaction indexes were not written");
+        }
     }
 
     fn look_at_followers(&mut self, look: &Look) -> bool {

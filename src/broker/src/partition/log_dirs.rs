@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use strandline_log::{FlushJournal, LogDir, LogDirError, PartitionDirectories};
 use strandline_metadata::controller::FoundReplica;
+use strandline_metadata::features::LEVEL_3;
 use strandline_types::TopicIdPartition;
 use tokio::sync::mpsc;
 
@@ -23,6 +25,7 @@ pub struct LogDirs {
     pub health: Arc<Health>,
     /// How long flushes of appended records took, in all directories.
     pub(crate) flush_times: Arc<Latencies>,
+    has_level_3: Arc<AtomicBool>,
 }
 
 /// Space of each directory that is not for records.
@@ -75,10 +78,12 @@ impl LogDirs {
         }
         let health = Health::new(&dirs);
         let flush_times = Arc::<Latencies>::default();
+        let has_level_3 = Arc::<AtomicBool>::default();
         let flusher = |(index, d): (usize, &LogDir)| {
             let times = flush_times.clone();
             let journal = FlushJournal::new(d, set_apart.journal_bytes);
-            let started = Flusher::start(journal, index, health.clone(), times);
+            let started =
+                Flusher::start(journal, index, health.clone(), times, has_level_3.clone());
             started.map_err(|source| LogDirError::Io {
                 path: d.path.clone(),
                 source,
@@ -92,7 +97,18 @@ impl LogDirs {
             found,
             health,
             flush_times,
+            has_level_3,
         })
+    }
+
+    /// Follows the finalised level of `strandline.version`.
+    pub fn set_level(&self, level: i16) {
+        self.has_level_3.store(level >= LEVEL_3, Ordering::Release);
+    }
+
+    /// Whether journals name their segments, and logs keep checksums of their transaction indexes.
+    pub fn has_level_3(&self) -> bool {
+        self.has_level_3.load(Ordering::Acquire)
     }
 
     /// The replicas that lie in the directories, for the registration.

@@ -197,6 +197,7 @@ mod tests {
             now: now(),
             max_lag_ms: 0,
             cut_off_ms: None,
+            has_level_3: false,
         };
         (ShardMessage::Look { look, done }, handled)
     }

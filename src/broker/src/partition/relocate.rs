@@ -93,7 +93,9 @@ impl PartitionManager {
         let retired = retired?;
         self.sync_names()?;
         self.removals.push(retired);
-        LogDir::replaced(new)
+        LogDir::replaced(new)?;
+        // After the next move, two marked directories would both claim to be the newer one.
+        std::fs::File::open(new)?.sync_all()
     }
 }
 
@@ -188,7 +190,15 @@ async fn relocate(
             return Err(Failure::CalledOff);
         };
         let to = to.clone();
-        let moved = partition.run(move |owned| owned.relocate(relocation, &to, target, flusher));
+        let moved = partition.run(move |owned| {
+            let moved = owned.relocate(relocation, &to, target, flusher);
+            if let Err(error @ LogError::Unfinished { .. }) = &moved {
+                // The next start may open the copy, which would lack later records.
+                owned.handle.fail_replica(error);
+                owned.go_offline();
+            }
+            moved
+        });
         if let Ok(retired) = moved.await.map_err(gone)?? {
             return Ok(retired);
         }

@@ -103,6 +103,26 @@ pub(crate) fn flush_truncation(segment: &Arc<Segment>) -> Result<(), LogError> {
     }
 }
 
+/// Withdraws the ranges of a segment whose file is durably gone. A copy of the directory would give them to the next
+/// segment of its name.
+pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
+    let Some(journal) = segment.durability.journal().map(FlushJournal) else {
+        return Ok(());
+    };
+    let (mut journal, id) = (journal.lock(), segment.file_id());
+    if !journal.segments.contains_key(&id) && !journal.earlier.contains(&id) {
+        return Ok(());
+    }
+    let turn = journal.frame_turn();
+    journal.frame.begin(turn);
+    journal.frame.cut(id, 0);
+    if journal.write()? {
+        Ok(())
+    } else {
+        journal.clear()
+    }
+}
+
 /// The state of a [`FlushJournal`]. The flusher shares it with owners that truncate a segment.
 #[derive(Debug)]
 pub(crate) struct Journal {

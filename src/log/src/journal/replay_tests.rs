@@ -234,6 +234,19 @@ fn in_a_copy_no_successor_and_no_compacted_segment_gets_the_ranges_of_its_name()
 }
 
 #[test]
+fn in_a_copy_no_truncated_batch_comes_back() {
+    // Below the high watermark, a truncation replaces the segment's file.
+    for high_watermark in [0, BATCHES] {
+        let mut crashed = Crashed::named();
+        crashed.logs[0].advance_high_watermark(high_watermark);
+        crashed.logs[0].truncate(3).unwrap();
+        let copy = crashed.copy();
+        LogDir::open(copy.path(), 1, None, 0).unwrap();
+        assert_eq!(records(copy.path()), records(crashed.path()));
+    }
+}
+
+#[test]
 fn a_copy_with_a_journal_without_names_opens_whole_or_is_refused_untouched() {
     let crashed = Crashed::unnamed();
     let whole = crashed.copy();

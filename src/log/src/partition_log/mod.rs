@@ -25,6 +25,7 @@ use crate::error::LogError;
 use crate::producer_state::{ProducerState, Verifications};
 use crate::retention::SegmentAge;
 use crate::segment::{SealedSegment, Segment};
+use crate::transaction_checksums::TransactionChecksums;
 use crate::view::LogView;
 
 pub use append::AppendInfo;
@@ -55,6 +56,7 @@ pub struct PartitionLog {
     active_since: Option<(Offset, MonotonicMs)>,
     /// How often records were taken away at the end.
     cuts: u64,
+    checksums: TransactionChecksums,
 }
 
 impl PartitionLog {

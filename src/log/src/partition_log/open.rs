@@ -13,7 +13,7 @@ use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::read_log_start;
 use crate::producer_state::Verifications;
-use crate::recovery::{Lineage, NOTHING_MAY_BE_CUT, Recovered, RecoveryInput, recover};
+use crate::recovery::{Lineage, NOTHING_MAY_BE_CUT, Origin, Recovered, RecoveryInput, recover};
 
 /// How a log is opened.
 #[derive(Clone, Debug)]
@@ -57,6 +57,15 @@ impl PartitionLog {
         directory: &Path,
         options: OpenOptions,
     ) -> Result<Self, LogError> {
+        Self::open_from(Origin::EarlierProcess, topic_partition, directory, options)
+    }
+
+    pub(super) fn open_from(
+        origin: Origin,
+        topic_partition: TopicPartition,
+        directory: &Path,
+        options: OpenOptions,
+    ) -> Result<Self, LogError> {
         let stored_epochs = read_leader_epochs(directory)?;
         let lineage = match stored_epochs.clone() {
             Some(epochs) => Lineage::Written(epochs),
@@ -72,7 +81,9 @@ impl PartitionLog {
             producers,
             epochs,
             bytes_since_index_entry,
+            checksums,
         } = recover(RecoveryInput {
+            origin,
             directory,
             config: &options.config,
             recovery_point: options.recovery_point,
@@ -115,6 +126,7 @@ impl PartitionLog {
             active_first_timestamp_ms: active_first.map(|h| h.max_timestamp),
             active_since: None,
             cuts: 0,
+            checksums,
         };
         if log.log_end_offset < log.log_start_offset {
             log.restart_at(log.log_start_offset)?;

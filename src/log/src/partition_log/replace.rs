@@ -15,6 +15,7 @@ use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::write_log_start;
 use crate::producer_state::{ProducerState, load_snapshot};
+use crate::recovery::Origin;
 use crate::relocation::{REPLACES_ANOTHER, Relocation};
 use crate::segment::{EXTENSIONS, Segment, file_name};
 
@@ -109,7 +110,8 @@ impl PartitionLog {
     /// Ends a relocation: copies the rest, and continues in `to`, durable up to its end. Returns the directory that
     /// must be deleted, or the relocation if it must begin again because this log was truncated in the meantime.
     ///
-    /// After an error nothing has changed.
+    /// After an error nothing has changed, unless the error is [`LogError::Unfinished`]: the next start may then open the
+    /// copy, so nothing may be appended here.
     pub fn relocate(
         &mut self,
         mut relocation: Relocation,
@@ -118,6 +120,7 @@ impl PartitionLog {
         if relocation.cuts != self.cuts() {
             return Ok(Err(relocation));
         }
+        self.check_files()?;
         self.prepare_to_close()?;
         let view = self.view();
         relocation.copy(&view, u64::MAX)?;
@@ -146,8 +149,11 @@ impl PartitionLog {
         fs::write(&marker, "").map_err(LogError::io(&marker))?;
         sync_directory(target).map_err(LogError::io(target))?;
         let parent = to.parent().unwrap_or(Path::new("."));
+        // Opened first: taking the rename back must not fail for want of a descriptor.
+        let names = fs::File::open(parent).map_err(LogError::io(parent))?;
         fs::rename(target, to).map_err(LogError::io(to))?;
-        let opened = sync_directory(parent)
+        let opened = names
+            .sync_all()
             .map_err(LogError::io(parent))
             .and_then(|()| self.open_there(to));
         match opened {
@@ -156,10 +162,10 @@ impl PartitionLog {
                 *self = moved;
                 Ok(Ok(old))
             }
-            Err(error) => {
-                let _ = fs::rename(to, target);
-                Err(error)
-            }
+            Err(error) => match fs::rename(to, target).and_then(|()| names.sync_all()) {
+                Ok(()) => Err(error),
+                Err(_) => Err(error.unfinished(to)),
+            },
         }
     }
 
@@ -174,7 +180,12 @@ impl PartitionLog {
             high_watermark: self.high_watermark(),
             clean: true,
         };
-        let mut moved = Self::open(self.topic_partition.clone(), to, options)?;
+        let mut moved = Self::open_from(
+            Origin::Relocation,
+            self.topic_partition.clone(),
+            to,
+            options,
+        )?;
         if moved.log_end_offset() != self.log_end_offset() {
             return Err(LogError::Corrupt {
                 path: to.to_path_buf(),
@@ -200,5 +211,6 @@ impl PartitionLog {
         self.producers = from.producers.clone();
         self.verifications = from.verifications.clone();
         self.cuts = from.cuts;
+        self.checksums.is_needed = from.checksums.is_needed;
     }
 }

@@ -10,6 +10,7 @@ use super::PartitionLog;
 use crate::error::LogError;
 use crate::index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 use crate::segment::{Segment, TIME_INDEX, file_name};
+use crate::transaction_repair::has_markers;
 
 impl PartitionLog {
     pub(super) fn must_roll(&self, next: &BatchHeader, pending: u64, end: Offset) -> bool {
@@ -118,6 +119,21 @@ impl PartitionLog {
         } else {
             Ok(())
         }
+    }
+
+    /// Records checksums of the sealed segments' transaction indexes, so that the next start verifies the indexes without
+    /// reading the segments. Does nothing unless segments have changed. The file needs `strandline.version` 3.
+    pub fn checkpoint_transaction_indexes(&mut self) -> Result<(), LogError> {
+        if !self.checksums.have_changed(&self.shared_segments) {
+            return Ok(());
+        }
+        let has_aborts = |segment: &Arc<Segment>| !segment.transaction_index.is_empty();
+        self.checksums.is_needed |=
+            has_markers(&self.producers) || self.segments.iter().any(has_aborts);
+        if self.checksums.is_needed {
+            self.checksums.update(&self.directory, &self.segments)?;
+        }
+        Ok(())
     }
 
     /// Before a clean stop: indexes complete, a producer snapshot at the end, everything flushed by the caller after.

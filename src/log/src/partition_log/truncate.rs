@@ -10,7 +10,7 @@ use super::PartitionLog;
 use crate::checkpoint::sync_directory;
 use crate::error::LogError;
 use crate::header_walk::HeaderWalk;
-use crate::journal::flush_truncation;
+use crate::journal::{flush_truncation, forget_segment};
 use crate::log_start::write_log_start;
 use crate::producer_state::{ProducerState, load_snapshot};
 use crate::recovery::last_with_snapshot;
@@ -45,6 +45,8 @@ impl PartitionLog {
         if !gone.is_empty() {
             sync_directory(&self.directory).map_err(LogError::io(&self.directory))?;
         }
+        gone.iter()
+            .try_for_each(|segment| forget_segment(segment))?;
         if offset < self.high_watermark {
             self.copy_active_below(offset)?;
         }
@@ -97,7 +99,7 @@ impl PartitionLog {
         let new = new.map_err(|error| error.unfinished(&self.directory))?;
         self.segments.pop();
         self.segments.push(Arc::new(new));
-        Ok(())
+        forget_segment(&old)
     }
 
     /// Brings the producers' state to `end_offset`, after a failed write or a truncation. Where no batch of a producer is
