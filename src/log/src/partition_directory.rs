@@ -15,6 +15,8 @@ use crate::log_dir::LogDir;
 use crate::relocation::REPLACES_ANOTHER;
 
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+/// The key of the line in `partition.metadata` that names the assignment. Kafka reads only the two lines before it.
+const ASSIGNMENT_EPOCH: &str = "assignment_epoch";
 /// A directory of a deleted topic, waiting to be removed.
 const DELETED_SUFFIX: &str = "-delete";
 /// A directory that no metadata knows; its name says since when (ms since 1970), until it is removed.
@@ -35,6 +37,14 @@ pub struct PartitionDirectory {
     pub is_future: bool,
     /// Records were appended to the log in this directory, or may have been.
     pub has_records: bool,
+}
+
+impl PartitionDirectory {
+    /// The assignment epoch that the directory was created for, if its `partition.metadata` has one. Reads the file.
+    pub fn assignment_epoch(&self) -> Option<i32> {
+        let text = fs::read_to_string(self.path.join(PARTITION_METADATA)).ok()?;
+        value_of(&text, ASSIGNMENT_EPOCH)?.parse().ok()
+    }
 }
 
 /// Directories of one log directory.
@@ -59,9 +69,21 @@ impl LogDir {
     /// Creates a partition's directory with its `partition.metadata`; an error if the name is taken. Durable after
     /// [`LogDir::sync`], so that many can be created for the price of one flush.
     pub fn create_partition(&self, tp: &TopicPartition, id: TopicId) -> io::Result<PathBuf> {
+        self.create_replica(tp, id, None)
+    }
+
+    /// As [`LogDir::create_partition`], with the assignment epoch of a replica that a reassignment adds.
+    pub fn create_replica(
+        &self,
+        tp: &TopicPartition,
+        id: TopicId,
+        assignment_epoch: Option<i32>,
+    ) -> io::Result<PathBuf> {
         let path = self.partition_path(tp);
         fs::create_dir(&path)?;
-        let text = format!("version: 0\ntopic_id: {}\n", base64_id(id.0));
+        let assignment = assignment_epoch.map(|epoch| format!("{ASSIGNMENT_EPOCH}: {epoch}\n"));
+        let assignment = assignment.unwrap_or_default();
+        let text = format!("version: 0\ntopic_id: {}\n{assignment}", base64_id(id.0));
         fs::write(path.join(PARTITION_METADATA), text).inspect_err(|_| {
             // No replica would own the directory, and the next topic of this name could not have one. Neither call needs a descriptor.
             let _ = fs::remove_file(path.join(PARTITION_METADATA));
@@ -148,13 +170,17 @@ fn parse_name(name: &str) -> Option<(TopicPartition, bool)> {
 fn read_topic_id(path: &Path) -> Result<TopicId, String> {
     let file = path.join(PARTITION_METADATA);
     let text = fs::read_to_string(&file).map_err(|e| format!("{}: {e}", file.display()))?;
-    let id = text.lines().find_map(|line| {
-        let (key, value) = line.split_once([':', '='])?;
-        (key.trim() == "topic_id").then(|| parse_base64_id(value.trim()))?
-    });
+    let id = value_of(&text, "topic_id").and_then(parse_base64_id);
     id.filter(|id| !id.is_nil())
         .map(TopicId)
         .ok_or_else(|| format!("{}: it names no topic", file.display()))
+}
+
+fn value_of<'a>(metadata: &'a str, wanted: &str) -> Option<&'a str> {
+    metadata.lines().find_map(|line| {
+        let (key, value) = line.split_once([':', '='])?;
+        (key.trim() == wanted).then(|| value.trim())
+    })
 }
 
 /// Whether a directory may hold records, or once held some. A file that cannot be read counts as records.

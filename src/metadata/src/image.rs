@@ -83,12 +83,21 @@ pub struct PartitionImage {
     /// Replicas whose log directory has failed, until their broker starts again.
     #[n(10)]
     pub offline_replicas: Vec<BrokerId>,
+    /// The partition epoch at which each of `adding_replicas` was added. Level 3; never empty.
+    #[n(11)]
+    pub assignment_epochs: Option<Vec<(BrokerId, i32)>>,
 }
 
 impl PartitionImage {
     /// Whether replicas are being added or removed.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+    }
+
+    /// The partition epoch at which the running reassignment added a replica; `None` if it was added below level 3.
+    pub fn assignment_epoch(&self, replica: BrokerId) -> Option<i32> {
+        let mut all = self.assignment_epochs.iter().flatten();
+        all.find(|(id, _)| *id == replica).map(|(_, epoch)| *epoch)
     }
 
     /// The replicas that a reassignment under way ends with.

@@ -164,6 +164,7 @@ impl MetadataRecord {
     /// The level of `strandline.version` that has this record with all its fields. A record is not written below it.
     pub fn level(&self) -> i16 {
         match self {
+            Self::Partition { state, .. } if state.assignment_epochs.is_some() => LEVEL_3,
             Self::ClusterId(_)
             | Self::Broker(_)
             | Self::UnregisterBroker(_)

@@ -4,7 +4,8 @@
 //! Invariants: a directory is opened for the topic id that it names, and for no other. Where records of the wanted
 //! replica are here, or may be, no empty log is created in their place: the replica stays offline instead. A directory
 //! is removed only if the metadata or a finished move has replaced it; every other directory that is in the way is set
-//! aside.
+//! aside. A replica that is added by a reassignment continues no log from an earlier assignment ([`claim_assigned`]): the other
+//! replicas may have removed tombstones in between.
 //!
 //! Crash consistency: the caller first renames directories that are set aside or removed, then forgets checkpoints of
 //! the name, then creates or opens. A crash between two steps leaves a state from which [`claim`] makes the same
@@ -82,6 +83,52 @@ impl fmt::Display for Doubt {
             }
         })
     }
+}
+
+/// The age of this broker's replica, as far as the metadata shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Membership {
+    /// Any directory of the topic may be the log: the replica is not being added, or the partition relies on it already.
+    Established,
+    /// A reassignment added the replica at this assignment epoch.
+    AddedAt(i32),
+    /// A reassignment added the replica of a compacted log, and the metadata does not say when.
+    AddedAtUnknownEpoch,
+}
+
+impl Membership {
+    /// Whether a directory with this assignment epoch may be from an earlier assignment.
+    fn excludes(self, directory: &FoundDirectory, assignment_epoch: Option<i32>) -> bool {
+        match self {
+            Self::Established => false,
+            Self::AddedAt(epoch) => assignment_epoch != Some(epoch),
+            Self::AddedAtUnknownEpoch => directory.has_records,
+        }
+    }
+}
+
+/// As [`claim`], for directories with their assignment epochs. A directory that may be from an earlier assignment of the
+/// replica is treated as one of another topic.
+pub fn claim_assigned(
+    found: &[(FoundDirectory, Option<i32>)],
+    wanted: Option<TopicId>,
+    membership: Membership,
+) -> (Outcome, Vec<Action>) {
+    let mut actions: Vec<_> = found.iter().map(|(d, _)| unwanted(d)).collect();
+    let candidates = found.iter().enumerate().filter(|(_, (directory, epoch))| {
+        directory.topic_id.is_none() || !membership.excludes(directory, *epoch)
+    });
+    let (places, candidates): (Vec<_>, Vec<_>) = candidates.map(|(at, (d, _))| (at, *d)).unzip();
+    let (mut outcome, decided) = claim(&candidates, wanted);
+    for (at, action) in places.into_iter().zip(decided) {
+        if action == Action::Open {
+            outcome = Outcome::Open(at);
+        }
+        if let Some(place) = actions.get_mut(at) {
+            *place = action;
+        }
+    }
+    (outcome, actions)
 }
 
 /// Decides over the directories of one name. `wanted` is the topic id that the metadata has for the name, if this broker has
@@ -293,6 +340,42 @@ mod tests {
                 (outcome, actions),
                 "{found:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_replica_that_is_added_continues_only_a_directory_of_this_assignment() {
+        use Action::{Leave, Move, Open, Remove, SetAside};
+        use Membership::{AddedAt, AddedAtUnknownEpoch, Established};
+        let cases = [
+            (Established, vec![(full(NEW), Some(3))], vec![Open]),
+            (AddedAt(7), vec![(full(NEW), Some(7))], vec![Open]),
+            (AddedAt(7), vec![(full(NEW), Some(3))], vec![SetAside]),
+            (AddedAt(7), vec![(empty(NEW), None)], vec![SetAside]),
+            (AddedAt(7), vec![(future(NEW), None)], vec![Remove]),
+            (AddedAt(7), vec![(full(0), None)], vec![Leave]),
+            (
+                AddedAt(7),
+                vec![(moved(NEW), None), (full(NEW), Some(7))],
+                vec![SetAside, Open],
+            ),
+            (
+                AddedAt(7),
+                vec![(full(NEW), Some(7)), (future(NEW), Some(7))],
+                vec![Open, Move],
+            ),
+            (
+                AddedAtUnknownEpoch,
+                vec![(full(NEW), None), (future(NEW), None)],
+                vec![SetAside, Remove],
+            ),
+            (AddedAtUnknownEpoch, vec![(empty(NEW), None)], vec![Open]),
+        ];
+        for (membership, found, expected) in cases {
+            let (outcome, actions) = claim_assigned(&found, Some(topic(NEW)), membership);
+            assert_eq!(actions, expected, "{membership:?} {found:?}");
+            let keeps = expected.contains(&Open) || expected.contains(&Leave);
+            assert_eq!(outcome == Outcome::Create, !keeps, "{found:?}");
         }
     }
 

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use strandline_types::Offset;
 
+use super::handle::Partition;
+
 /// The part of a log that a round cleans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
@@ -52,5 +54,12 @@ impl CleanedOffsets {
         self.whole.fetch_min(log_end_offset, Ordering::AcqRel);
         self.behind_copies
             .fetch_min(log_end_offset, Ordering::AcqRel);
+    }
+}
+
+impl Partition {
+    /// Whether compaction may have removed records from this log or from another replica's.
+    pub fn is_or_was_compacted(&self) -> bool {
+        self.config().cleanup_policy.compact || self.cleaned.get(Reach::BehindCopies).is_some()
     }
 }

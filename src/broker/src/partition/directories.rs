@@ -1,6 +1,6 @@
 //! Partition directories: found at start, claimed by the first image, chosen for new replicas, set aside.
 //!
-//! Crash consistency: [`claim`] decides for all directories of a name before any of them is opened. Renames come first and
+//! Crash consistency: [`claim_assigned`] decides for all directories of a name before any of them is opened. Renames come first and
 //! are durable before anything is created or opened; a crash between two of them leaves a state from which the next start
 //! decides the same again. A directory whose rename failed keeps its name, and no other is created under it.
 
@@ -10,10 +10,14 @@ use std::sync::atomic::Ordering;
 
 use strandline_log::{LogDir, PartitionDirectory};
 use strandline_metadata::ClusterImage;
-use strandline_replication::directories::{Action, FoundDirectory, Outcome, Stage, claim};
+use strandline_metadata::config::{BrokerConfig, TopicConfig};
+use strandline_replication::directories::{
+    Action, FoundDirectory, Membership, Outcome, Stage, claim_assigned,
+};
 use strandline_types::{BrokerId, TopicId, TopicIdPartition, TopicPartition};
 
 use super::failed::FailedReplica;
+use super::membership::membership;
 use super::table::PartitionManager;
 use crate::clock::now_ms;
 
@@ -65,21 +69,23 @@ fn set_aside(found: &Located) -> std::io::Result<()> {
         Ok(id) => id.to_string(),
         Err(reason) => reason.clone(),
     };
-    tracing::warn!(path = %path.display(), topic_id = belongs_to, "no replica here has this directory; it is set aside");
+    tracing::warn!(path = %path.display(), topic_id = belongs_to, "no replica here has this directory, or it may be from an earlier assignment; it is set aside");
     Ok(())
 }
 
 impl PartitionManager {
     /// Decides over every directory that was found at start, and renames those that are not to be opened. Only the first
     /// image finds any. Blocks.
-    pub(super) fn claim_found(&self, image: &ClusterImage) {
+    pub(super) fn claim_found(&self, image: &ClusterImage, broker: &BrokerConfig) {
         let unclaimed = std::mem::take(&mut *self.unclaimed.lock().expect("no holder panics"));
         if unclaimed.is_empty() {
             return;
         }
         let mut moved = Vec::new();
         for (tp, located) in unclaimed {
-            moved.extend(self.claim_name(&tp, &located, wanted_id(image, &tp, self.node_id)));
+            let wanted = wanted_id(image, &tp, self.node_id);
+            let membership = self.membership_at_start(&tp, image, broker);
+            moved.extend(self.claim_name(&tp, &located, wanted, membership));
         }
         if let Err(error) = self.sync_names() {
             tracing::error!(%error, "renames of partition directories may not be durable");
@@ -93,15 +99,37 @@ impl PartitionManager {
         }
     }
 
+    fn membership_at_start(
+        &self,
+        tp: &TopicPartition,
+        image: &ClusterImage,
+        broker: &BrokerConfig,
+    ) -> Membership {
+        let topic = image.topic(&tp.topic);
+        let Some(state) = topic.and_then(|topic| topic.partitions.get(&tp.partition)) else {
+            return Membership::Established;
+        };
+        membership(self.node_id, state, || {
+            let config = TopicConfig::resolve(image.topic_configs(&tp.topic), broker);
+            let was_compacted = self.checkpoints.iter().any(|c| c.cleaned.contains_key(tp));
+            config.cleanup_policy.compact || was_compacted
+        })
+    }
+
     /// Claims the directories of one name; returns those of finished moves.
     fn claim_name(
         &self,
         tp: &TopicPartition,
         located: &[Located],
         wanted: Option<TopicId>,
+        membership: Membership,
     ) -> Vec<PathBuf> {
-        let facts: Vec<_> = located.iter().map(Located::facts).collect();
-        let (outcome, actions) = claim(&facts, wanted);
+        let facts = located.iter().map(|found| {
+            let is_needed = matches!(membership, Membership::AddedAt(_));
+            let assignment_epoch = is_needed.then(|| found.directory.assignment_epoch());
+            (found.facts(), assignment_epoch.flatten())
+        });
+        let (outcome, actions) = claim_assigned(&facts.collect::<Vec<_>>(), wanted, membership);
         let id = wanted.map(|topic_id| TopicIdPartition {
             topic_id,
             partition: tp.partition,

@@ -1,7 +1,8 @@
 //! Replicas that failed to open. Such a replica stays offline until the next start: if it were opened again with other
 //! offsets, its log could be truncated below acknowledged records. Its directory and its checkpoints stay as they are.
 //!
-//! A new replica that found no space or no descriptor has no log to lose. Its creation is postponed, and tried with each image.
+//! A new replica has no log to lose. If it found no space or no file descriptor, or its log directory failed, its creation is
+//! postponed, and tried again with each image.
 
 use std::collections::HashSet;
 use std::path::PathBuf;

@@ -16,6 +16,7 @@ mod health;
 mod housekeeping;
 mod leadership;
 mod log_dirs;
+mod membership;
 mod opening;
 mod owned;
 mod owner;
@@ -29,6 +30,10 @@ mod table;
 mod takeover;
 mod watch;
 
+#[cfg(test)]
+mod creation_tests;
+#[cfg(test)]
+mod reassignment_tests;
 #[cfg(test)]
 mod table_tests;
 

@@ -1,11 +1,13 @@
 //! Opening logs: where a partition's log lies, from which offsets it opens, and the threads that open many.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use rustix::io::Errno;
 use strandline_log::{
-    LogConfig, LogError, OffsetCheckpoint, OpenOptions, PartitionLog, Segment, flush_segments,
+    LogConfig, LogDir, LogError, OffsetCheckpoint, OpenOptions, PartitionLog, Segment,
+    flush_segments,
 };
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
@@ -26,7 +28,10 @@ pub(super) struct ToOpen {
     pub state: Arc<PartitionImage>,
     pub config: TopicConfig,
     pub log_dir: usize,
+    /// `None` until the directory of a new replica is created.
     pub path: Option<PathBuf>,
+    /// No directory of the replica was found.
+    pub is_new: bool,
     pub options: OpenOptions,
     /// Up to where the log cleaner has come.
     pub cleaned_offset: Option<Offset>,
@@ -129,6 +134,7 @@ impl PartitionManager {
             config,
             log_dir,
             path,
+            is_new: !known,
             options,
         })
     }
@@ -195,15 +201,14 @@ impl PartitionManager {
     }
 
     fn open_blocking(&self, to_open: Vec<ToOpen>, threads_per_directory: usize) -> Vec<Opened> {
-        let new = to_open.iter().filter(|wanted| wanted.path.is_none());
+        let new = to_open.iter().filter(|wanted| wanted.is_new);
         let new: Vec<_> = new.map(|wanted| wanted.topic_partition.clone()).collect();
         let mut by_directory: Vec<Vec<ToOpen>> = Vec::new();
         by_directory.resize_with(self.log_dirs.dirs.len(), Vec::new);
         let forgotten = self.forget_checkpoints(&new);
         for wanted in to_open {
-            let is_new = wanted.path.is_none();
             match &forgotten {
-                Err(error) if is_new => self.fail_to_create(&wanted, error),
+                Err(error) if wanted.is_new => self.fail_to_create(&wanted, error),
                 _ => by_directory[wanted.log_dir].push(wanted),
             }
         }
@@ -225,33 +230,20 @@ impl PartitionManager {
                 .flat_map(|t| t.join().expect("opening logs does not panic"))
                 .collect()
         });
-        let health = &self.log_dirs.health;
         for (index, dir) in self.log_dirs.dirs.iter().enumerate() {
-            let here = || opened.iter().filter(|o| o.wanted.log_dir == index);
-            let segments: Vec<Arc<Segment>> = here().flat_map(|o| o.log.to_flush().0).collect();
-            let created = here().any(|o| new.contains(&o.wanted.topic_partition));
-            let flushed = flush_segments(&dir.path, &segments)
-                .and_then(|()| {
-                    if !created {
-                        return Ok(());
-                    }
-                    dir.sync().map_err(|source| LogError::Io {
-                        path: dir.path.clone(),
-                        source,
-                    })
-                })
-                .map_err(|error| {
-                    health.flush_failed(index, &error);
-                    error.to_string()
-                });
-            if let Err(error) = flushed {
-                let (failed, others) = opened
-                    .into_iter()
-                    .partition(|o: &Opened| o.wanted.log_dir == index);
-                opened = others;
-                for one in &failed {
-                    self.fail_to_open(&one.wanted, &error);
-                }
+            let here = opened.iter().filter(|o| o.wanted.log_dir == index);
+            let Err(error) = flush_opened(dir, &here.collect::<Vec<_>>()) else {
+                continue;
+            };
+            // Without a file descriptor, no flush was attempted, so the kernel has dropped no page.
+            if !is_out_of_descriptors(&error) {
+                self.log_dirs.health.flush_failed(index, &error);
+            }
+            let failed = opened.extract_if(.., |o| o.wanted.log_dir == index);
+            // Closes the logs first: the removal of a directory needs a file descriptor.
+            let failed: Vec<ToOpen> = failed.map(|o| o.wanted).collect();
+            for wanted in &failed {
+                self.fail_with(wanted, &error);
             }
         }
         for opened in &mut opened {
@@ -262,27 +254,42 @@ impl PartitionManager {
     }
 
     fn open_one(&self, mut wanted: ToOpen) -> Option<Opened> {
-        let is_new = wanted.path.is_none();
         let error = match self.try_open(&mut wanted) {
             Ok(log) => return Some(Opened { wanted, log }),
             Err(error) => error,
         };
         self.log_dirs.health.report(&error);
-        match &error {
-            LogError::Io { source, .. } if is_new => self.fail_to_create(&wanted, source),
-            _ => self.fail_to_open(&wanted, &error),
-        }
+        self.fail_with(&wanted, &error);
         None
     }
 
-    /// Postpones a new replica after a shortage, unless its directory stays in the way of the next attempt.
+    fn fail_with(&self, wanted: &ToOpen, error: &LogError) {
+        match error {
+            LogError::Io { source, .. } if wanted.is_new => self.fail_to_create(wanted, source),
+            _ => self.fail_to_open(wanted, error),
+        }
+    }
+
+    /// Postpones a new replica where a later attempt may succeed: after a shortage, or in another log directory.
     fn fail_to_create(&self, wanted: &ToOpen, error: &std::io::Error) {
-        let is_removed = |path| std::fs::remove_dir_all(path).is_ok();
-        if !(is_shortage(error) && wanted.path.as_ref().is_none_or(is_removed)) {
+        let is_gone = wanted.path.as_ref().is_none_or(|path| self.discard(path));
+        // A directory that stays on a failed disk has no records, so the next start sets it aside.
+        let may_succeed = if self.log_dirs.is_failed(wanted.log_dir) {
+            self.log_dirs.usable().next().is_some()
+        } else {
+            is_shortage(error) && is_gone
+        };
+        if !may_succeed {
             self.fail_to_open(wanted, error);
         } else if self.postponed().insert(wanted.id()) {
             tracing::error!(partition = %wanted.topic_partition, %error, "the replica cannot be created; it is offline until it can");
         }
+    }
+
+    /// Frees the name of a new replica's directory. A removal needs a file descriptor, and a rename may need space.
+    fn discard(&self, path: &Path) -> bool {
+        let retire = || LogDir::retire(path).map(|retired| self.removals.push(retired));
+        std::fs::remove_dir_all(path).is_ok() || retire().is_ok()
     }
 
     fn fail_to_open(&self, wanted: &ToOpen, error: &dyn std::fmt::Display) {
@@ -300,10 +307,11 @@ impl PartitionManager {
 
     fn try_open(&self, wanted: &mut ToOpen) -> Result<PartitionLog, LogError> {
         let dir = &self.log_dirs.dirs[wanted.log_dir];
+        let assignment_epoch = wanted.state.assignment_epoch(self.node_id);
         let path = match &wanted.path {
             Some(path) => path.clone(),
             None => dir
-                .create_partition(&wanted.topic_partition, wanted.topic_id)
+                .create_replica(&wanted.topic_partition, wanted.topic_id, assignment_epoch)
                 .map_err(|source| LogError::Io {
                     path: dir.partition_path(&wanted.topic_partition),
                     source,
@@ -316,6 +324,29 @@ impl PartitionManager {
             wanted.options.clone(),
         )
     }
+}
+
+/// Flushes the logs that were opened in a log directory, and the directories of new replicas.
+fn flush_opened(dir: &LogDir, opened: &[&Opened]) -> Result<(), LogError> {
+    let segments: Vec<Arc<Segment>> = opened.iter().flat_map(|o| o.log.to_flush().0).collect();
+    flush_segments(&dir.path, &segments)?;
+    if !opened.iter().any(|o| o.wanted.is_new) {
+        return Ok(());
+    }
+    dir.sync().map_err(|source| LogError::Io {
+        path: dir.path.clone(),
+        source,
+    })
+}
+
+fn is_out_of_descriptors(error: &LogError) -> bool {
+    let LogError::Io { source, .. } = error else {
+        return false;
+    };
+    matches!(
+        Errno::from_io_error(source),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
 }
 
 pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {

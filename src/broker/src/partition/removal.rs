@@ -9,13 +9,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use strandline_log::LogDir;
 use tokio::sync::oneshot;
 
 use super::handle::Partition;
+use super::health::is_shortage;
 use super::shard::ShardMessage;
 use super::table::PartitionManager;
+use crate::clock::now_ms;
+
+/// Between attempts to unlink a directory while the process has no file descriptor left.
+const SHORTAGE_RETRY: Duration = Duration::from_millis(100);
+/// After so many attempts, a directory stays until the next start.
+const SHORTAGE_ATTEMPTS: usize = 600;
+
+/// The fate of the directory of a partition that is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disposal {
+    /// The controller has committed the removal of the replica.
+    Delete,
+    /// The replica may have been removed and added again.
+    SetAside,
+}
 
 /// Directories that wait to be unlinked: at most one for each partition that was here.
 pub(super) struct Removals {
@@ -59,7 +76,15 @@ impl Removals {
 
 fn run(queue: &Receiver<PathBuf>, stopped: &AtomicBool) {
     while let Ok(path) = queue.recv() {
-        if let Err(error) = unlink(&path, stopped) {
+        let mut unlinked = unlink(&path, stopped);
+        for _ in 0..SHORTAGE_ATTEMPTS {
+            if !unlinked.as_ref().is_err_and(is_shortage) || stopped.load(Ordering::Acquire) {
+                break;
+            }
+            std::thread::sleep(SHORTAGE_RETRY);
+            unlinked = unlink(&path, stopped);
+        }
+        if let Err(error) = unlinked {
             tracing::warn!(path = %path.display(), %error, "the directory of a removed replica stays until the next start");
         }
     }
@@ -84,9 +109,9 @@ fn unlink(directory: &Path, stopped: &AtomicBool) -> std::io::Result<()> {
 impl PartitionManager {
     /// Closes partitions and takes their directories out of use. When this returns, their names are free; where a rename
     /// failed, the name stays taken, and no other directory is created under it.
-    pub(super) async fn close_all(self: &Arc<Self>, gone: Vec<Arc<Partition>>) {
+    pub(super) async fn close_all(self: &Arc<Self>, gone: Vec<(Arc<Partition>, Disposal)>) {
         let mut closed = Vec::new();
-        for partition in gone {
+        for (partition, disposal) in gone {
             let owner = self.shards.owner_of(partition.key());
             let (reply, path) = oneshot::channel();
             let key = partition.key();
@@ -95,7 +120,7 @@ impl PartitionManager {
             if sent.is_ok()
                 && let Ok(path) = path.await
             {
-                closed.push((partition, path));
+                closed.push((partition, path, disposal));
             }
         }
         if closed.is_empty() {
@@ -108,19 +133,22 @@ impl PartitionManager {
         }
     }
 
-    fn retire_all(&self, closed: Vec<(Arc<Partition>, PathBuf)>) {
+    fn retire_all(&self, closed: Vec<(Arc<Partition>, PathBuf, Disposal)>) {
         let mut retired = Vec::new();
-        for (partition, path) in closed {
+        for (partition, path, disposal) in closed {
             partition.close_lineage();
             if partition.is_on_failed_directory() {
                 // The next start finds that nobody wants it.
                 continue;
             }
-            match LogDir::retire(&path) {
-                Ok(path) => retired.push(path),
-                Err(error) => {
-                    tracing::error!(path = %path.display(), %error, "the directory of a removed replica could not be renamed");
-                }
+            let renamed = match disposal {
+                Disposal::Delete => LogDir::retire(&path).map(|path| retired.push(path)),
+                Disposal::SetAside => LogDir::quarantine(&path, now_ms()).map(|aside| {
+                    tracing::warn!(path = %aside.display(), "the replica may have been removed and added again; its directory is set aside");
+                }),
+            };
+            if let Err(error) = renamed {
+                tracing::error!(path = %path.display(), %error, "the directory of a removed replica could not be renamed");
             }
         }
         if let Err(error) = self.sync_names() {

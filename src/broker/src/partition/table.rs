@@ -27,8 +27,9 @@ use super::handle::Partition;
 use super::housekeeping::Look;
 use super::leadership::{Assignment, IsrRequest};
 use super::log_dirs::LogDirs;
+use super::membership::disposal;
 use super::opening::log_config;
-use super::removal::Removals;
+use super::removal::{Disposal, Removals};
 use super::shard::ShardPool;
 
 /// The partitions that live here.
@@ -164,14 +165,16 @@ impl PartitionManager {
         let mut table = Table::clone(&old_table);
         let gone = self.gone(&old_table, old.map(|old| &**old), &image);
         if !gone.is_empty() {
-            for partition in &gone {
+            for (partition, _) in &gone {
                 table.remove(&partition.topic_partition);
+                // A replica that was added again is created below, whatever `offline_replicas` said of its old log.
+                self.postponed().insert(partition.id());
             }
             self.table.store(Arc::new(table.clone()));
             // A topic of the same name may be opened below: nothing of the old one may have its name by then.
             self.close_all(gone).await;
         }
-        self.free_names(&image).await;
+        self.free_names(&image, &broker).await;
         let incomplete: HashSet<_> = self.postponed().iter().map(|id| id.topic_id).collect();
         let mut to_open = Vec::new();
         let mut to_assign = Vec::new();
@@ -234,10 +237,10 @@ impl PartitionManager {
     }
 
     /// Renames directories that the image does not want: those found at start, and those of failed replicas.
-    async fn free_names(self: &Arc<Self>, image: &Arc<ClusterImage>) {
-        let (manager, image) = (self.clone(), image.clone());
+    async fn free_names(self: &Arc<Self>, image: &Arc<ClusterImage>, broker: &BrokerConfig) {
+        let (manager, image, broker) = (self.clone(), image.clone(), broker.clone());
         let renaming = tokio::task::spawn_blocking(move || {
-            manager.claim_found(&image);
+            manager.claim_found(&image, &broker);
             manager.release_failed(&image);
         });
         if let Err(error) = renaming.await {
@@ -245,16 +248,18 @@ impl PartitionManager {
         }
     }
 
-    /// Partitions that this broker has no replica of any more, because the metadata says so.
+    /// Partitions whose replica on this broker the metadata has removed, also where it has added the replica again.
     fn gone(
         &self,
         table: &Table,
         old: Option<&ClusterImage>,
         image: &ClusterImage,
-    ) -> Vec<Arc<Partition>> {
-        let stays = |p: &&Arc<Partition>| {
-            let state = image.partition(p.id());
-            state.is_some_and(|s| s.replicas.contains(&self.node_id))
+    ) -> Vec<(Arc<Partition>, Disposal)> {
+        let with_disposal = |p: &Arc<Partition>| {
+            let before = old.and_then(|old| old.partition(p.id())).map(Arc::as_ref);
+            let now = image.partition(p.id()).map(Arc::as_ref);
+            let disposal = disposal(self.node_id, before, now, || p.is_or_was_compacted())?;
+            Some((p.clone(), disposal))
         };
         let changed = table.topics().filter(|(name, _)| {
             let was = old.and_then(|old| old.topic(name));
@@ -262,7 +267,7 @@ impl PartitionManager {
             !was.zip(is).is_some_and(|(was, is)| Arc::ptr_eq(was, is))
         });
         let partitions = changed.flat_map(|(_, partitions)| partitions.values());
-        partitions.filter(|p| !stays(p)).cloned().collect()
+        partitions.filter_map(with_disposal).collect()
     }
 
     /// The role that the metadata assigns to this broker's replica.

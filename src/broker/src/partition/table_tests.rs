@@ -19,20 +19,20 @@ use super::log_dirs::{LogDirs, SetApart};
 use super::owner::Owner;
 use super::table::PartitionManager;
 
-const NODE: BrokerId = BrokerId(1);
+pub(super) const NODE: BrokerId = BrokerId(1);
 
 /// A broker's partitions over directories of their own.
-struct Node {
-    parent: tempfile::TempDir,
-    manager: Arc<PartitionManager>,
-    image: ClusterImage,
+pub(super) struct Node {
+    pub parent: tempfile::TempDir,
+    pub manager: Arc<PartitionManager>,
+    pub image: ClusterImage,
 }
 
-fn id(number: u128) -> TopicId {
+pub(super) fn id(number: u128) -> TopicId {
     TopicId(Uuid::from_u128(number))
 }
 
-fn state() -> PartitionImage {
+pub(super) fn state() -> PartitionImage {
     PartitionImage {
         replicas: vec![NODE],
         isr: vec![NODE],
@@ -42,7 +42,7 @@ fn state() -> PartitionImage {
     }
 }
 
-fn paths(parent: &Path) -> [PathBuf; 2] {
+pub(super) fn paths(parent: &Path) -> [PathBuf; 2] {
     [parent.join("a"), parent.join("b")]
 }
 
@@ -60,7 +60,7 @@ fn start(parent: &Path) -> Arc<PartitionManager> {
 }
 
 impl Node {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let parent = tempfile::tempdir().unwrap();
         let manager = start(parent.path());
         Self {
@@ -71,7 +71,7 @@ impl Node {
     }
 
     /// Changes the image by all records at once.
-    async fn apply(&mut self, records: Vec<MetadataRecord>) {
+    pub async fn apply(&mut self, records: Vec<MetadataRecord>) {
         for record in records {
             self.image.apply(record);
         }
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// A process that was killed, and the next one.
-    async fn kill_and_start(&mut self, crash: impl FnOnce(&Path)) {
+    pub async fn kill_and_start(&mut self, crash: impl FnOnce(&Path)) {
         let copy = tempfile::tempdir().unwrap();
         copy_tree(self.parent.path(), copy.path());
         self.manager.shutdown().await;
@@ -90,12 +90,12 @@ impl Node {
         self.manager = start(self.parent.path());
     }
 
-    fn get(&self) -> Option<Arc<Partition>> {
+    pub fn get(&self) -> Option<Arc<Partition>> {
         self.manager.get("t", 0)
     }
 
     /// Appends a batch of one record; returns its offset.
-    async fn append(&self, value: &'static str) -> i64 {
+    pub async fn append(&self, value: &'static str) -> i64 {
         self.append_in(LeaderEpoch(1), value).await
     }
 
@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// The bytes of partition 0's first segment, wherever it lies.
-    fn bytes(&self) -> Vec<u8> {
+    pub fn bytes(&self) -> Vec<u8> {
         let files: Vec<_> = paths(self.parent.path())
             .iter()
             .map(|dir| dir.join("t-0").join(format!("{:020}.log", 0)))
@@ -127,14 +127,14 @@ impl Node {
         std::fs::read(&files[0]).unwrap()
     }
 
-    fn home(&self) -> PathBuf {
+    pub fn home(&self) -> PathBuf {
         let all = paths(self.parent.path());
         let mut homes = all.iter().map(|dir| dir.join("t-0"));
         homes.find(|path| path.exists()).expect("a directory")
     }
 
     /// Names in all log directories that begin with the partition's and end with `suffix`.
-    fn names(&self, suffix: &str) -> usize {
+    pub fn names(&self, suffix: &str) -> usize {
         let dirs = paths(self.parent.path());
         let entries = dirs.iter().flat_map(|dir| std::fs::read_dir(dir).unwrap());
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -157,7 +157,7 @@ fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-fn create(number: u128) -> Vec<MetadataRecord> {
+pub(super) fn create(number: u128) -> Vec<MetadataRecord> {
     vec![
         MetadataRecord::Topic {
             id: id(number),
@@ -177,7 +177,7 @@ fn delete_and_create(old: u128, new: u128) -> Vec<MetadataRecord> {
     records
 }
 
-fn contains(bytes: &[u8], text: &str) -> bool {
+pub(super) fn contains(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|w| w == text.as_bytes())
 }
 

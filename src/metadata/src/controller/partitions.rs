@@ -10,6 +10,7 @@ use strandline_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicIdPartition, TopicPartition,
 };
 
+use super::reassignment::forget_finished_assignments;
 use super::{Answer, ControllerContext, Decision, Refusal};
 use crate::config::TopicConfig;
 use crate::image::{BrokerImage, ClusterImage, PartitionImage, TopicImage};
@@ -111,7 +112,10 @@ impl<'a> PartitionChange<'a> {
         self.state.offline_replicas.retain(|r| replicas.contains(r));
         self.keep_eligible();
         self.elect();
-        if self.state.leader != self.before.leader {
+        forget_finished_assignments(&mut self.state);
+        // As in Kafka, a removal begins a leader epoch: the removed replica cannot fetch before it has newer metadata.
+        let stays = |r: &BrokerId| self.state.replicas.contains(r);
+        if self.state.leader != self.before.leader || !self.before.replicas.iter().all(stays) {
             self.state.leader_epoch = LeaderEpoch(self.before.leader_epoch.0 + 1);
         }
         if self.state == *self.before {

@@ -1,5 +1,8 @@
 //! Moving partitions between brokers (KIP-455): new replicas are added, and the old ones go when all the new ones are in
 //! sync.
+//!
+//! From level 3 on, an added replica has an assignment epoch until the reassignment ends. Its broker compares that epoch with
+//! the one in its directory, and so never continues a log from an earlier assignment (ADR 17).
 
 use minicbor::{Decode, Encode};
 use strandline_types::{BrokerId, TopicIdPartition, TopicPartition};
@@ -7,7 +10,8 @@ use strandline_types::{BrokerId, TopicIdPartition, TopicPartition};
 use super::partitions::{PartitionChange, TopicRules, find};
 use super::placement::check_replicas;
 use super::{Answer, ControllerContext, Decision, Refusal};
-use crate::image::ClusterImage;
+use crate::features::{LEVEL_3, STRANDLINE_VERSION};
+use crate::image::{ClusterImage, PartitionImage};
 use crate::record::MetadataRecord;
 
 /// Where a partition is to be; `None` ends the move that is under way and goes back.
@@ -89,6 +93,12 @@ fn reassign(
                 .filter(|r| !target.contains(r))
                 .copied()
                 .collect();
+            if image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 {
+                let epoch = partition.partition_epoch.saturating_add(1);
+                let added = target.iter().filter(|r| !partition.replicas.contains(r));
+                let epochs = state.assignment_epochs.get_or_insert_default();
+                epochs.extend(added.map(|replica| (*replica, epoch)));
+            }
             state.replicas.clone_from(target);
             state.replicas.extend(&state.removing_replicas);
             // Replicas that an earlier move was adding and this one does not want are gone at once.
@@ -98,4 +108,11 @@ fn reassign(
         }
     }
     Ok(change.finish_as_record(topic, tp.partition))
+}
+
+/// Keeps the assignment epochs of the replicas that are still being added.
+pub(super) fn forget_finished_assignments(state: &mut PartitionImage) {
+    let mut epochs = state.assignment_epochs.take().unwrap_or_default();
+    epochs.retain(|(replica, _)| state.adding_replicas.contains(replica));
+    state.assignment_epochs = Some(epochs).filter(|epochs| !epochs.is_empty());
 }

@@ -86,3 +86,39 @@ fn a_reassignment_ends_when_its_targets_are_in_sync_and_can_be_cancelled() {
             .any(|_| true)
     );
 }
+
+#[test]
+fn each_assignment_of_a_replica_has_its_own_epoch_and_a_removal_begins_a_leader_epoch() {
+    let mut cluster = Cluster::new(4);
+    cluster.create("t", &[1, 2], &[]);
+    let epochs = |cluster: &Cluster| {
+        let state = cluster.partition("t");
+        let assigned = [3, 4].map(|id| state.assignment_epoch(BrokerId(id)));
+        (state.leader_epoch.0, assigned)
+    };
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(epochs(&cluster), (0, [Some(1), None]));
+    cluster.reassign("t", Some(&[1, 3, 4])).unwrap();
+    assert_eq!(epochs(&cluster), (0, [Some(1), Some(2)]));
+    cluster.reassign("t", Some(&[1, 4])).unwrap();
+    assert_eq!(epochs(&cluster), (1, [None, Some(2)]));
+    cluster.reassign("t", None).unwrap();
+    assert_eq!(epochs(&cluster), (2, [None, None]));
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(epochs(&cluster), (2, [Some(5), None]));
+    cluster.set_isr(1, "t", &[1, 2, 3]);
+    assert_eq!(epochs(&cluster), (3, [None, None]));
+    assert_eq!(cluster.partition("t").assignment_epochs, None);
+}
+
+#[test]
+fn a_reassignment_below_level_3_has_no_assignment_epoch() {
+    let mut cluster = Cluster::new(3);
+    cluster.image.apply(MetadataRecord::FeatureLevel {
+        name: crate::features::STRANDLINE_VERSION.into(),
+        level: 2,
+    });
+    cluster.create("t", &[1, 2], &[]);
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(cluster.partition("t").assignment_epochs, None);
+}
