@@ -28,7 +28,10 @@ pub(super) async fn read_keys(
 }
 
 /// The values of each key, in order. Offsets must rise.
-async fn read_histories(client: &mut Client, topic: &str) -> BTreeMap<Bytes, Vec<Option<Bytes>>> {
+pub(super) async fn read_histories(
+    client: &mut Client,
+    topic: &str,
+) -> BTreeMap<Bytes, Vec<Option<Bytes>>> {
     let end = client.list_offset(topic, 0, LATEST).await.unwrap();
     let (mut offset, mut idle) = (0, 0);
     let mut values = BTreeMap::<Bytes, Vec<Option<Bytes>>>::new();
@@ -275,4 +278,25 @@ async fn a_replica_that_was_away_shows_no_history_with_a_gap() {
         let whole: Vec<_> = whole.collect();
         assert!(whole.ends_with(&numbers), "{key:?}: {numbers:?}");
     }
+}
+
+/// Otherwise a power loss could take the newest value of a key after a round has removed the one before.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_flushed_before_they_replace_others() {
+    let mut broker = TestBroker::start(&[OFTEN]).await;
+    let mut client = broker.client().await;
+    let configs = [&EAGER[..], &[("flush.messages", "1000000000")]].concat();
+    client.create_topic("t", 1, &configs).await.unwrap();
+    write(&mut client, "t", 100).await;
+    let checkpoint = |name: &str| {
+        let text = std::fs::read_to_string(broker.path().join("log").join(name)).ok()?;
+        let entry = text.lines().find_map(|line| line.strip_prefix("t 0 "))?;
+        entry.parse::<i64>().ok()
+    };
+    let cleaned = eventually("a round is in the checkpoint", || async {
+        checkpoint("cleaner-offset-checkpoint")
+    });
+    let cleaned = cleaned.await;
+    assert!(checkpoint("recovery-point-offset-checkpoint") >= Some(cleaned));
+    broker.stop().await;
 }

@@ -2,13 +2,16 @@
 
 use strandline_tests::TestCluster;
 
+use super::cluster::set_configs;
 use super::compaction::{EAGER, OFTEN, read_keys, write};
 use super::compaction_settings::{ROUNDS, put, set};
 use super::monitoring::sample;
+use super::replica_life_cycle::lead_with;
 use super::*;
 
-const SHORT_LIVED: [(&str, &str); 4] = [EAGER[0], EAGER[1], EAGER[2], ("delete.retention.ms", "0")];
-static KEY: Bytes = Bytes::from_static(b"deleted");
+pub(super) const SHORT_LIVED: [(&str, &str); 4] =
+    [EAGER[0], EAGER[1], EAGER[2], ("delete.retention.ms", "0")];
+pub(super) static KEY: Bytes = Bytes::from_static(b"deleted");
 
 /// The first round stamps the tombstone, and the second one would remove it.
 async fn expect_tombstone_to_stay(cluster: &TestCluster, leader: i32) {
@@ -21,7 +24,7 @@ async fn expect_tombstone_to_stay(cluster: &TestCluster, leader: i32) {
     assert_eq!(found.get(&KEY), Some(&None));
 }
 
-async fn expect_key_to_go(address: &str) {
+pub(super) async fn expect_key_to_go(address: &str) {
     eventually("the tombstone is gone", || async {
         let mut client = Client::connect(address).await.unwrap();
         write(&mut client, "t", 50).await;
@@ -47,6 +50,50 @@ async fn a_tombstone_waits_for_a_replica_that_is_away_so_its_value_does_not_come
     cluster.stop_all_but(away, "t").await;
     let (mut found, _) = read_keys(&mut cluster.client(away).await, "t").await;
     assert_eq!(found.remove(&KEY).flatten(), None);
+}
+
+/// No round is due by the dirty ratio, on the leader or on the replica that returns.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tombstone_that_waited_for_a_replica_goes_without_new_records() {
+    let mut cluster = TestCluster::start_apart(3, &[OFTEN]).await;
+    let leader = cluster.create_in_sync("t", &SHORT_LIVED).await;
+    let (away, mut client) = (leader % 3 + 1, cluster.client(leader).await);
+    put(&mut client, "t", &KEY, Some("value".into())).await;
+    cluster.stop(away).await;
+    put(&mut client, "t", &KEY, None).await;
+    expect_tombstone_to_stay(&cluster, leader).await;
+    let (mut expected, _) = read_keys(&mut client, "t").await;
+    expected.remove(&KEY);
+    // Without gaps in what it fetches, the replica that returns has no reason of its own to clean.
+    let never_due = [
+        ("min.cleanable.dirty.ratio", "1"),
+        ("cleanup.policy", "delete"),
+    ];
+    set_configs(&mut cluster.connection(leader).await, 2, "t", &never_due).await;
+    cluster.resume(away).await;
+    cluster.wait_until_in_sync("t").await;
+    // A restart forgets which tombstones have expired.
+    cluster.stop(leader).await;
+    cluster.resume(leader).await;
+    cluster.wait_until_in_sync("t").await;
+    set_configs(&mut cluster.connection(leader).await, 2, "t", &[EAGER[0]]).await;
+    let third = away % 3 + 1;
+    for replica in [leader, third, away] {
+        lead_with(&cluster, replica).await;
+        eventually("the tombstone is gone", || async {
+            let (mut found, _) = read_keys(&mut cluster.client(replica).await, "t").await;
+            let value = found.remove(&KEY);
+            assert_eq!(value.clone().flatten(), None, "the value is back");
+            found.retain(|_, value| value.is_some());
+            assert!(
+                found
+                    .iter()
+                    .eq(expected.iter().filter(|(_, v)| v.is_some()))
+            );
+            value.is_none().then_some(())
+        })
+        .await;
+    }
 }
 
 /// A new replica, or the cold tier, could take the value from that replica, and the rest of the log from the next leader.

@@ -50,7 +50,8 @@ pub use checkpoint::{
 };
 pub use compaction::{
     CleanableSegment, Cleaned, CleanedGroup, Cleaner, CleaningPlan, CleaningRound, CompactionRules,
-    Dirtiness, LastBatches, LogToClean, plan_cleaning, plan_cleaning_below,
+    DeleteHorizons, Dirtiness, LastBatches, LogToClean, plan_cleaning, plan_cleaning_below,
+    plan_removal,
 };
 pub use config::LogConfig;
 pub use directory_place::DirectoryPlace;

@@ -11,6 +11,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use strandline_types::LeaderEpoch;
+use strandline_types::acl::AclOperation;
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 use strandline_wire::special_timestamp::{
@@ -22,6 +23,7 @@ use super::Call;
 use super::by_timestamp::{Found, NOTHING, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
+use crate::cleaning::CleaningRequest;
 use crate::partition::{Partition, Reach};
 use crate::tier::last_copied_offset;
 
@@ -45,7 +47,7 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
             let answer =
                 ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
             let found = if asked.timestamp == FIRST_DIRTY && request.replica_id.0 >= 0 {
-                find_first_dirty(call, &topic.name, asked.partition_index)
+                find_first_dirty(call, &topic.name, &asked)
             } else {
                 find_offset(call, &key, &asked, request.isolation_level).await
             };
@@ -74,13 +76,24 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
 }
 
 /// Answers the log cleaner of another replica.
-fn find_first_dirty(call: &Call, topic: &str, index: i32) -> Result<Found, ErrorCode> {
+fn find_first_dirty(
+    call: &Call,
+    topic: &m::TopicName,
+    asked: &ListOffsetsPartition,
+) -> Result<Found, ErrorCode> {
     let partition = call
         .context
         .partitions
-        .get(topic, index)
+        .get(topic, asked.partition_index)
         .filter(|p| !p.is_offline());
     let partition = partition.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    if let Some(request) = CleaningRequest::of(asked)
+        && call
+            .authorize(AclOperation::ClusterAction, &topic_key(topic))
+            .is_ok()
+    {
+        request.receive(&partition);
+    }
     Ok((partition.cleaned.get(Reach::Whole).unwrap_or(0), -1, -1))
 }
 

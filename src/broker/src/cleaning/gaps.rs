@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::round::{Outcome, clean, pace};
-use super::{Due, cleanable, rules};
+use super::{Due, cleanable, confirm_metadata, rules};
 use crate::clock::now_ms;
 use crate::context::BrokerContext;
 use crate::partition::Partition;
@@ -55,6 +55,9 @@ pub(super) async fn close_gaps(
     stop: CancellationToken,
 ) {
     while partition.gaps.are_open() && partition.moving().is_none() {
+        if !partition.config().cleanup_policy.compact {
+            return partition.gaps.close();
+        }
         let sealing = partition.run(|owned| owned.change_log(PartitionLog::seal_active));
         let Ok(Ok(())) = sealing.await else {
             return;
@@ -74,6 +77,9 @@ pub(super) async fn close_gaps(
             // With an error, the partition has gone, or its owner hears of the error when it reads the log itself.
             Ok(Ok(Step::HasNone) | Err(_)) | Err(_) => return partition.gaps.close(),
         };
+        if stop.run_until_cancelled(confirm_metadata(context)).await != Some(true) {
+            return;
+        }
         let cleaner = Cleaner::new(memory_bytes);
         let stop = stop.clone();
         match clean(context, due, cleaner, stop).await {
@@ -112,6 +118,7 @@ fn look(
             rules,
             plan,
             reach,
+            expired_offset: None,
         })
     }))
 }

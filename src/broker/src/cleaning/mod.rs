@@ -2,8 +2,11 @@
 //!
 //! Every replica compacts its own log; `strandline_log::Cleaner` has the work on one of them. The dirtiest log comes first. A log that
 //! cannot be cleaned is left alone for a while, and says why. Segments with a copy in the cold tier stay as they are. Read next: `replicated.rs` (when a tombstone may go),
-//! `gaps.rs` (replicas that were away).
+//! `gaps.rs` (replicas that were away), `expired.rs` (tombstones of an idle log).
+//!
+//! A round removes records, so it relies only on settings and replicas that the controller has confirmed after the round was planned.
 
+mod expired;
 mod gaps;
 mod replicated;
 mod round;
@@ -15,10 +18,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
-use strandline_log::{Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning};
+use strandline_log::{
+    Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning, plan_cleaning_below,
+    plan_removal,
+};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::TopicConfig;
-use strandline_types::Offset;
+use strandline_metadata::controller::Command;
+use strandline_types::{Offset, TimestampMs};
 use tokio_util::sync::CancellationToken;
 
 use crate::background_threads::BackgroundThreads;
@@ -27,12 +34,16 @@ use crate::context::BrokerContext;
 use crate::partition::{Partition, Reach};
 use crate::throttle::Throttle;
 use crate::tier::last_copied_offset;
+pub use expired::CleaningRequest;
+use expired::{find_horizons, requested_offset};
 use gaps::{Waiting, close_gaps};
-use replicated::set_removal_limits;
+use replicated::{drop_limits_of_changed_replicas, set_removal_limits};
 use round::{Outcome, clean};
 
 /// A log whose cleaning failed is tried again after this time.
 const LEFT_ALONE: Duration = Duration::from_secs(300);
+/// Without the controller's response within this time, no log is cleaned.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The smallest map of keys that is worth a round.
 const LEAST_MEMORY: usize = 1 << 16;
 
@@ -159,7 +170,7 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
             let mut due = due.into_iter();
             let next = || {
                 let waiting = cleaning.waiting.next().map(Work::CloseGaps);
-                waiting.or_else(|| due.next().map(Work::Clean))
+                waiting.or_else(|| due.next())
             };
             let rounds = futures::stream::iter(std::iter::from_fn(next)).map(|work| {
                 let (context, stop) = (context.clone(), stop.clone());
@@ -167,6 +178,10 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
                     match work {
                         Work::CloseGaps(partition) => {
                             close_gaps(&context, partition, memory, stop).await;
+                            false
+                        }
+                        Work::FindHorizons(partition) => {
+                            find_horizons(&context, partition, stop).await;
                             false
                         }
                         Work::Clean(due) => {
@@ -203,6 +218,7 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
 enum Work {
     CloseGaps(Arc<Partition>),
     Clean(Due),
+    FindHorizons(Arc<Partition>),
 }
 
 /// A round that is due.
@@ -212,38 +228,38 @@ struct Due {
     plan: CleaningPlan,
     /// The plan begins where rounds of this reach have ended.
     reach: Reach,
+    /// The first expired batch, where the round has no other purpose than its removal.
+    expired_offset: Option<Offset>,
 }
 
-/// The logs that must be cleaned, the dirtiest first.
-async fn due(context: &BrokerContext) -> Vec<Due> {
+/// The work that is due, the dirtiest log first.
+async fn due(context: &BrokerContext) -> Vec<Work> {
     let partitions = context.partitions.all().into_iter();
-    let compacted: Vec<_> = partitions
+    let partitions = partitions
         .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
         // Until log and cold tier are one log, it is unknown which segments are copied.
-        .filter(|p| !p.is_taking_over())
-        .collect();
+        .filter(|p| !p.is_taking_over());
+    let mut compacted = Vec::new();
+    for partition in partitions {
+        if !context.cleaning.is_left_alone(&partition) {
+            let requested = requested_offset(&partition).await;
+            compacted.push((partition, requested));
+        }
+    }
     let image = context.quorum.image();
     let threads = context.cleaning.threads.handle();
     let looking = threads.spawn_blocking(move || {
         let now = now_ms();
-        let due = compacted.into_iter().filter_map(|partition| {
-            let rules = rules(&partition.config());
-            let (reach, copied_end) = cleanable(&image, &partition);
-            // A log that cannot be read says so to its readers.
-            let view = partition.view().behind_copies(copied_end).ok()?;
-            let log = view.to_clean(partition.cleaned.get(reach), &rules).ok()?;
-            let plan = plan_cleaning(&log, &rules, now)?;
-            Some(Due {
-                partition,
-                rules,
-                plan,
-                reach,
-            })
-        });
-        due.collect::<Vec<Due>>()
+        let plan = |(partition, requested)| plan_work(&image, partition, requested, now);
+        compacted.into_iter().filter_map(plan).collect::<Vec<_>>()
     });
-    let mut due = looking.await.unwrap_or_default();
-    due.retain(|one| !context.cleaning.is_left_alone(&one.partition));
+    let (mut due, mut scans) = (Vec::new(), Vec::new());
+    for work in looking.await.unwrap_or_default() {
+        match work {
+            Work::Clean(one) => due.push(one),
+            scan => scans.push(scan),
+        }
+    }
     due.sort_by(|a, b| b.plan.dirty_ratio.total_cmp(&a.plan.dirty_ratio));
     let most = due.first().map_or(0.0, |one| one.plan.dirty_ratio);
     let percent = (most * 100.0) as usize;
@@ -251,8 +267,65 @@ async fn due(context: &BrokerContext) -> Vec<Due> {
         .cleaning
         .most_dirty
         .store(percent, Ordering::Relaxed);
-    set_removal_limits(context, &mut due).await;
-    due
+    let asked = context.quorum.image();
+    set_removal_limits(context, &asked, &mut due).await;
+    due.retain(|one| one.expired_offset < Some(one.plan.removal_limit));
+    if due.is_empty() || !confirm_metadata(context).await {
+        return scans;
+    }
+    drop_limits_of_changed_replicas(&asked, &context.quorum.image(), &mut due);
+    due.into_iter().map(Work::Clean).chain(scans).collect()
+}
+
+/// The work on one log, of which another replica may have `requested` that it be clean below an offset. Reads files.
+fn plan_work(
+    image: &ClusterImage,
+    partition: Arc<Partition>,
+    requested: Option<Offset>,
+    now: TimestampMs,
+) -> Option<Work> {
+    let rules = rules(&partition.config());
+    let (reach, copied_end) = cleanable(image, &partition);
+    let cleaned = partition.cleaned.get(reach);
+    // A log that cannot be read says so to its readers.
+    let view = partition.view().behind_copies(copied_end).ok()?;
+    let log = view.to_clean(cleaned, &rules).ok()?;
+    let plan = plan_cleaning(&log, &rules, now);
+    let plan = plan.or_else(|| plan_cleaning_below(&log, &rules, requested?, now));
+    let (plan, expired_offset) = if let Some(plan) = plan {
+        (plan, None)
+    } else {
+        // No tombstone is removed from a topic with remote segments.
+        let cleaned = cleaned.filter(|_| reach == Reach::Whole)?;
+        let horizons = partition.cleaned.horizons().clone();
+        let Some(horizons) = horizons else {
+            return Some(Work::FindHorizons(partition));
+        };
+        let expired = horizons.first_expired(now).filter(|at| *at < cleaned)?;
+        (plan_removal(&log, &rules, now), Some(expired))
+    };
+    Some(Work::Clean(Due {
+        partition,
+        rules,
+        plan,
+        reach,
+        expired_offset,
+    }))
+}
+
+/// Waits until the partitions reflect all metadata that the controller has now; `false` if it does not respond. A broker that is
+/// cut off from the controller still fetches from leaders, and would compact a topic whose `cleanup.policy` has become `delete`.
+async fn confirm_metadata(context: &BrokerContext) -> bool {
+    // The command commits nothing, and its response names the controller's index.
+    let confirming = context
+        .quorum
+        .submit(Command::AlterReassignments(Vec::new()));
+    let confirmed = tokio::time::timeout(CONFIRMATION_TIMEOUT, confirming).await;
+    if !matches!(confirmed, Ok(Ok(_))) {
+        tracing::debug!("no log is cleaned while the controller does not respond");
+        return false;
+    }
+    context.wait_until_applied().await
 }
 
 /// The part of a log that may be cleaned, and the first offset that has no copy in the cold tier.

@@ -9,11 +9,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use strandline_metadata::ClusterImage;
 use strandline_types::{BrokerId, Offset, TopicPartition};
 use strandline_wire::special_timestamp::FIRST_DIRTY;
 use strandline_wire::{ApiKey, ErrorCode, text};
 
-use super::Due;
+use super::{CleaningRequest, Due};
 use crate::context::BrokerContext;
 use crate::partition::Reach;
 
@@ -21,9 +22,16 @@ const API: (ApiKey, i16) = (ApiKey::ListOffsets, 8);
 /// Without an answer, the rounds go on and keep all tombstones.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A partition of a request, and whether its replica should clean further.
+type Asked = (TopicPartition, Option<CleaningRequest>);
+
 /// Sets the `removal_limit` of each plan, with one request to each broker that has another replica.
-pub(super) async fn set_removal_limits(context: &BrokerContext, due: &mut [Due]) {
-    let (image, own) = (context.quorum.image(), BrokerId(context.node_id()));
+pub(super) async fn set_removal_limits(
+    context: &BrokerContext,
+    image: &ClusterImage,
+    due: &mut [Due],
+) {
+    let own = BrokerId(context.node_id());
     let others = |one: &Due| {
         let replicas = image
             .partition(one.partition.id())
@@ -31,7 +39,7 @@ pub(super) async fn set_removal_limits(context: &BrokerContext, due: &mut [Due])
             .flat_map(|state| &state.replicas);
         replicas.copied().filter(|replica| *replica != own)
     };
-    let mut asked = BTreeMap::<BrokerId, Vec<TopicPartition>>::new();
+    let mut asked = BTreeMap::<BrokerId, Vec<Asked>>::new();
     for one in due.iter_mut() {
         one.plan.removal_limit = match one.reach {
             Reach::Whole => one.plan.first_dirty_offset,
@@ -39,11 +47,15 @@ pub(super) async fn set_removal_limits(context: &BrokerContext, due: &mut [Due])
             Reach::BehindCopies => 0,
         };
         if one.plan.removal_limit > 0 {
+            let request = one.expired_offset.map(|expired_offset| CleaningRequest {
+                expired_offset,
+                cleaned_offset: one.plan.first_dirty_offset,
+            });
             for broker in others(one).filter(|broker| image.is_active(*broker)) {
                 asked
                     .entry(broker)
                     .or_default()
-                    .push(one.partition.topic_partition.clone());
+                    .push((one.partition.topic_partition.clone(), request));
             }
         }
     }
@@ -63,16 +75,35 @@ pub(super) async fn set_removal_limits(context: &BrokerContext, due: &mut [Due])
     }
 }
 
+/// Keeps all tombstones of a partition that has got a replica since the image whose replicas were `asked`: the new one may have
+/// copied a value from a leader that has cleaned only afterwards.
+pub(super) fn drop_limits_of_changed_replicas(
+    asked: &ClusterImage,
+    now: &ClusterImage,
+    due: &mut [Due],
+) {
+    for one in due {
+        let states = [asked, now].map(|image| image.partition(one.partition.id()));
+        let [asked, now] = states.map(|s| s.map(|s| (&s.replicas, &s.assignment_epochs)));
+        if asked != now {
+            one.plan.removal_limit = 0;
+        }
+    }
+}
+
 /// Where the dirty parts of a broker's replicas begin, as far as the broker answers.
 async fn first_dirty_offsets(
     context: &BrokerContext,
     broker: BrokerId,
-    partitions: Vec<TopicPartition>,
+    partitions: Vec<Asked>,
 ) -> HashMap<TopicPartition, Offset> {
-    let topics = partitions.into_iter().map(|name| {
-        let partition = ListOffsetsPartition::default()
+    let topics = partitions.into_iter().map(|(name, request)| {
+        let mut partition = ListOffsetsPartition::default()
             .with_partition_index(name.partition)
             .with_timestamp(FIRST_DIRTY);
+        if let Some(request) = request {
+            request.add_to(&mut partition);
+        }
         ListOffsetsTopic::default()
             .with_name(m::TopicName(text(name.topic.to_string())))
             .with_partitions(vec![partition])

@@ -18,6 +18,10 @@ use crate::partition::{Partition, PartitionError, Reach};
 /// A throttled round looks at the stop so often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(100);
 
+/// A round waits so long for the flush of its log, and looks so often.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+const FLUSH_POLL: Duration = Duration::from_millis(5);
+
 /// How a round ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -42,7 +46,13 @@ pub(super) async fn clean(
         rules,
         plan,
         reach,
+        ..
     } = due;
+    // The plan may have waited for other rounds.
+    let config = partition.config();
+    if !config.cleanup_policy.compact || super::rules(&config) != rules {
+        return Outcome::NotNow;
+    }
     let Some(_claim) = context.cleaning.claim(&partition) else {
         return Outcome::NotNow;
     };
@@ -56,12 +66,17 @@ pub(super) async fn clean(
     }
     // Producers and records of one moment: the last batch of each producer stays.
     let taken = partition.run(|owned| {
+        owned.flush_until = owned.log().high_watermark();
         let log = owned.log();
         (log.view(), log.producers().last_batches(), log.cuts())
     });
     let Ok((view, producers, cuts)) = taken.await else {
         return Outcome::NotNow;
     };
+    let flushing = is_flushed(&partition, view.high_watermark);
+    if stop.run_until_cancelled(flushing).await != Some(true) {
+        return Outcome::NotNow;
+    }
     let (broker, replica) = (context.clone(), partition.clone());
     let threads = context.cleaning.threads.handle();
     let working = threads.spawn_blocking(move || {
@@ -88,6 +103,10 @@ pub(super) async fn clean(
         };
         let mut replace = |group| replace(&replica, group);
         let ended = cleaner.clean(&round, &mut pace, &mut replace);
+        if let Ok(Some(_)) = ended {
+            let horizons = (reach == Reach::Whole).then(|| cleaner.delete_horizons().clone());
+            *replica.cleaned.horizons() = horizons;
+        }
         if !has_room {
             // The next round would fill the disk again.
             broker.cleaning.leave_alone(&replica);
@@ -126,6 +145,23 @@ pub(super) async fn clean(
             tracing::error!(partition = %name, %error, "the cleaning of a log has ended");
             Outcome::Failed
         }
+    }
+}
+
+/// Waits for the flush of the records and markers by which a round decides. Where `flush.messages` is above 1, a power loss would
+/// otherwise take the newest value of a key after the round has removed the value before it.
+async fn is_flushed(partition: &Partition, end_offset: Offset) -> bool {
+    let began = Instant::now();
+    loop {
+        let view = partition.view();
+        if view.flushed_offset >= end_offset {
+            return true;
+        }
+        let is_truncated = view.log_end_offset < end_offset;
+        if is_truncated || partition.is_offline() || began.elapsed() > FLUSH_TIMEOUT {
+            return false;
+        }
+        tokio::time::sleep(FLUSH_POLL).await;
     }
 }
 

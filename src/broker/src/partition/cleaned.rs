@@ -4,7 +4,9 @@
 //! counts only while the cold tier lasts. Otherwise a later round would remove a tombstone and leave its value.
 
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use strandline_log::DeleteHorizons;
 use strandline_types::Offset;
 
 use super::handle::Partition;
@@ -22,6 +24,10 @@ pub enum Reach {
 pub struct CleanedOffsets {
     whole: AtomicI64,
     behind_copies: AtomicI64,
+    /// Up to where another replica waits for this one to clean; 0 if none does.
+    requested: AtomicI64,
+    /// Of the whole clean part; `None` until a round or a scan has found them.
+    horizons: Mutex<Option<DeleteHorizons>>,
 }
 
 impl Default for CleanedOffsets {
@@ -29,6 +35,8 @@ impl Default for CleanedOffsets {
         Self {
             whole: AtomicI64::new(-1),
             behind_copies: AtomicI64::new(-1),
+            requested: AtomicI64::new(0),
+            horizons: Mutex::default(),
         }
     }
 }
@@ -47,6 +55,20 @@ impl CleanedOffsets {
         if reach == Reach::Whole {
             self.whole.store(offset, Ordering::Release);
         }
+    }
+
+    pub fn horizons(&self) -> MutexGuard<'_, Option<DeleteHorizons>> {
+        self.horizons.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks the log cleaner for a round up to `offset` at its next look.
+    pub fn request(&self, offset: Offset) {
+        self.requested.fetch_max(offset, Ordering::AcqRel);
+    }
+
+    /// The largest offset that was requested since the last call.
+    pub fn take_request(&self) -> Option<Offset> {
+        Some(self.requested.swap(0, Ordering::AcqRel)).filter(|offset| *offset > 0)
     }
 
     /// Other records take the place of those that were cleaned and truncated.

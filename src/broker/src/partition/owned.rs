@@ -46,6 +46,8 @@ pub struct OwnedPartition {
     /// A flush is under way; the next one is asked for when it ends.
     flushing: bool,
     last_flush: MonotonicMs,
+    /// The log cleaner waits until the records below this offset are flushed.
+    pub flush_until: Offset,
     pub(super) waiting: WaitingAppends,
     pub(super) deletions: WaitingDeletions,
 }
@@ -74,6 +76,7 @@ impl OwnedPartition {
             generation: 0,
             flushing: false,
             last_flush: monotonic(),
+            flush_until: 0,
             waiting: WaitingAppends::default(),
             deletions: WaitingDeletions::default(),
         }
@@ -322,8 +325,9 @@ impl OwnedPartition {
             return self.fail_waiting(&offline());
         }
         let unflushed = self.log.log_end_offset() - self.log.flushed_offset();
-        let overdue =
-            unflushed > 0 && monotonic().ms_since(self.last_flush) >= self.log.config.flush_ms;
+        let overdue = unflushed > 0
+            && (self.log.flushed_offset() < self.flush_until
+                || monotonic().ms_since(self.last_flush) >= self.log.config.flush_ms);
         if self.flushing
             || !(unflushed >= self.log.config.flush_messages && unflushed > 0 || overdue)
         {

@@ -11,6 +11,7 @@ use strandline_types::{Offset, TimestampMs};
 use strandline_wire::batch::{BatchHeader, Compacted, RecordError, Records, emptied};
 
 use super::batches::{Batches, Pace, Stop, corrupt, note_work};
+use super::delete_horizons::DeleteHorizons;
 use super::filter::Filter;
 use super::offset_map::OffsetMap;
 use super::output::{CleanedGroup, GroupWriter};
@@ -53,6 +54,7 @@ pub struct Cleaned {
 #[derive(Debug)]
 pub struct Cleaner {
     map: OffsetMap,
+    horizons: DeleteHorizons,
 }
 
 impl Cleaner {
@@ -60,7 +62,13 @@ impl Cleaner {
     pub fn new(memory_bytes: usize) -> Self {
         Self {
             map: OffsetMap::new(memory_bytes),
+            horizons: DeleteHorizons::default(),
         }
+    }
+
+    /// The tombstones and markers that the last complete round has left for a later one to remove.
+    pub fn delete_horizons(&self) -> &DeleteHorizons {
+        &self.horizons
     }
 
     /// Cleans a log. Blocks: call it on a thread of its own.
@@ -104,7 +112,7 @@ impl Cleaner {
     ) -> Result<Cleaned, Stop> {
         let mapped_end = self.map_keys(round, pace)?;
         let end_offset = mapped_end.min(round.plan.stays_from);
-        self.rewrite(round, end_offset, pace, replace)?;
+        self.horizons = self.rewrite(round, end_offset, pace, replace)?;
         Ok(Cleaned {
             end_offset,
             map_was_full: mapped_end < round.plan.end_offset,
@@ -168,13 +176,14 @@ impl Cleaner {
         end_offset: Offset,
         pace: &mut Pace<'_>,
         replace: &mut Replace<'_>,
-    ) -> Result<(), Stop> {
+    ) -> Result<DeleteHorizons, Stop> {
         let mut filter = Filter {
             round,
             map: &self.map,
             end_offset,
             transactions: Transactions::default(),
             open_in_snapshots: HashSet::new(),
+            horizons: DeleteHorizons::default(),
         };
         let mut open: Option<GroupWriter> = None;
         for (index, segment) in sealed_below(round.view, end_offset) {
@@ -194,7 +203,8 @@ impl Cleaner {
             rewrite_segment(segment, &mut filter, &mut group, pace)?;
             open = Some(group);
         }
-        put_in_place(open, replace)
+        put_in_place(open, replace)?;
+        Ok(filter.horizons)
     }
 }
 

@@ -18,6 +18,7 @@ use strandline_wire::batch::{
 };
 
 use super::cleaner::CleaningRound;
+use super::delete_horizons::DeleteHorizons;
 use super::offset_map::OffsetMap;
 use super::transactions::{MarkerUse, Transactions};
 use crate::error::LogError;
@@ -33,6 +34,8 @@ pub(super) struct Filter<'a> {
     pub transactions: Transactions,
     /// Producers with a transaction that is open in a snapshot, until its marker is met.
     pub open_in_snapshots: HashSet<i64>,
+    /// Of the batches that stay because of their horizon or of the removal limit.
+    pub horizons: DeleteHorizons,
 }
 
 /// The fate of a batch.
@@ -84,6 +87,7 @@ impl Filter<'_> {
         } else {
             self.data(header, batch)?
         };
+        self.note_horizon(header, &batch);
         let ends_open = header.is_control() && self.open_in_snapshots.remove(&header.producer_id);
         let keeps_header = ends_open || self.is_last_of_producer(header);
         Ok(Decision {
@@ -91,6 +95,20 @@ impl Filter<'_> {
             keeps_header,
             aborted,
         })
+    }
+
+    fn note_horizon(&mut self, before: &BatchHeader, batch: &Compacted) {
+        let header = match batch {
+            Compacted::Unchanged => Some(*before),
+            Compacted::Changed(new) => BatchHeader::decode(new).ok(),
+            Compacted::Empty => None,
+        };
+        // A batch that stays past its horizon is needed, and another round would not remove it.
+        if let Some(horizon_ms) = header.and_then(|header| header.delete_horizon_ms())
+            && !self.is_past_horizon(before)
+        {
+            self.horizons.note(before.last_offset(), horizon_ms);
+        }
     }
 
     fn unneeded(&self, header: &BatchHeader, batch: &[u8]) -> Result<Compacted, RecordError> {

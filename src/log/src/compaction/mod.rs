@@ -8,6 +8,7 @@
 
 mod batches;
 mod cleaner;
+mod delete_horizons;
 mod filter;
 mod offset_map;
 mod output;
@@ -29,9 +30,10 @@ mod swap_tests;
 pub(crate) mod test_log;
 
 pub use cleaner::{Cleaned, Cleaner, CleaningRound, LastBatches};
+pub use delete_horizons::DeleteHorizons;
 pub use output::CleanedGroup;
 pub use plan::{
     CleanableSegment, CleaningPlan, CompactionRules, Dirtiness, LogToClean, plan_cleaning,
-    plan_cleaning_below,
+    plan_cleaning_below, plan_removal,
 };
 pub(crate) use swap::{OnStep, finish_exchange};

@@ -198,6 +198,24 @@ pub fn plan_cleaning_below(
     })
 }
 
+/// The round that only removes expired tombstones and markers from the clean part. The dirty part stays as it is, so
+/// `min.cleanable.dirty.ratio` still limits how often the log is compacted.
+pub fn plan_removal(
+    log: &LogToClean,
+    rules: &CompactionRules,
+    now_ms: TimestampMs,
+) -> CleaningPlan {
+    let first_dirty_offset = Dirtiness::of(log, rules, now_ms).first_dirty_offset;
+    CleaningPlan {
+        first_dirty_offset,
+        end_offset: first_dirty_offset,
+        stays_from: first_dirty_offset,
+        dirty_ratio: 0.0,
+        is_overdue: false,
+        removal_limit: Offset::MAX,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use strandline_types::{NO_TIMESTAMP, Offset};
 
 use super::batches::{Batches, Pace, Stop};
+use super::delete_horizons::DeleteHorizons;
 use super::plan::{CleanableSegment, CompactionRules, LogToClean};
 use crate::error::LogError;
 use crate::view::LogView;
@@ -91,6 +92,39 @@ impl LogView {
             Err(Stop::Asked) => Ok(None),
             Err(Stop::Failed(error)) => Err(error),
         }
+    }
+
+    /// The delete horizons in the sealed segments that begin below `end_offset`. Reads headers; `None` where `pace` ends the work.
+    pub fn delete_horizons(
+        &self,
+        end_offset: Offset,
+        pace: &mut Pace<'_>,
+    ) -> Result<Option<DeleteHorizons>, LogError> {
+        match self.find_delete_horizons(end_offset, pace) {
+            Ok(found) => Ok(Some(found)),
+            Err(Stop::Asked) => Ok(None),
+            Err(Stop::Failed(error)) => Err(error),
+        }
+    }
+
+    fn find_delete_horizons(
+        &self,
+        end_offset: Offset,
+        pace: &mut Pace<'_>,
+    ) -> Result<DeleteHorizons, Stop> {
+        let sealed = self.segments.iter();
+        let sealed = sealed.take(self.segments.len().saturating_sub(1));
+        let mut horizons = DeleteHorizons::default();
+        for segment in sealed.take_while(|segment| segment.base_offset < end_offset) {
+            let mut batches = Batches::new(segment);
+            while let Some(header) = batches.next_header(pace)? {
+                batches.pass(&header);
+                if let Some(horizon_ms) = header.delete_horizon_ms() {
+                    horizons.note(header.last_offset(), horizon_ms);
+                }
+            }
+        }
+        Ok(horizons)
     }
 
     fn find_last_gap(&self, from: Offset, pace: &mut Pace<'_>) -> Result<Option<Offset>, Stop> {

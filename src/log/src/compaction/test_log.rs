@@ -13,7 +13,9 @@ use strandline_wire::batch::{
 use strandline_wire::compression::Compression;
 use tempfile::TempDir;
 
-use super::{Cleaned, Cleaner, CleaningPlan, CleaningRound, CompactionRules, LastBatches};
+use super::{
+    Cleaned, Cleaner, CleaningPlan, CleaningRound, CompactionRules, DeleteHorizons, LastBatches,
+};
 use crate::scenario_tests::{EPOCH, flush};
 use crate::{LogConfig, OpenOptions, PartitionLog};
 
@@ -33,6 +35,8 @@ pub(crate) struct TestLog {
     pub producers: Option<LastBatches>,
     pub removal_limit: Offset,
     pub stays_from: Offset,
+    /// Of the last round.
+    pub horizons: DeleteHorizons,
     sequences: HashMap<i64, i32>,
     segment_bytes: u64,
 }
@@ -65,6 +69,7 @@ impl TestLog {
             producers: Some(LastBatches::new()),
             removal_limit: Offset::MAX,
             stays_from: Offset::MAX,
+            horizons: DeleteHorizons::default(),
             sequences: HashMap::new(),
             segment_bytes,
         }
@@ -168,12 +173,12 @@ impl TestLog {
             now_ms: self.now_ms,
         };
         let log = &mut self.log;
-        let cleaned = Cleaner::new(memory_bytes).clean(
-            &round,
-            &mut |_| ControlFlow::Continue(()),
-            &mut |group| log.replace_cleaned(group),
-        );
+        let mut cleaner = Cleaner::new(memory_bytes);
+        let cleaned = cleaner.clean(&round, &mut |_| ControlFlow::Continue(()), &mut |group| {
+            log.replace_cleaned(group)
+        });
         let cleaned = cleaned.unwrap().expect("nobody ended the round");
+        self.horizons = cleaner.delete_horizons().clone();
         self.checkpoint = Some(cleaned.end_offset);
         cleaned
     }

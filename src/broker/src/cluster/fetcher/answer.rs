@@ -9,10 +9,11 @@ use futures::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::Connection;
-use strandline_types::{LeaderEpoch, TopicId, TopicIdPartition};
+use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
 use super::append::append;
+use super::missing_marker::transaction_without_marker;
 use super::positions::is_throttled;
 use super::round::{BACKOFF, Fetcher};
 use super::truncation::{Cut, Truncation};
@@ -63,6 +64,10 @@ impl Fetcher {
                             cut: Cut::Diverging(epoch, diverging.end_offset),
                             leaders_log_start: answer.log_start_offset,
                         });
+                    } else if let Some(first_offset) =
+                        transaction_without_marker(&one.partition, &answer).await
+                    {
+                        self.copy_again(&one, first_offset, &answer, open).await;
                     } else {
                         let bytes = answer.records.as_ref().map_or(0, Bytes::len);
                         let counter = &self.context.metrics.replication_bytes_in;
@@ -109,6 +114,23 @@ impl Fetcher {
             }
         }
         self.truncate(truncations, open).await;
+    }
+
+    /// Drops a log that lacks the marker of the transaction at `first_offset`. The replica is not in sync.
+    async fn copy_again(
+        &mut self,
+        one: &Asked,
+        first_offset: Offset,
+        answer: &PartitionData,
+        open: &mut Connection,
+    ) {
+        tracing::warn!(partition = %one.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open here; the log is copied again");
+        let begun = self.begin_where_leader_begins(one, answer.log_start_offset, open);
+        let begun = begun.await;
+        self.write_checkpoints().await;
+        if let Err(error) = begun {
+            self.does_not_follow(one, &error);
+        }
     }
 
     /// A replica that cannot take its leader's records never gets in sync, so the log must report it.

@@ -14,6 +14,7 @@ mod answer;
 mod append;
 mod bootstrap;
 mod leader_epochs;
+mod missing_marker;
 mod positions;
 mod refused;
 mod request;

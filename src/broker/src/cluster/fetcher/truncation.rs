@@ -3,10 +3,11 @@
 use strandline_client::Connection;
 use strandline_log::LogError;
 use strandline_replication::truncation_offset;
-use strandline_types::{LeaderEpoch, Offset};
+use strandline_types::{BrokerId, LeaderEpoch, Offset};
 
 use super::answer::Asked;
 use super::round::Fetcher;
+use crate::partition::{Partition, Reach};
 
 /// The offset at which a log is truncated.
 #[derive(Clone, Copy)]
@@ -32,8 +33,18 @@ enum Outcome {
         to: Offset,
     },
     /// Truncation would remove all local records, and the leader has earlier ones: the log must begin where the
-    /// leader's does.
+    /// leader's does. Also where the log may lack records that the truncated ones have replaced.
     BeginAgain,
+}
+
+/// The end of the records that may have replaced others in this log. Only an unclean election truncates such records, and the new
+/// leader may still have the values that they replaced.
+fn compacted_with(partition: &Partition) -> Offset {
+    if !partition.is_or_was_compacted() {
+        return 0;
+    }
+    let cleaned = partition.cleaned.get(Reach::BehindCopies).unwrap_or(0);
+    partition.view().high_watermark.max(cleaned)
 }
 
 impl Fetcher {
@@ -46,6 +57,8 @@ impl Fetcher {
             let (one, cut) = (&truncation.one, truncation.cut);
             let (partition, epoch) = (&one.partition, one.leader_epoch);
             let leaders_log_start = truncation.leaders_log_start;
+            let own = BrokerId(self.context.node_id());
+            let is_in_sync = self.context.is_in_sync(partition.id(), own);
             let outcome = partition
                 .run(move |owned| {
                     if owned.handle.leader_epoch() != epoch || owned.handle.is_leader() {
@@ -61,6 +74,9 @@ impl Fetcher {
                     };
                     let keeps_nothing = to < end && to <= owned.log().local_log_start_offset();
                     if keeps_nothing && owned.log().log_start_offset().min(to) > leaders_log_start {
+                        return Ok(Outcome::BeginAgain);
+                    }
+                    if !is_in_sync && to < end && to < compacted_with(&owned.handle) {
                         return Ok(Outcome::BeginAgain);
                     }
                     let cut = owned.change_log(|log| log.truncate(to))?;
