@@ -421,7 +421,9 @@ async fn a_checkpoint_and_a_log_that_begins_again_write_one_lineage() {
         let epochs = lineage(last);
         let offset = i64::from(last) * 10 + 5;
         let begun = partition.run(move |owned| {
-            owned.start_behind_cold_tier(offset, 0, epochs, ProducerState::default())
+            owned
+                .log
+                .start_behind_cold_tier(offset, 0, epochs, ProducerState::default())
         });
         begun.await.unwrap().unwrap();
         assert!(!partition.is_offline() && !partition.is_on_failed_directory());
