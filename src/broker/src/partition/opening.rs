@@ -272,6 +272,10 @@ impl PartitionManager {
 
     /// Postpones a new replica where a later attempt may succeed: after a shortage, or in another log directory.
     fn fail_to_create(&self, wanted: &ToOpen, error: &std::io::Error) {
+        // A missing path alone does not fail a log directory that was unmounted.
+        if let Some(dir) = self.log_dirs.dirs.get(wanted.log_dir) {
+            self.log_dirs.health.look_at(wanted.log_dir, dir);
+        }
         let is_gone = wanted.path.as_ref().is_none_or(|path| self.discard(path));
         // A directory that stays on a failed disk has no records, so the next start sets it aside.
         let may_succeed = if self.log_dirs.is_failed(wanted.log_dir) {
