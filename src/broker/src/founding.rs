@@ -36,7 +36,9 @@ fn advice(elsewhere: Option<&Path>) -> String {
             path.display()
         ),
         None => {
-            "; bring the directory of its metadata back, or set metadata.log.dir to it".to_owned()
+            "; bring the directory of its metadata back, or set metadata.log.dir to it. If the cluster has other controllers, name \
+             them in controller.quorum.bootstrap.servers"
+                .to_owned()
         }
     }
 }
@@ -78,9 +80,15 @@ pub fn founding(settings: &Settings) -> Result<Result<Founding, FoundingError>, 
     }
     let parent = settings.metadata_dir.parent();
     if let Some(first) = parent.map(first_start).transpose()?.flatten() {
-        return Ok(Ok(Founding::Formatted(first)));
-    }
-    if !settings.founds_quorum {
+        // A lost metadata disk was formatted for a founder again, beside the disks that survived.
+        let mut others = settings
+            .log_dirs
+            .iter()
+            .filter(|dir| Some(dir.as_path()) != parent);
+        if first.founds != Some(true) || !others.any(|dir| holds_replicas(dir)) {
+            return Ok(Ok(Founding::Formatted(first)));
+        }
+    } else if !settings.founds_quorum {
         return Ok(Ok(Founding::Free));
     }
     let directories = settings.log_dirs.iter().map(PathBuf::as_path).chain(parent);
@@ -90,7 +98,7 @@ pub fn founding(settings: &Settings) -> Result<Result<Founding, FoundingError>, 
     let Some((log_dir, cluster_id)) = named else {
         return Ok(Ok(Founding::Free));
     };
-    if settings.voters.len() > 1 {
+    if settings.voters.len() > 1 || !settings.founds_quorum {
         tracing::warn!(
             metadata_dir = %settings.metadata_dir.display(),
             log_dir = %log_dir.display(),
@@ -111,6 +119,16 @@ pub fn founding(settings: &Settings) -> Result<Result<Founding, FoundingError>, 
         cluster_id,
         elsewhere,
     }))
+}
+
+/// Whether a log directory has a subdirectory named `<topic>-<partition>`.
+fn holds_replicas(log_dir: &Path) -> bool {
+    let mut entries = std::fs::read_dir(log_dir).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        let name = entry.file_name();
+        let parts = name.to_str().and_then(|name| name.rsplit_once('-'));
+        parts.is_some_and(|(_, index)| index.parse::<u32>().is_ok()) && entry.path().is_dir()
+    })
 }
 
 /// The file that `kafka-storage format` has left in the log directory of the metadata.

@@ -46,6 +46,12 @@ pub(crate) fn quorum_options(
             "this controller votes once it is added to the quorum (kafka-metadata-quorum add-controller)"
         );
     }
+    // Such a founder names only itself.
+    let contacts = if settings.founds_quorum && settings.voters.is_empty() {
+        Vec::new()
+    } else {
+        settings.controller_contacts.clone()
+    };
     Ok(QuorumOptions {
         directory: settings.metadata_dir.clone(),
         node_id: BrokerId(settings.node_id),
@@ -56,7 +62,7 @@ pub(crate) fn quorum_options(
         listener: listener.transpose()?,
         voters: settings.voters.clone(),
         security,
-        contacts: settings.controller_contacts.clone(),
+        contacts,
         heartbeat_interval: Duration::from_millis(heartbeat),
     })
 }

@@ -2,28 +2,33 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
+use openraft::RaftSnapshotBuilder;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use strandline_metadata::features::STRANDLINE_VERSION;
 use strandline_metadata::{ClusterImage, MetadataRecord, encode_image};
 use tokio::sync::watch;
 
-use crate::log_store::LogStore;
-use crate::quorum::member_id;
-use crate::state_machine::{SNAPSHOT, StateMachine, write_snapshot};
+use crate::recovery::{Recovered, open_files, recover};
+use crate::state_machine::{SNAPSHOT, write_snapshot};
 use crate::storage_file::frame;
-use crate::tests::{open, write};
-use crate::types::SnapshotMeta;
+use crate::tests::{open, snapshot_and_purge, write};
+use crate::types::{LogId, SnapshotMeta};
 
 const RUNS: u64 = 2000;
 
-/// Opens every file as a start does; whether all of them were accepted.
+/// Opens every file as a start does.
+fn recovered(directory: &Path) -> std::io::Result<Recovered> {
+    recover(directory, watch::Sender::new(Arc::default()))
+}
+
+/// The same without the flushes.
 fn accepted(directory: &Path) -> bool {
-    let (published, _) = watch::channel(Arc::new(ClusterImage::default()));
-    let log = LogStore::open(directory).is_ok();
-    let state = StateMachine::open(directory, published).is_ok();
-    log && state && member_id(directory).is_ok()
+    open_files(directory, watch::Sender::new(Arc::default())).is_ok()
 }
 
 #[tokio::test]
@@ -97,13 +102,13 @@ async fn a_damaged_entry_with_others_behind_it_is_not_cut() {
         let mut bytes = whole.clone();
         bytes[at] ^= 4;
         fs::write(&path, &bytes).unwrap();
-        let refused = LogStore::open(directory.path()).unwrap_err().to_string();
+        let refused = recovered(directory.path()).err().unwrap().to_string();
         assert!(refused.contains("is damaged"), "{refused}");
         assert_eq!(fs::read(&path).unwrap(), bytes, "byte {at}");
     }
     for tail in [vec![0; 700], vec![0x55; 700]] {
         fs::write(&path, [whole.clone(), tail].concat()).unwrap();
-        LogStore::open(directory.path()).unwrap();
+        recovered(directory.path()).unwrap();
         assert_eq!(fs::read(&path).unwrap(), whole);
     }
 }
@@ -157,4 +162,88 @@ async fn files_of_another_format_are_refused_by_name_and_stay_as_they_are() {
         let told = reason.contains("is of another format") && reason.contains(name);
         assert!(told, "{reason}");
     }
+}
+
+/// A directory with a vote, a snapshot, and a log that is purged up to the snapshot.
+async fn used_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let quorum = open(directory.path()).await.unwrap();
+    write(&quorum, "before").await;
+    snapshot_and_purge(&quorum).await;
+    write(&quorum, "after").await;
+    quorum.shutdown().await;
+    directory
+}
+
+#[tokio::test]
+async fn a_member_that_has_lost_one_of_its_files_does_not_start() {
+    let directory = used_directory().await;
+    for name in ["log", "vote", SNAPSHOT] {
+        let path = directory.path().join(name);
+        let bytes = fs::read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        let reason = refused(directory.path()).await;
+        assert!(reason.contains(&format!("{name} is missing")), "{reason}");
+        assert!(!path.exists());
+        fs::write(&path, bytes).unwrap();
+    }
+    assert!(accepted(directory.path()));
+}
+
+#[tokio::test]
+async fn a_member_that_has_lost_its_whole_history_gets_another_id() {
+    let directory = used_directory().await;
+    let id = || recovered(directory.path()).unwrap().id;
+    let before = id();
+    assert_eq!(id(), before);
+    for name in ["log", "vote", SNAPSHOT] {
+        fs::remove_file(directory.path().join(name)).unwrap();
+    }
+    assert_ne!(id(), before);
+}
+
+/// After a failed flush the pages are clean, and only a new write brings them to the disk.
+#[tokio::test]
+async fn a_start_writes_the_log_again_and_changes_no_byte() {
+    let directory = used_directory().await;
+    let path = directory.path().join("log");
+    let before = fs::read(&path).unwrap();
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    recovered(directory.path()).unwrap();
+    assert!(file.metadata().unwrap().modified().unwrap() > SystemTime::UNIX_EPOCH);
+    assert_eq!(fs::read(&path).unwrap(), before);
+}
+
+#[tokio::test]
+async fn the_log_is_purged_only_behind_a_snapshot_that_is_on_disk() {
+    let directory = used_directory().await;
+    let Recovered {
+        mut log,
+        mut machine,
+        ..
+    } = recovered(directory.path()).unwrap();
+    let before = log.purged();
+    let last = LogId::new(before.unwrap().leader_id, 100);
+    let early = tokio::time::timeout(Duration::from_millis(50), log.purge(last)).await;
+    assert!(early.is_err() && log.purged() == before);
+
+    let meta = SnapshotMeta {
+        last_log_id: Some(last),
+        ..SnapshotMeta::default()
+    };
+    let image = Box::new(Cursor::new(encode_image(&ClusterImage::default())));
+    let mut older = machine.get_snapshot_builder().await;
+    let (purged, installed) = tokio::join!(log.purge(last), machine.install_snapshot(&meta, image));
+    purged.and(installed).unwrap();
+    older.build_snapshot().await.unwrap();
+    let reopened = recovered(directory.path()).unwrap();
+    assert_eq!(reopened.machine.last_applied(), Some(last));
+
+    let beyond = LogId::new(last.leader_id, 200);
+    let garbage = Box::new(Cursor::new(vec![0xff]));
+    let (purged, installed) =
+        tokio::join!(log.purge(beyond), machine.install_snapshot(&meta, garbage));
+    assert!(purged.is_err() && installed.is_err());
+    assert_eq!(log.purged(), Some(last));
 }

@@ -15,7 +15,7 @@ use crate::types::NodeId;
 /// No election starts for this long, plus two round trips, after a request of the leader.
 /// Shorter than openraft's own timer.
 pub(crate) const QUIET: Duration = Duration::from_millis(250);
-/// How long a voter with a longer log gets to win. It may need two elections.
+/// How long a voter with a longer log gets to win, which may take two elections.
 const LONGER_LOG: Duration = RPC_TIMEOUT.saturating_mul(2);
 
 /// The writes of the Raft log and the vote. openraft handles no message while it waits for one.

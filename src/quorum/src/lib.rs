@@ -6,14 +6,16 @@
 //!
 //! At first, the voters are the processes named by `controller.quorum.voters`. Later, they are those that an operator
 //! has added and not removed; all other processes follow as learners. `link` carries the messages between members,
-//! `peers` and `presence` know which of them are connected, `node` forms the quorum, joins it and answers, `voters` changes it.
+//! `peers` and `presence` know which of them are connected, `node` answers, `forming` begins the quorum, `voters` changes it.
 //! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
+//! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
 
 mod alive;
 #[cfg(test)]
 mod damage_tests;
 mod door;
 mod election_gate;
+mod forming;
 mod forms;
 mod link;
 mod log_store;
@@ -22,6 +24,8 @@ mod node;
 mod peers;
 mod presence;
 mod quorum;
+mod read_index;
+mod recovery;
 mod rpc;
 mod runtime;
 mod state_machine;

@@ -7,7 +7,7 @@
 //! Crash consistency: an append is acknowledged after `fdatasync`. A torn tail is an entry that was never acknowledged,
 //! and the next start truncates it. A damaged entry may have been acknowledged: nothing is truncated, and the node does
 //! not start. A vote is durable before it is answered. A truncation is durable before anything is appended behind it. A
-//! purge replaces the whole file.
+//! purge replaces the whole file, after the snapshot that covers the purged entries is durable.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -28,6 +28,7 @@ use strandline_types::{Mutant, is_mutant};
 
 use crate::election_gate::DiskActivity;
 use crate::forms::{EntryForm, LogIdForm, VoteForm};
+use crate::state_machine::DurableSnapshot;
 use crate::storage_file::{
     decode, encode, frame, frames, head, is_torn, parse_head, read, replace,
 };
@@ -39,6 +40,7 @@ pub(crate) struct LogStore {
     inner: Arc<Mutex<Inner>>,
     writer: mpsc::Sender<WriteRequest>,
     activity: SharedActivity,
+    snapshot: DurableSnapshot,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -105,12 +107,14 @@ fn decode_entry(payload: &[u8]) -> io::Result<Entry> {
     Ok(decode::<EntryForm>(payload)?.into())
 }
 
+/// The file of the entries.
+pub(crate) const LOG: &str = "log";
 /// The file of the last vote.
 pub(crate) const VOTE: &str = "vote";
 
 impl LogStore {
-    pub fn open(directory: &Path) -> io::Result<Self> {
-        let log_path = directory.join("log");
+    pub fn open(directory: &Path, snapshot: DurableSnapshot) -> io::Result<Self> {
+        let log_path = directory.join(LOG);
         let vote_path = directory.join(VOTE);
         let vote_bytes = read(&vote_path)?;
         let vote = match frames(&vote_bytes).next() {
@@ -172,6 +176,7 @@ impl LogStore {
             inner: Arc::new(Mutex::new(inner)),
             writer,
             activity,
+            snapshot,
         })
     }
 
@@ -184,10 +189,20 @@ impl LogStore {
         self.lock().vote
     }
 
+    pub fn purged(&self) -> Option<LogId> {
+        self.lock().purged
+    }
+
+    /// Of the last entry, which may have been purged.
+    pub fn last_index(&self) -> Option<u64> {
+        let inner = self.lock();
+        let last = inner.entries.keys().next_back().copied();
+        last.or(inner.purged.map(|id| id.index))
+    }
+
     /// Whether this member has voted or has ever held an entry.
     pub fn has_history(&self) -> bool {
-        let inner = self.lock();
-        inner.vote.is_some() || inner.purged.is_some() || !inner.entries.is_empty()
+        self.vote().is_some() || self.last_index().is_some()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -397,6 +412,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        // openraft purges as soon as it has handed a received snapshot to the state machine.
+        let covered = self.snapshot.covers(log_id).await;
+        covered.map_err(|e| StorageIOError::write_logs(AnyError::new(&e)))?;
         let bytes = self.lock().purge(log_id);
         let result = self
             .send_and_wait(|done| WriteRequest::Replace { bytes, done })

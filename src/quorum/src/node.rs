@@ -1,8 +1,5 @@
-//! This process as a member: it dials the controllers, forms the quorum with them, says that it lives, and answers what
-//! others ask. How it joins a quorum that is there is in `voters`.
-//!
-//! *Forming.* A configured voter whose directory is empty asks all the others who they are. Only when every one of them
-//! has answered and none has a history does it begin one, with all their ids; all begin the same.
+//! This process as a member: it dials the controllers, says that it lives, and answers what others ask. How it begins a
+//! quorum is in `forming`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,6 +24,7 @@ use crate::door::Door;
 use crate::link::{Handler, Link, RefusedLinks};
 use crate::log_store::LogStore;
 use crate::peers::Peers;
+use crate::read_index::ReadIndexes;
 use crate::rpc::{
     Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
 };
@@ -41,8 +39,6 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// A link whose peer leaves this unanswered is dialled anew.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between looks at whether all voters are connected.
-const FORM_RETRY: Duration = Duration::from_millis(200);
 /// A leader whose majority has been silent for longer does not act as leader.
 const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
 /// A slower write does not extend deadlines any further.
@@ -64,6 +60,9 @@ pub(crate) struct Node {
     /// Readable while `raft` waits for a flush.
     pub log: LogStore,
     pub gate: SharedGate,
+    pub read_indexes: ReadIndexes,
+    /// Cancelled when a founder has met a member of an existing cluster, and founds nothing.
+    pub found_cluster: CancellationToken,
     pub id: NodeId,
     pub member: Member,
     pub incarnation: Uuid,
@@ -176,6 +175,7 @@ impl Node {
             Request::Snapshot(form) => self.handle_snapshot(form).await,
             Request::Join(id, member) => Response::Join(self.admit(id, member).await),
             Request::Submit(command) => Response::Submit(self.decide(*command).await),
+            Request::ReadIndex => self.handle_read_index().await,
             Request::Describe => Response::Describe(self.describe()),
             Request::ChangeVoter(change) => Response::ChangeVoter(self.change_voter(change).await),
         }
@@ -297,7 +297,6 @@ impl Node {
         if metrics.state != ServerState::Leader {
             return None;
         }
-        let presences = self.peers.presences();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let matched = metrics.replication.unwrap_or_default();
@@ -307,9 +306,7 @@ impl Node {
             } else {
                 matched.get(&id).copied().flatten().map(|l| l.index)
             };
-            let heard = presences
-                .newest(member.node_id)
-                .map(|p| p.last_heard.elapsed());
+            let heard = self.peers.presence(id).map(|p| p.last_heard.elapsed());
             MemberProgress {
                 node_id: member.node_id,
                 directory_id: member.directory_id,
@@ -354,6 +351,7 @@ impl Node {
             };
             match accepted {
                 Ok((stream, peer)) => {
+                    self.peers.connection_accepted();
                     let taking = self.clone().take(stream, peer);
                     self.listening.spawn(taking);
                 }
@@ -393,7 +391,7 @@ impl Node {
                 self.say_alive(&link).await;
                 tokio::select! {
                     () = stop.cancelled() => return link.close(),
-                    () = link.closed() => {}
+                    () = link.closed() => self.read_indexes.invalidate(),
                 }
                 // A link that broke between two processes that live is there again at once.
                 continue;
@@ -536,43 +534,5 @@ impl Node {
         let _ = metrics.wait_for(|m| m.running_state.is_err()).await;
         self.stop.cancel();
         self.peers.close();
-    }
-
-    /// Begins the quorum's history together with the other voters, if there is none yet.
-    pub async fn form(self: Arc<Self>) {
-        loop {
-            if self.raft.is_initialized().await.unwrap_or(true) {
-                return;
-            }
-            let changed = self.peers.changed.notified();
-            if let Some(members) = self.all_voters() {
-                match self.raft.initialize(members).await {
-                    Ok(()) => tracing::info!("the metadata quorum is formed"),
-                    Err(error) => tracing::debug!(%error, "another voter was faster"),
-                }
-                return;
-            }
-            tokio::select! {
-                () = self.stop.cancelled() => return,
-                () = changed => {}
-                () = tokio::time::sleep(FORM_RETRY) => {}
-            }
-        }
-    }
-
-    /// Every configured voter, if all are known and none has a history.
-    fn all_voters(&self) -> Option<BTreeMap<NodeId, Member>> {
-        let mut members = BTreeMap::from([(self.id, self.member.clone())]);
-        for (node_id, address) in &self.voters {
-            if *node_id == self.member.node_id {
-                continue;
-            }
-            let hello = self.peers.introduced(address)?;
-            if hello.initialized || hello.member.node_id != *node_id {
-                return None;
-            }
-            members.insert(hello.id, hello.member);
-        }
-        Some(members)
     }
 }

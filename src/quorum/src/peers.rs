@@ -4,7 +4,7 @@
 //! broker needs no listener for the quorum. A link that ends is the first sign that a process is gone: every controller
 //! notices at the same moment, no matter which of them leads or becomes the leader.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -28,6 +28,10 @@ struct State {
     presences: Presences,
     /// Introductions of those that were dialled, by address.
     introduced: HashMap<String, Hello>,
+    /// The last introduction of each member that has dialled this process and still has a presence.
+    callers: HashMap<NodeId, Hello>,
+    /// Accepted connections, less the introductions over them.
+    unintroduced: usize,
 }
 
 #[derive(Default)]
@@ -72,11 +76,48 @@ impl Peers {
         slowest.unwrap_or_default().min(MAX_ROUND_TRIP)
     }
 
-    /// Whether a process with this `node.id` is connected and has sent a sign of life within `limit`.
-    pub fn was_heard(&self, node_id: i32, limit: Duration) -> bool {
+    /// The last process of a member. A process with the same `node.id` and another disk is another
+    /// member, and says nothing about this one.
+    pub fn presence(&self, id: NodeId) -> Option<Presence> {
         let state = self.lock();
-        let presence = state.presences.newest(node_id);
+        let hello = state.callers.get(&id)?;
+        let presence = state.presences.of(hello.member.node_id, hello.incarnation);
+        presence.cloned()
+    }
+
+    /// Whether a member is connected and has sent a sign of life within `limit`.
+    pub fn was_heard(&self, id: NodeId, limit: Duration) -> bool {
+        let presence = self.presence(id);
         presence.is_some_and(|p| p.gone_since.is_none() && p.last_heard.elapsed() < limit)
+    }
+
+    /// The `node.id` of a process that has introduced itself as part of some quorum's history.
+    pub fn member_with_history(&self) -> Option<i32> {
+        let state = self.lock();
+        let mut hellos = state.introduced.values().chain(state.callers.values());
+        hellos.find(|h| h.initialized).map(|h| h.member.node_id)
+    }
+
+    /// The connected controllers, whichever side has dialled.
+    pub fn controllers(&self) -> Vec<(NodeId, Link)> {
+        let state = self.lock();
+        let callers = state.callers.values();
+        let callers = callers.filter(|hello| !hello.member.address.is_empty());
+        let ids = callers.map(|hello| hello.id);
+        let ids: BTreeSet<NodeId> = ids.chain(state.dialled.keys().copied()).collect();
+        drop(state);
+        let links = ids.into_iter().map(|id| Some((id, self.link_to(id)?)));
+        links.flatten().collect()
+    }
+
+    pub fn connection_accepted(&self) {
+        let mut state = self.lock();
+        state.unintroduced = state.unintroduced.saturating_add(1);
+    }
+
+    /// Whether an accepted connection has not introduced itself. A port check never does.
+    pub fn awaits_introduction(&self) -> bool {
+        self.lock().unintroduced > 0
     }
 
     /// Whether this process keeps a link of its own to a member.
@@ -114,7 +155,13 @@ impl Peers {
     pub fn came(&self, hello: &Hello, link: &Link) {
         let presence = Presence::new(hello.incarnation, place(hello, link));
         let mut state = self.lock();
-        state.presences.came(hello.member.node_id, presence);
+        let State {
+            presences, callers, ..
+        } = &mut *state;
+        presences.came(hello.member.node_id, presence);
+        callers.insert(hello.id, hello.clone());
+        callers.retain(|_, h| presences.of(h.member.node_id, h.incarnation).is_some());
+        state.unintroduced = state.unintroduced.saturating_sub(1);
         drop(state);
         self.changed.notify_waiters();
     }
@@ -191,7 +238,6 @@ fn place(hello: &Hello, link: &Link) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::sync::Arc;
 
     use strandline_metadata::features::SupportedFeatures;

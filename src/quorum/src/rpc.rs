@@ -53,6 +53,9 @@ pub(crate) enum Request {
     /// To the leader: a controller becomes a voter, or is one no longer.
     #[n(8)]
     ChangeVoter(#[n(0)] VoterChange),
+    /// To the leader: confirm the leadership with a majority and return the commit index.
+    #[n(9)]
+    ReadIndex,
 }
 
 impl Request {
@@ -92,6 +95,9 @@ pub(crate) enum Response {
     /// The request makes no sense here, or now.
     #[n(9)]
     Refused(#[n(0)] String),
+    /// `None` if the member does not lead or has no majority.
+    #[n(10)]
+    ReadIndex(#[n(0)] Option<u64>),
 }
 
 /// The result of a committed command.

@@ -54,7 +54,8 @@ impl StateMachine {
         let mut machine = Self {
             file: SnapshotFile {
                 path: directory.join(SNAPSHOT),
-                written: Arc::default(),
+                writing: Arc::default(),
+                durable: watch::Sender::new(Ok(None)),
             },
             last_applied: None,
             membership: StoredMembership::default(),
@@ -64,8 +65,17 @@ impl StateMachine {
         };
         if let Some((meta, data)) = machine.read_snapshot()? {
             machine.restore(&meta, understood(&data)?);
+            machine.file.report(Ok(meta.last_log_id));
         }
         Ok(machine)
+    }
+
+    pub fn last_applied(&self) -> Option<LogId> {
+        self.last_applied
+    }
+
+    pub fn durable_snapshot(&self) -> DurableSnapshot {
+        DurableSnapshot(self.file.durable.subscribe())
     }
 
     fn read_snapshot(&self) -> io::Result<Option<(SnapshotMeta, Vec<u8>)>> {
@@ -170,7 +180,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
         let data = snapshot.into_inner();
-        let failed = |e| StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&e));
+        let failed = |e: io::Error| {
+            self.file.report(Err(e.to_string()));
+            StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&e))
+        };
         // The snapshot on the disk stays if this release does not understand the new one.
         let image = understood(&data).map_err(failed)?;
         self.file.write(meta, data).await.map_err(failed)?;
@@ -193,19 +206,41 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 #[derive(Clone, Debug)]
 struct SnapshotFile {
     path: PathBuf,
-    /// The last entry of the snapshot that this process wrote last.
-    written: Arc<Mutex<Option<LogId>>>,
+    writing: Arc<Mutex<()>>,
+    durable: watch::Sender<SnapshotState>,
+}
+
+/// The last entry of the snapshot on disk, or the reason why a received one was not installed.
+type SnapshotState = Result<Option<LogId>, String>;
+
+/// Tells the log which entries it may purge.
+#[derive(Clone, Debug)]
+pub(crate) struct DurableSnapshot(watch::Receiver<SnapshotState>);
+
+impl DurableSnapshot {
+    /// Waits until the snapshot on disk includes `entry`. Fails if the state machine has failed.
+    pub async fn covers(&mut self, entry: LogId) -> io::Result<()> {
+        let is_settled = |state: &SnapshotState| !matches!(state, Ok(last) if *last < Some(entry));
+        let state = self.0.wait_for(is_settled).await;
+        let state = state.map_err(|_| io::Error::other("the state machine has stopped"))?;
+        state.clone().map(drop).map_err(io::Error::other)
+    }
 }
 
 impl SnapshotFile {
+    fn report(&self, state: SnapshotState) {
+        self.durable.send_modify(|known| *known = state);
+    }
+
     /// Keeps a newer snapshot, because the log behind that one may be purged already.
     async fn write(&self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
         let (file, meta) = (self.clone(), meta.clone());
         let writing = tokio::task::spawn_blocking(move || {
-            let mut written = file.written.lock().unwrap_or_else(PoisonError::into_inner);
-            if meta.last_log_id >= *written {
+            let _turn = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = file.durable.borrow().clone().map_err(io::Error::other)?;
+            if meta.last_log_id >= last {
                 write_snapshot(&file.path, &meta, &data)?;
-                *written = meta.last_log_id;
+                file.report(Ok(meta.last_log_id));
             }
             Ok(())
         });

@@ -93,10 +93,7 @@ impl Node {
                 round_trip: self.peers.round_trip(),
                 reaches_majority: self.reaches_majority(&membership),
             };
-            let is_alive = |id| {
-                let member = membership.membership().get_node(&id);
-                member.is_some_and(|m| self.peers.was_heard(m.node_id, VOTER_SILENCE))
-            };
+            let is_alive = |id| self.peers.was_heard(id, VOTER_SILENCE);
             let now = Instant::now();
             let is_open = self.gate.lock().is_open(now, conditions, is_alive);
             self.raft.runtime_config().elect(is_open);

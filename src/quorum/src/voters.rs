@@ -1,7 +1,7 @@
 //! The members of the quorum, and which of them vote.
 //!
 //! A process that is no member asks the leader to become one. The member votes if `controller.quorum.voters` names it
-//! or an operator has added it, unless an operator has removed it. The operator's decision is a committed record, so
+//! or an operator has added it, or if its `node.id` is a voter's, unless an operator has removed it. The operator's decision is a committed record, so
 //! every later leader works towards the same voters. A new voter catches up before it votes, and takes the place of the
 //! member that had its `node.id` before. A voter with an empty disk is a new member, so nobody relies on the promises
 //! that it has forgotten.
@@ -26,10 +26,23 @@ const KEEP_RETRY: Duration = Duration::from_secs(1);
 
 impl Node {
     fn should_vote(&self, member: &Member) -> bool {
-        let image = self.image.borrow();
-        let said = image.voters.get(&BrokerId(member.node_id)).copied();
+        let said = self
+            .image
+            .borrow()
+            .voters
+            .get(&BrokerId(member.node_id))
+            .copied();
+        // No configuration and no record names the founder of a dynamic quorum.
+        let succeeds_voter = || {
+            let membership = self.raft.metrics().borrow().membership_config.clone();
+            let membership = membership.membership();
+            let mut voters = membership
+                .voter_ids()
+                .filter_map(|id| membership.get_node(&id));
+            voters.any(|voter| voter.node_id == member.node_id)
+        };
         !member.address.is_empty()
-            && said.unwrap_or_else(|| self.voters.contains_key(&member.node_id))
+            && said.unwrap_or_else(|| self.voters.contains_key(&member.node_id) || succeeds_voter())
     }
 
     /// Makes a process a member, or updates the leader's record of a member. Only on the leader.
@@ -113,7 +126,7 @@ impl Node {
                 }
                 continue;
             }
-            for link in self.peers.links() {
+            for (_, link) in self.peers.controllers() {
                 let request = Request::Join(self.id, self.member.clone());
                 match link.call(request, JOIN_TIMEOUT).await {
                     Ok(Response::Join(Ok(()))) => break,

@@ -150,7 +150,7 @@ async fn status_of(cluster: &Cluster) -> Outcome {
             .iter()
             .filter(|v| v.replica_id != quorum.leader_id)
     };
-    let slowest = followers().min_by_key(|v| v.log_end_offset);
+    let slowest = followers().min_by_key(|v| (v.log_end_offset, v.last_caught_up_timestamp));
     let lag = slowest.map_or(0, |f| end - f.log_end_offset);
     // How long ago the slowest was where the leader was.
     let lag_ms = match (slowest, leader) {

@@ -1,5 +1,6 @@
 //! The metadata quorum as operators see it: `DescribeQuorum`, `AddRaftVoter`, `RemoveRaftVoter`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::messages as m;
@@ -23,11 +24,13 @@ pub async fn describe_quorum(
     let now = crate::clock::now_ms();
     let replica = |progress: &MemberProgress| {
         let heard = progress.silent_ms.map_or(-1, |ms| now - ms);
+        let committed = described.as_ref().map_or(0, |q| q.high_watermark);
+        let is_caught_up = progress.log_end_offset >= committed;
         let replica = ReplicaState::default()
             .with_replica_id(m::BrokerId(progress.node_id))
             .with_log_end_offset(progress.log_end_offset)
             .with_last_fetch_timestamp(heard)
-            .with_last_caught_up_timestamp(heard);
+            .with_last_caught_up_timestamp(if is_caught_up { heard } else { -1 });
         if call.version >= 2 {
             replica.with_replica_directory_id(progress.directory_id)
         } else {
@@ -72,8 +75,11 @@ pub async fn describe_quorum(
     let members = described
         .iter()
         .flat_map(|q| q.voters.iter().chain(&q.observers));
+    // A voter and its successor on a new disk share a node id, and clients key the nodes by it.
+    let mut listed = BTreeSet::new();
     let controllers = members.filter_map(|member| {
         let (host, port) = member.address.rsplit_once(':')?;
+        listed.insert(member.node_id).then_some(())?;
         let listener = Listener::default()
             .with_name(text(call.context.settings.controllers.clone()))
             .with_host(text(host))

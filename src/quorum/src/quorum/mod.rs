@@ -26,8 +26,6 @@ use crate::types::NodeId;
 
 pub use self::options::{ControllerListener, QuorumOptions, SIGN_OF_LIFE};
 pub use self::start::is_new;
-#[cfg(test)]
-pub(crate) use self::start::member_id;
 pub use self::submit::{Change, SubmitError};
 
 /// How long a quorum of one may take to lead and apply its log.
@@ -90,27 +88,37 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Waits until this node leads and everything in its log is applied.
+    /// Waits until this node leads and has applied its log, unless the quorum turns out to have other voters.
     async fn wait_until_leading(&self) -> Result<(), QuorumError> {
         let wait = self.node.raft.wait(Some(START_TIMEOUT));
         let id = self.node.id;
         let leads = wait.metrics(
             |m| {
-                m.current_leader == Some(id)
-                    && m.last_log_index.is_some()
-                    && m.last_applied.map(|l| l.index) == m.last_log_index
+                let is_applied = m.last_log_index.is_some()
+                    && m.last_applied.map(|l| l.index) == m.last_log_index;
+                (m.current_leader == Some(id) && is_applied)
+                    || m.membership_config.voter_ids().any(|voter| voter != id)
             },
             "lead and apply the log",
         );
-        leads
-            .await
-            .map(|_| ())
-            .map_err(|e| QuorumError::Raft(e.to_string()))
+        match self.node.found_cluster.run_until_cancelled(leads).await {
+            Some(Err(error)) => Err(QuorumError::Raft(error.to_string())),
+            Some(Ok(_)) | None => Ok(()),
+        }
     }
 
     /// The image of all metadata that this process has applied.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.node.image.borrow().clone()
+    }
+
+    /// Whether [`Quorum::image`] has every change that was committed before `since`. Asks the leader
+    /// unless it has confirmed that already. `false` if no leader with a majority responds, or if
+    /// the leader runs a release that does not know the request.
+    ///
+    /// Cancel safe. The caller sets the deadline: a stopped member never responds.
+    pub async fn confirm_image(&self, since: Instant) -> bool {
+        self.node.read_indexes.confirm(since).await.is_some()
     }
 
     /// Follows the image: every change is seen, possibly several at once.
@@ -303,8 +311,8 @@ impl Quorum {
         &self.node.raft
     }
 
-    /// Returns when this member must stop: its disk has failed, its log or snapshot is damaged, or another process has
-    /// taken its `node.id`. From then on the
+    /// Returns when this member must stop: its disk has failed, its log or snapshot is damaged, another process has
+    /// taken its `node.id`, or it has founded a second quorum beside its cluster's. From then on the
     /// member is part of no quorum, and the process should end.
     pub async fn failed(&self) -> String {
         let mut metrics = self.node.raft.metrics();
@@ -319,6 +327,7 @@ impl Quorum {
         tokio::select! {
             reason = ended => reason,
             reason = self.refused() => reason,
+            reason = self.node.second_quorum() => reason,
         }
     }
 

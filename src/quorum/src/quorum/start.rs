@@ -1,7 +1,6 @@
 //! Opens the log, the snapshot and the links, and begins the tasks of a member.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex as StdMutex};
 use std::time::Instant;
@@ -18,14 +17,16 @@ use super::QuorumError;
 use super::options::{QuorumOptions, SIGN_OF_LIFE};
 use crate::door::Door;
 use crate::link::RefusedLinks;
-use crate::log_store::{LogStore, VOTE};
+use crate::log_store::VOTE;
 use crate::network::LinkNetwork;
 use crate::node::Node;
 use crate::peers::Peers;
-use crate::state_machine::{SNAPSHOT, StateMachine};
-use crate::storage_file::{read, replace};
+use crate::read_index::ReadIndexes;
+use crate::recovery::{Recovered, recover};
+use crate::state_machine::SNAPSHOT;
+use crate::storage_file::read;
 use crate::timers::SharedGate;
-use crate::types::{Member, NodeId, Raft};
+use crate::types::{Member, Raft};
 
 /// Entries between snapshots.
 const SNAPSHOT_EVERY: u64 = 5000;
@@ -55,10 +56,8 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(|e| raft_error(&e))?);
-    let id = member_id(&options.directory).map_err(io)?;
     let (published, image) = watch::channel(Arc::new(ClusterImage::default()));
-    let log = LogStore::open(&options.directory).map_err(io)?;
-    let machine = StateMachine::open(&options.directory, published).map_err(io)?;
+    let Recovered { id, log, machine } = recover(&options.directory, published).map_err(io)?;
     let peers = Arc::new(Peers::default());
     let gate = SharedGate::default();
     let network = LinkNetwork {
@@ -89,6 +88,8 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         raft,
         log,
         gate,
+        read_indexes: ReadIndexes::default(),
+        found_cluster: CancellationToken::new(),
         id,
         member,
         incarnation: options.incarnation,
@@ -125,6 +126,7 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         tokio::spawn(node.clone().form());
     }
     tokio::spawn(node.clone().run_timers());
+    tokio::spawn(node.clone().run_read_indexes());
     tokio::spawn(node.clone().join());
     tokio::spawn(node.clone().dial_controllers());
     tokio::spawn(node.clone().keep_voters());
@@ -145,20 +147,4 @@ pub fn is_new(directory: &Path) -> Result<bool, QuorumError> {
         }
     }
     Ok(true)
-}
-
-/// This directory's id in the quorum, made at random at its first use.
-pub(crate) fn member_id(directory: &Path) -> io::Result<NodeId> {
-    let path = directory.join("member-id");
-    let bytes = read(&path)?;
-    if bytes.is_empty() {
-        let id = rand::random_range(1..NodeId::MAX);
-        replace(&path, id.to_string().as_bytes())?;
-        return Ok(id);
-    }
-    let text = String::from_utf8_lossy(&bytes);
-    text.trim().parse().map_err(|_| {
-        let text = format!("{} is damaged", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    })
 }

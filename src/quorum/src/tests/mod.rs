@@ -1,3 +1,7 @@
+//! Quorums of one and of three members, in this process and on loopback.
+
+mod leader_reports;
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
@@ -61,6 +65,21 @@ pub(crate) async fn write(quorum: &Quorum, key: &str) {
     }
 }
 
+pub(crate) async fn snapshot_and_purge(quorum: &Quorum) {
+    let raft = quorum.raft();
+    raft.trigger().snapshot().await.unwrap();
+    let upto = quorum.image().applied_index;
+    raft.wait(Some(PATIENCE))
+        .metrics(|m| m.snapshot.is_some_and(|s| s.index >= upto), "snapshot")
+        .await
+        .unwrap();
+    raft.trigger().purge_log(upto).await.unwrap();
+    raft.wait(Some(PATIENCE))
+        .metrics(|m| m.purged.is_some_and(|p| p.index >= upto), "purge")
+        .await
+        .unwrap();
+}
+
 fn configs(quorum: &Quorum) -> usize {
     quorum.image().configs(&ConfigResource::Broker(None)).len()
 }
@@ -100,18 +119,7 @@ async fn a_snapshot_takes_the_place_of_the_log_behind_it() {
     for i in 0..30 {
         write(&quorum, &format!("k{i}")).await;
     }
-    let raft = quorum.raft();
-    raft.trigger().snapshot().await.unwrap();
-    let upto = quorum.image().applied_index;
-    raft.wait(Some(PATIENCE))
-        .metrics(|m| m.snapshot.is_some_and(|s| s.index >= upto), "snapshot")
-        .await
-        .unwrap();
-    raft.trigger().purge_log(upto).await.unwrap();
-    raft.wait(Some(PATIENCE))
-        .metrics(|m| m.purged.is_some_and(|p| p.index >= upto), "purge")
-        .await
-        .unwrap();
+    snapshot_and_purge(&quorum).await;
     write(&quorum, "last").await;
     quorum.shutdown().await;
     drop(quorum);

@@ -1,0 +1,125 @@
+//! Begins the history of a quorum, and never a second one beside a cluster that exists.
+//!
+//! A configured voter whose directory is empty asks all the others who they are. The voter begins a
+//! history only when all of them have answered and none has a history. All begin the same one.
+//!
+//! A founder that is the only configured voter cannot know whether it has founded a cluster before
+//! and lost its disk. The founder therefore listens first: the members of such a cluster keep dialling
+//! its address. If any process with a history is connected, the founder joins and founds nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::Node;
+use crate::rpc::{Request, Response};
+use crate::types::{Member, NodeId};
+
+/// Between checks of whether all voters are connected.
+const RETRY: Duration = Duration::from_millis(200);
+/// How long a sole founder listens if its configuration names other controllers. Covers a dial
+/// that has to time out first.
+const LISTEN_FOR_NAMED: Duration = Duration::from_secs(2);
+/// The same if it names none, as on every first start of a single node. Covers three dials.
+const LISTEN_FOR_UNNAMED: Duration = Duration::from_millis(300);
+/// Between checks for another quorum.
+const RIVAL_CHECK: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Begins the quorum's history together with the other voters, if there is none yet.
+    pub async fn form(self: Arc<Self>) {
+        let (began, listens_for) = (Instant::now(), self.listens_for());
+        while !self.log.has_history() {
+            let changed = self.peers.changed.notified();
+            if let Some(peer) = self.peers.member_with_history() {
+                // Another configured voter may just have been faster.
+                if !self.voters.contains_key(&peer) {
+                    tracing::warn!(
+                        peer,
+                        "this controller has no metadata, but a connected node belongs to a cluster: it joins that cluster and founds none"
+                    );
+                }
+                self.found_cluster.cancel();
+                return;
+            }
+            // A dial that has reached this process gets the time to introduce itself.
+            let left = listens_for.saturating_sub(began.elapsed());
+            let is_greeting =
+                self.peers.awaits_introduction() && began.elapsed() < LISTEN_FOR_NAMED;
+            if left.is_zero()
+                && !is_greeting
+                && let Some(members) = self.all_voters()
+            {
+                match self.raft.initialize(members).await {
+                    Ok(()) => tracing::info!("the metadata quorum is formed"),
+                    Err(error) => tracing::debug!(%error, "another voter was faster"),
+                }
+                return;
+            }
+            let pause = if left.is_zero() { RETRY } else { left };
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = changed => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    fn listens_for(&self) -> Duration {
+        if self.voters.len() > 1 || self.member.address.is_empty() {
+            Duration::ZERO
+        } else if self.contacts.is_empty() {
+            LISTEN_FOR_UNNAMED
+        } else {
+            LISTEN_FOR_NAMED
+        }
+    }
+
+    /// Every configured voter, if all are known and none has a history.
+    fn all_voters(&self) -> Option<BTreeMap<NodeId, Member>> {
+        let mut members = BTreeMap::from([(self.id, self.member.clone())]);
+        for (node_id, address) in &self.voters {
+            if *node_id == self.member.node_id {
+                continue;
+            }
+            let hello = self.peers.introduced(address)?;
+            if hello.initialized || hello.member.node_id != *node_id {
+                return None;
+            }
+            members.insert(hello.id, hello.member);
+        }
+        Some(members)
+    }
+
+    /// Returns the reason when this process is the only voter of its quorum, and a connected
+    /// controller leads another quorum in which this `node.id` votes. The founder then has come back
+    /// empty while no member of its cluster could reach it.
+    pub async fn second_quorum(&self) -> String {
+        loop {
+            tokio::time::sleep(RIVAL_CHECK).await;
+            let membership = self.raft.metrics().borrow().membership_config.clone();
+            if !membership.voter_ids().eq([self.id]) {
+                continue;
+            }
+            for (id, link) in self.peers.controllers() {
+                if membership.membership().get_node(&id).is_none()
+                    && let Ok(Response::Describe(Some(other))) =
+                        link.call(Request::Describe, RIVAL_CHECK).await
+                    && other
+                        .voters
+                        .iter()
+                        .any(|v| v.node_id == self.member.node_id)
+                {
+                    return format!(
+                        "metadata quorum: this node has founded a quorum of its own, but controller {} leads an older one in \
+                         which node.id {} is a voter. Set this node's metadata and log directories aside and start it again; \
+                         it then joins that quorum",
+                        other.leader, self.member.node_id
+                    );
+                }
+            }
+        }
+    }
+}
