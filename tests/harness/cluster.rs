@@ -251,6 +251,11 @@ impl TestCluster {
         }
     }
 
+    /// The member of the quorum in a node that runs.
+    pub fn quorum(&self, id: i32) -> &strandline_quorum::Quorum {
+        self.running[&id].quorum()
+    }
+
     pub fn path(&self, id: i32) -> &std::path::Path {
         self.directories[&id].path()
     }

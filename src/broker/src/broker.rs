@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::cleaning::{Cleaning, clean_logs};
-use crate::cluster::{BrokerLinks, ReplicaFetchers};
+use crate::cluster::{BrokerLinks, LeadershipCheck, ReplicaFetchers, check_coordinators};
 use crate::cluster::{Lifecycle, forward_isr_requests, report_replicas, watch_directories};
 use crate::context::BrokerContext;
 use crate::coordinators::Groups;
@@ -93,6 +93,7 @@ impl Broker {
             cleaning: Cleaning::start()?,
             transactions: Transactions::new(outbox),
             links: BrokerLinks::default(),
+            leadership: LeadershipCheck::new(&file),
             producer_ids: ProducerIds::default(),
             fetch_sessions: FetchSessions::new(
                 file.number("max.incremental.fetch.session.cache.slots"),
@@ -121,6 +122,7 @@ impl Broker {
             advertised,
             settings,
         });
+        check_coordinators(&context);
         pages.show_broker(context.clone());
         follow_image(&context, context.quorum.image()).await;
         let stop = CancellationToken::new();

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::cleaning::Cleaning;
-use crate::cluster::{BrokerLinks, Lifecycle, ReplicaFetchers};
+use crate::cluster::{BrokerLinks, LeadershipCheck, Lifecycle, ReplicaFetchers};
 use crate::coordinators::Groups;
 use crate::disconnects::Disconnects;
 use crate::fetch_session::FetchSessions;
@@ -43,6 +43,7 @@ pub struct BrokerContext {
     pub transactions: Transactions,
     /// Short requests to other brokers.
     pub links: BrokerLinks,
+    pub(crate) leadership: LeadershipCheck,
     pub producer_ids: ProducerIds,
     pub fetch_sessions: FetchSessions,
     pub tier: Option<Arc<Tier>>,

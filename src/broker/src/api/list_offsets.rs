@@ -1,5 +1,6 @@
 //! `ListOffsets` with every special timestamp, and `OffsetForLeaderEpoch`, over both tiers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages as m;
@@ -10,8 +11,8 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use strandline_types::LeaderEpoch;
 use strandline_types::acl::AclOperation;
+use strandline_types::{LeaderEpoch, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 use strandline_wire::special_timestamp::{
@@ -24,6 +25,7 @@ use super::by_timestamp::{Found, NOTHING, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
 use crate::cleaning::CleaningRequest;
+use crate::cluster::{Freshness, LeaderClaim, unconfirmed};
 use crate::partition::{Partition, Reach};
 use crate::tier::last_copied_offset;
 
@@ -33,7 +35,51 @@ fn topic_key(name: &m::TopicName) -> TopicKey {
     TopicKey::Name(name.0.as_bytes().to_vec().into())
 }
 
+/// Partitions that another broker may lead by now.
+type Stale = BTreeSet<TopicIdPartition>;
+
+/// This broker's claim to lead a requested partition. A follower that names its leader epoch needs
+/// none, because the epoch is checked.
+fn claim(
+    call: &Call,
+    replica: m::BrokerId,
+    topic: &m::TopicName,
+    (index, named_epoch): (i32, i32),
+) -> Option<LeaderClaim> {
+    if replica.0 >= 0 && named_epoch >= 0 {
+        return None;
+    }
+    let partition = find_led(call, &topic_key(topic), index).ok()?;
+    Some(LeaderClaim {
+        leader_epoch: partition.leader_epoch(),
+        partition,
+    })
+}
+
+fn find_confirmed(
+    call: &Call,
+    topic: &TopicKey,
+    index: i32,
+    stale: &Stale,
+) -> Result<Arc<Partition>, ErrorCode> {
+    let partition = find_led(call, topic, index)?;
+    if stale.contains(&partition.id()) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    Ok(partition)
+}
+
 pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::ListOffsetsResponse {
+    let mut claims = Vec::new();
+    for topic in &request.topics {
+        let asked = topic
+            .partitions
+            .iter()
+            .filter(|p| p.timestamp != FIRST_DIRTY);
+        let asked = asked.map(|p| (p.partition_index, p.current_leader_epoch));
+        claims.extend(asked.filter_map(|p| claim(call, request.replica_id, &topic.name, p)));
+    }
+    let stale = unconfirmed(&call.context, claims, Freshness::Leased).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     // Kafka's answer has no place for a topic without partitions.
     for topic in request
@@ -49,7 +95,7 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
             let found = if asked.timestamp == FIRST_DIRTY && request.replica_id.0 >= 0 {
                 find_first_dirty(call, &topic.name, &asked)
             } else {
-                find_offset(call, &key, &asked, request.isolation_level).await
+                find_offset(call, &key, &asked, request.isolation_level, &stale).await
             };
             partitions.push(match found {
                 Ok((offset, timestamp, epoch)) => {
@@ -102,11 +148,12 @@ async fn find_offset(
     topic: &TopicKey,
     asked: &ListOffsetsPartition,
     isolation: i8,
+    stale: &Stale,
 ) -> Result<Found, ErrorCode> {
     if asked.timestamp < 0 && !is_known(asked.timestamp, call.version) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partition = find_led(call, topic, asked.partition_index)?;
+    let partition = find_confirmed(call, topic, asked.partition_index, stale)?;
     check_epoch(asked.current_leader_epoch, partition.leader_epoch().0)?;
     lookup(call, &partition, asked.timestamp, isolation).await
 }
@@ -173,13 +220,23 @@ pub async fn offset_for_leader_epoch(
     call: &Call,
     request: m::OffsetForLeaderEpochRequest,
 ) -> m::OffsetForLeaderEpochResponse {
+    let mut claims = Vec::new();
+    for topic in &request.topics {
+        let asked = topic
+            .partitions
+            .iter()
+            .map(|p| (p.partition, p.current_leader_epoch));
+        claims.extend(asked.filter_map(|p| claim(call, request.replica_id, &topic.topic, p)));
+    }
+    // A consumer truncates to this response.
+    let stale = unconfirmed(&call.context, claims, Freshness::Now).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
             let answer = EpochEndOffset::default().with_partition(asked.partition);
-            let found =
-                find_led(call, &topic_key(&topic.topic), asked.partition).and_then(|partition| {
+            let found = find_confirmed(call, &topic_key(&topic.topic), asked.partition, &stale)
+                .and_then(|partition| {
                     check_epoch(asked.current_leader_epoch, partition.leader_epoch().0)?;
                     Ok(partition.view())
                 });

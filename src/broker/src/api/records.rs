@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::Call;
 use super::internal_topics::{Act, refuse};
 use super::look_up::find_led;
+use crate::cluster::{Freshness, LeaderClaim, still_leads};
 use crate::stop::{commit_timeout, patience};
 
 /// Means "up to the high watermark".
@@ -70,13 +71,26 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
     if !partition.config().cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let high_watermark = partition.view().high_watermark;
+    let (leader_epoch, view) = (partition.leader_epoch(), partition.view());
+    let high_watermark = view.high_watermark;
     let to = if offset == HIGH_WATERMARK {
         high_watermark
     } else {
         offset
     };
-    if to < 0 || to > high_watermark {
+    if to < 0 {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    if to > high_watermark {
+        // A new leader and a replaced one both know too low a high watermark.
+        let may_be_committed = to <= view.log_end_offset && !partition.knows_its_end(&view);
+        let claim = LeaderClaim {
+            partition,
+            leader_epoch,
+        };
+        if may_be_committed || !still_leads(&call.context, claim, Freshness::Now).await {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let begun = partition.run(move |owned| owned.delete_records(to)).await;

@@ -5,6 +5,7 @@ mod attention;
 pub mod controller;
 mod fetcher;
 mod isr;
+mod leadership_check;
 mod lifecycle;
 mod links;
 mod standing;
@@ -12,6 +13,9 @@ mod verdict;
 
 pub use fetcher::ReplicaFetchers;
 pub use isr::forward_isr_requests;
+pub use leadership_check::{
+    Freshness, LeaderClaim, LeadershipCheck, check_coordinators, still_leads, unconfirmed,
+};
 pub use lifecycle::{Lifecycle, LifecycleError};
 pub use links::BrokerLinks;
 pub use standing::{report_replicas, watch_directories};

@@ -1,9 +1,10 @@
 //! Which coordinators of one kind run here, and the way to them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use strandline_types::{LeaderEpoch, Now};
 use strandline_wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
@@ -21,17 +22,30 @@ const MAILBOX: usize = 1024;
 /// How long a request waits for a place in a full mailbox; then its client asks again.
 const FULL_PATIENCE: Duration = Duration::from_secs(10);
 
+/// Resolves to whether this broker still leads a partition in a leader epoch.
+type Confirm = Box<dyn Fn(Arc<Partition>, LeaderEpoch) -> BoxFuture<'static, bool> + Send + Sync>;
+
 /// A running coordinator. A new leader epoch gets a new coordinator, which reads the records that others wrote in
 /// between.
 struct Running<M: Machine> {
     leader_epoch: LeaderEpoch,
+    /// Weak, because the coordinator's task owns the partition.
+    partition: Weak<Partition>,
     sender: mpsc::Sender<Message<M>>,
     notices: Arc<Notices>,
+}
+
+/// A place in a coordinator's mailbox, and the leadership under which that coordinator runs.
+struct Place<M: Machine> {
+    permit: mpsc::OwnedPermit<Message<M>>,
+    partition: Weak<Partition>,
+    leader_epoch: LeaderEpoch,
 }
 
 /// The coordinators of one kind.
 pub struct Coordinators<M: Machine> {
     running: Mutex<HashMap<i32, Running<M>>>,
+    confirm: OnceLock<Confirm>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -40,6 +54,7 @@ impl<M: Machine> Default for Coordinators<M> {
     fn default() -> Self {
         Self {
             running: Mutex::default(),
+            confirm: OnceLock::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         }
@@ -47,6 +62,12 @@ impl<M: Machine> Default for Coordinators<M> {
 }
 
 impl<M: Machine> Coordinators<M> {
+    /// Sets the check that every response must pass, before the first coordinator starts. A
+    /// coordinator that was paused and replaced would otherwise respond from its old state.
+    pub fn confirm_with(&self, confirm: Confirm) {
+        self.confirm.get_or_init(|| confirm);
+    }
+
     /// Starts coordinators for partitions that have come and ends those whose partition or epoch is gone. Does not wait.
     pub fn follow(
         &self,
@@ -78,6 +99,7 @@ impl<M: Machine> Coordinators<M> {
                 self.tasks.spawn(task.run());
                 Running {
                     leader_epoch: partition.leader_epoch(),
+                    partition: Arc::downgrade(partition),
                     sender,
                     notices,
                 }
@@ -86,15 +108,44 @@ impl<M: Machine> Coordinators<M> {
     }
 
     /// Waits for a place in the mailbox of the coordinator of `partition`.
-    async fn reserve(&self, partition: i32) -> Result<mpsc::OwnedPermit<Message<M>>, ErrorCode> {
-        let sender = {
+    async fn reserve(&self, partition: i32) -> Result<Place<M>, ErrorCode> {
+        let (sender, partition, leader_epoch) = {
             let running = self.running.lock().expect("no holder panics");
-            let found = running.get(&partition).map(|c| c.sender.clone());
-            found.ok_or(ErrorCode::NotCoordinator)?
+            let found = running.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
+            (
+                found.sender.clone(),
+                found.partition.clone(),
+                found.leader_epoch,
+            )
         };
         let reserved = tokio::time::timeout(FULL_PATIENCE, sender.reserve_owned()).await;
         let reserved = reserved.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-        reserved.map_err(|_| ErrorCode::NotCoordinator)
+        Ok(Place {
+            permit: reserved.map_err(|_| ErrorCode::NotCoordinator)?,
+            partition,
+            leader_epoch,
+        })
+    }
+
+    /// Sends a request and waits for its response. The leadership is confirmed afterwards, so that
+    /// a confirmation that takes time cannot reorder requests.
+    async fn request<T>(
+        &self,
+        partition: i32,
+        message: Message<M>,
+        response: oneshot::Receiver<Result<T, ErrorCode>>,
+    ) -> Result<T, ErrorCode> {
+        let place = self.reserve(partition).await?;
+        place.permit.send(message);
+        let response = response.await.map_err(|_| ErrorCode::NotCoordinator)??;
+        let partition = place.partition.upgrade();
+        match self.confirm.get().zip(partition) {
+            Some((confirm, partition)) => {
+                let leads = confirm(partition, place.leader_epoch).await;
+                leads.then_some(response).ok_or(ErrorCode::NotCoordinator)
+            }
+            None => Err(ErrorCode::NotCoordinator),
+        }
     }
 
     /// Runs a command on the coordinator of `partition` and waits for its answer, however long the command takes.
@@ -105,8 +156,7 @@ impl<M: Machine> Coordinators<M> {
     ) -> Result<M::Reply, ErrorCode> {
         let (reply, answer) = oneshot::channel();
         let message = Message::Command(Box::new(command), reply);
-        self.reserve(partition).await?.send(message);
-        answer.await.map_err(|_| ErrorCode::NotCoordinator)?
+        self.request(partition, message, answer).await
     }
 
     /// Tells the coordinator of `partition` something. Nobody repeats news, so it waits for a place as long as a coordinator runs.
@@ -121,7 +171,7 @@ impl<M: Machine> Coordinators<M> {
                 reserved => break reserved?,
             }
         };
-        place.send(Message::News(Box::new(news)));
+        place.permit.send(Message::News(Box::new(news)));
         Ok(())
     }
 
@@ -135,8 +185,7 @@ impl<M: Machine> Coordinators<M> {
         let query: Query<M> = Box::new(move |machine| {
             let _ = reply.send(machine.map(query));
         });
-        self.reserve(partition).await?.send(Message::Query(query));
-        answer.await.map_err(|_| ErrorCode::NotCoordinator)?
+        self.request(partition, Message::Query(query), answer).await
     }
 
     /// Tells every coordinator of a deleted topic. Does not wait.
@@ -170,6 +219,7 @@ mod tests {
         let (sender, mut mailbox) = mpsc::channel(1);
         let running = Running {
             leader_epoch: LeaderEpoch(0),
+            partition: Weak::new(),
             sender,
             notices: Arc::default(),
         };

@@ -35,6 +35,7 @@ use crate::memory::Held;
 use crate::quotas::QuotaKind;
 pub(super) use cold::remote_error;
 pub(super) use plan::check_epoch;
+use plan::confirm_resets;
 use reader::Reader;
 use wait::collect;
 
@@ -75,7 +76,10 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     request.topics = Vec::new();
     request.forgotten = Vec::new();
     request.rack_id = Bytes::new();
-    let readings = collect(call, &request, &context, &reader, number).await;
+    let mut readings = collect(call, &request, &context, &reader, number).await;
+    if matches!(reader, Reader::Consumer { .. }) {
+        confirm_resets(call, &mut readings).await;
+    }
     let cold = call.context.tier.is_some() && readings.iter().any(|r| r.remote);
     let answers = readings
         .into_iter()

@@ -12,6 +12,7 @@ use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use crate::api::Call;
 use crate::api::look_up::{current_leader, find};
+use crate::cluster::{Freshness, LeaderClaim, unconfirmed};
 use crate::fetch_session::Visit;
 use crate::partition::{Partition, Role};
 
@@ -27,6 +28,7 @@ pub(super) fn start(
         answer: FetchPartitionResponse::error(wanted.partition, ErrorCode::None),
         visit,
         partition: None,
+        led_in: None,
         remote: false,
         throttle: Throttled::No,
     };
@@ -52,6 +54,7 @@ pub(super) fn start(
             return reading;
         }
     };
+    reading.led_in = role.is_leader.then_some(role.leader_epoch);
     let view = partition.view();
     answer.high_watermark = view.high_watermark;
     answer.last_stable_offset = view.last_stable_offset;
@@ -69,14 +72,15 @@ pub(super) fn start(
     }
     let is_follower = matches!(reader, Reader::Follower { .. });
     let history = history(&view, &wanted);
-    if history == History::Unknown && !is_follower {
+    if !role.is_leader && (history == History::Unknown || wanted.fetch_offset > view.log_end_offset)
+    {
+        // The leader may have it.
+        answer.error = ErrorCode::OffsetNotAvailable;
+    } else if history == History::Unknown && !is_follower {
         answer.error = ErrorCode::OffsetOutOfRange;
     } else if let History::Diverges(epoch, end) = history {
         // Checked first: a log that has diverged from this one may be longer.
         answer.diverging_epoch = Some((epoch, end));
-    } else if wanted.fetch_offset > view.log_end_offset && !role.is_leader {
-        // The leader may have it.
-        answer.error = ErrorCode::OffsetNotAvailable;
     } else if wanted.fetch_offset < view.log_start_offset
         || wanted.fetch_offset > view.log_end_offset
     {
@@ -93,6 +97,33 @@ pub(super) fn start(
     }
     reading.partition = Some(partition);
     reading
+}
+
+/// Replaces each response that makes a consumer reset or truncate by a retriable error, unless this
+/// broker still leads. A follower needs no such check: it names its leader epoch.
+pub(super) async fn confirm_resets(call: &Call, readings: &mut [Reading]) {
+    let claims: Vec<LeaderClaim> = readings.iter().filter_map(reset_claim).collect();
+    if claims.is_empty() {
+        return;
+    }
+    let stale = Box::pin(unconfirmed(&call.context, claims, Freshness::Now)).await;
+    for reading in readings {
+        if reset_claim(reading).is_some_and(|claim| stale.contains(&claim.partition.id())) {
+            let index = reading.visit.request.partition;
+            reading.answer = FetchPartitionResponse::error(index, ErrorCode::NotLeaderOrFollower);
+        }
+    }
+}
+
+fn reset_claim(reading: &Reading) -> Option<LeaderClaim> {
+    let answer = &reading.answer;
+    if answer.error != ErrorCode::OffsetOutOfRange && answer.diverging_epoch.is_none() {
+        return None;
+    }
+    Some(LeaderClaim {
+        partition: reading.partition.clone()?,
+        leader_epoch: reading.led_in?,
+    })
 }
 
 /// The requested partition and this broker's role for it, if `reader` may read it here.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchPartitionResponse;
 
@@ -13,6 +14,8 @@ use crate::partition::Partition;
 pub(super) struct Reading {
     pub visit: Visit,
     pub partition: Option<Arc<Partition>>,
+    /// The leader epoch, if this broker has read the partition as its leader.
+    pub led_in: Option<LeaderEpoch>,
     pub answer: FetchPartitionResponse,
     /// The offset is in the cold tier.
     pub remote: bool,
