@@ -7,6 +7,7 @@ mod clock_steps;
 mod cluster;
 mod compacted;
 mod copies;
+mod delay_proxy;
 mod deletions;
 mod direct;
 mod disks;
@@ -22,6 +23,7 @@ mod replicas;
 mod secured;
 mod shims;
 mod silence;
+mod slow;
 mod transactional;
 mod transactional_client;
 mod upgrades;
@@ -100,6 +102,9 @@ struct Options {
     /// Instead of histories: for so many seconds on busy processors, pause controllers and stall disks; nobody is fenced.
     #[arg(long)]
     false_alarms: Option<u64>,
+    /// Instead of histories: on slow disks and networks, form a cluster and kill the active controller this many times.
+    #[arg(long)]
+    slow: Option<usize>,
     /// Instead of faults: roll each history's cluster from this release to `--binary` and back, and at last up for good.
     #[arg(long)]
     before: Option<PathBuf>,
@@ -161,6 +166,8 @@ async fn main() -> ExitCode {
         Some(silence::run(&options, count).await)
     } else if let Some(seconds) = options.false_alarms {
         Some(silence::false_alarms(&options, seconds).await)
+    } else if let Some(kills) = options.slow {
+        Some(slow::run(&options, kills).await)
     } else if let Some(before) = &options.before {
         Some(upgrades::run(&options, before).await)
     } else if let Some(count) = options.deletions {

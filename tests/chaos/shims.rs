@@ -52,6 +52,11 @@ pub fn disturb_flushes(node: &Path, how: &str, on: bool) {
     };
 }
 
+/// Makes every flush of a node take this much longer.
+pub fn delay_flushes(node: &Path, delay_ms: u64) -> std::io::Result<()> {
+    fs::write(node.join("flush-slow"), delay_ms.to_string())
+}
+
 /// Sets a node's wall clock ahead of the machine's by `offset_ms` from now on. The node maps the file, so the file must
 /// never become shorter.
 pub fn set_clock(node: &Path, offset_ms: i64) -> Result<(), String> {
