@@ -74,7 +74,15 @@ pub async fn retention(context: Arc<BrokerContext>, stop: CancellationToken) {
             if tiered {
                 continue;
             }
-            if let Err(error) = apply_local_retention(&partition).await {
+            // A reassignment may have removed the replica meanwhile.
+            let is_here = || {
+                let name = &partition.topic_partition;
+                let known = context.partitions.get(&name.topic, name.partition);
+                known.is_some_and(|known| known.key() == partition.key())
+            };
+            if let Err(error) = apply_local_retention(&partition).await
+                && is_here()
+            {
                 tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
             }
         }

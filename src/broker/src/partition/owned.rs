@@ -14,7 +14,7 @@ use strandline_log::{
 use strandline_replication::Leadership;
 use strandline_types::{BrokerId, MonotonicMs, Mutant, Offset, is_mutant};
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::BatchHeader;
+use strandline_wire::batch::{BatchHeader, ValidatedBatch};
 use tokio::sync::{mpsc, oneshot};
 
 use super::acks::WaitingAppends;
@@ -238,11 +238,10 @@ impl OwnedPartition {
             // Appends that wait are answered after this change.
             self.handle.set_offline();
         }
-        let headers = appends.batches.iter().map(|batch| &batch.header);
         let results: Vec<_> = results
             .into_iter()
-            .zip(headers)
-            .map(|(result, header)| self.note_result(result, header))
+            .zip(&appends.batches)
+            .map(|(result, batch)| self.note_result(result, batch))
             .collect();
         let mut results = results.into_iter();
         let log_start_offset = self.log.log_start_offset();
@@ -277,8 +276,9 @@ impl OwnedPartition {
     fn note_result(
         &self,
         result: Result<AppendInfo, AppendError>,
-        header: &BatchHeader,
+        batch: &ValidatedBatch,
     ) -> Result<AppendInfo, PartitionError> {
+        let header = &batch.header;
         let error = match result {
             Ok(info) => {
                 self.handle.refusals.forget(header);
@@ -292,6 +292,14 @@ impl OwnedPartition {
         let partition = &self.handle.topic_partition;
         tracing::debug!(%partition, %error, "a batch was refused");
         let refusals = &self.handle.refusals;
+        if matches!(
+            error,
+            AppendError::Sequence(SequenceError::TransactionState { .. })
+        ) && self.log.is_verification_outdated(batch.origin)
+        {
+            refusals.note(header, ErrorCode::NotLeaderOrFollower);
+            return Err(not_leader());
+        }
         if let AppendError::Sequence(SequenceError::OutOfOrder { expected, .. }) = error
             && let Some(code) = refusals.explain(header, expected, self.led_since)
         {

@@ -4,7 +4,11 @@ use std::path::Path;
 
 use strandline_metadata::{ConfigResource, MetadataRecord, PartitionImage};
 use strandline_types::{BrokerId, LeaderEpoch};
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::{BatchBuilder, BatchOrigin, RecordToWrite, ValidatedBatch};
+use strandline_wire::compression::Compression;
 
+use super::handle::Acks;
 use super::table_tests::{NODE, Node, contains, create, id, state};
 
 const OTHER: BrokerId = BrokerId(2);
@@ -162,5 +166,42 @@ async fn the_copy_of_an_interrupted_move_is_no_log_of_a_later_assignment() {
     node.kill_and_start(|_| {}).await;
     node.apply(Vec::new()).await;
     assert!(contains(&node.bytes(), "new"));
+    node.manager.shutdown().await;
+}
+
+/// The removal of another replica begins a leader epoch, and must not end the transactions of the leader's producers.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_was_verified_in_the_leader_epoch_before_is_retried() {
+    let mut node = node_with("delete", state()).await;
+    let mut builder = BatchBuilder::new(Compression::None);
+    (builder.producer_id, builder.producer_epoch) = (7, 0);
+    (builder.base_sequence, builder.is_transactional) = (0, true);
+    builder.push(&RecordToWrite::default());
+    let (bytes, header) = builder.build_with_header();
+    let partition = node.get().unwrap();
+    let next_epoch = PartitionImage {
+        leader_epoch: LeaderEpoch(2),
+        ..state()
+    };
+    let attempts = [
+        (
+            vec![record(next_epoch)],
+            Err(ErrorCode::NotLeaderOrFollower),
+        ),
+        (Vec::new(), Ok(1)),
+    ];
+    for (changes, expected) in attempts {
+        let begun = partition.run(move |owned| owned.begin_verification(&header, true));
+        let number = begun.await.unwrap().unwrap().unwrap();
+        node.apply(changes).await;
+        let batch = ValidatedBatch {
+            origin: BatchOrigin::Verified(number),
+            ..ValidatedBatch::new(bytes.clone(), header)
+        };
+        let appending = partition.append(vec![batch], Acks::Leader).await.unwrap();
+        let result = appending.await.unwrap().results.remove(0);
+        let result = result.map(|info| info.base_offset);
+        assert_eq!(result.map_err(|error| error.code()), expected);
+    }
     node.manager.shutdown().await;
 }

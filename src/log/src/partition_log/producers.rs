@@ -1,7 +1,7 @@
 //! The producers of a log: which batches a leader takes, and the transactions of the log.
 
 use strandline_types::{MonotonicMs, Offset};
-use strandline_wire::batch::{BatchHeader, ValidatedBatch};
+use strandline_wire::batch::{BatchHeader, BatchOrigin, ValidatedBatch};
 
 use super::PartitionLog;
 use crate::producer_state::{ProducerState, SequenceError};
@@ -37,6 +37,11 @@ impl PartitionLog {
         let deleted = self.log_start_offset > 0;
         let verifications = &mut self.verifications;
         verifications.begin_batch(&self.producers, header, adds, deleted)
+    }
+
+    /// Whether a batch was verified in an earlier leader epoch. Its transaction may still be open, so its producer should retry.
+    pub fn is_verification_outdated(&self, origin: BatchOrigin) -> bool {
+        self.verifications.is_forgotten(origin)
     }
 
     /// Whether this log, as its leader's, takes a batch next.

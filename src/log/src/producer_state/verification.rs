@@ -27,6 +27,8 @@ struct Verification {
 #[derive(Clone, Debug, Default)]
 pub struct Verifications {
     last_number: u64,
+    /// Verifications up to this number began in an earlier leader epoch.
+    last_forgotten: u64,
     by_producer: HashMap<i64, Verification>,
 }
 
@@ -118,6 +120,12 @@ impl Verifications {
     /// Another leader may have ended the transactions meanwhile.
     pub fn forget_all(&mut self) {
         self.by_producer.clear();
+        self.last_forgotten = self.last_number;
+    }
+
+    /// Whether a batch was verified before the last [`Verifications::forget_all`].
+    pub(crate) fn is_forgotten(&self, origin: BatchOrigin) -> bool {
+        matches!(origin, BatchOrigin::Verified(number) if number <= self.last_forgotten)
     }
 
     /// Forgets verifications whose requests went away.

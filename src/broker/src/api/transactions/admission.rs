@@ -93,8 +93,13 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
     let mut questions = Vec::new();
     for (topic, index, header) in batches {
         // Partitions that cannot be written to have an error of their own, and join no transaction.
-        let Ok(partition) = find_led(call, topic, index) else {
-            continue;
+        let partition = match find_led(call, topic, index) {
+            Ok(partition) => partition,
+            Err(code) => {
+                // This broker may lead by the time of the append, and the batch would then be refused as unverified.
+                admission.places.insert((topic.clone(), index), Err(code));
+                continue;
+            }
         };
         if partition.has_open_transaction(header.producer_id, header.producer_epoch) {
             continue;
