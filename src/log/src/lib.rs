@@ -88,6 +88,8 @@ mod damage_tests;
 #[cfg(test)]
 mod epoch_tests;
 #[cfg(test)]
+mod flush_error_tests;
+#[cfg(test)]
 mod gap_tests;
 #[cfg(test)]
 mod index_tests;

@@ -31,7 +31,7 @@ pub(crate) fn make_durable(file: &File, path: &Path, position: u64) -> io::Resul
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
     let direct = rustix::fs::open(path, flags, Mode::empty()).map(File::from);
     let (modified, mut is_written) = (file.metadata()?.modified()?, false);
-    for chunk in chunks(file, position..u64::MAX)? {
+    for chunk in whole_pages(file, position..u64::MAX)? {
         let cached = read(file, &chunk)?;
         if !direct
             .as_ref()
@@ -53,7 +53,7 @@ pub(crate) fn make_durable(file: &File, path: &Path, position: u64) -> io::Resul
 /// of these pages ends.
 pub(crate) fn redirty(file: &File, bytes: Range<u64>) -> io::Result<u64> {
     let mut end = bytes.start;
-    for chunk in chunks(file, bytes)? {
+    for chunk in whole_pages(file, bytes)? {
         write_again(file, chunk.start, &read(file, &chunk)?)?;
         end = chunk.end;
     }
@@ -65,8 +65,8 @@ pub(crate) fn evict(file: &File) -> io::Result<()> {
     Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
-/// The whole pages that hold `bytes`, as far as the file goes.
-fn chunks(file: &File, bytes: Range<u64>) -> io::Result<impl Iterator<Item = Range<u64>>> {
+/// The whole pages that hold `bytes`, as far as the file goes, in chunks.
+fn whole_pages(file: &File, bytes: Range<u64>) -> io::Result<impl Iterator<Item = Range<u64>>> {
     let end = bytes.end.checked_next_multiple_of(PAGE_BYTES);
     let end = end.unwrap_or(u64::MAX).min(file.metadata()?.len());
     let starts = (bytes.start & !(PAGE_BYTES - 1)..end).step_by(CHUNK_BYTES as usize);
@@ -82,7 +82,7 @@ fn read(file: &File, chunk: &Range<u64>) -> io::Result<Vec<u8>> {
 /// A block that could not be written may also be unreadable; an error counts as a difference.
 fn is_on_disk(direct: &File, position: u64, cached: &[u8]) -> bool {
     let page = PAGE_BYTES as usize;
-    let length = cached.len().next_multiple_of(page);
+    let length = (cached.len() as u64).next_multiple_of(PAGE_BYTES) as usize;
     let mut buffer = vec![0_u8; length.saturating_add(page)];
     let start = buffer.as_ptr().align_offset(page);
     let Some(aligned) = buffer.get_mut(start..start.saturating_add(length)) else {

@@ -78,22 +78,25 @@ fn check_unnamed(
     unnamed: &[&[Range]],
 ) -> io::Result<()> {
     // Two partitions may hold the same bytes, so a file accounts for the ranges of one segment only.
-    let mut free: Vec<_> = files.iter().collect();
+    let mut free: Vec<_> = files.iter().map(Some).collect();
     let mut lacking = Vec::new();
     'segments: for ranges in unnamed {
         let Some((position, first)) = first_batch(journal, ranges)? else {
             continue;
         };
-        for (at, file) in free.iter().enumerate() {
-            if reaches(file, position, &first) && has_all(journal, file, ranges)? {
-                free.swap_remove(at);
+        for slot in &mut free {
+            if let Some(file) = *slot
+                && reaches(file, position, &first)
+                && has_all(journal, file, ranges)?
+            {
+                *slot = None;
                 continue 'segments;
             }
         }
         lacking.push(ranges);
     }
     for ranges in lacking {
-        for file in &free {
+        for file in free.iter().flatten() {
             if continues(journal, file, ranges)? {
                 return Err(io::Error::other(format!(
                     "the directory is a copy of one that was not shut down cleanly, and {} may lack records that only the \
