@@ -121,7 +121,7 @@ fn a_follower_keeps_the_leaders_epochs_of_a_gap_through_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(directory.path(), &[]);
     follow(&mut log, &[(0, 0)]);
-    // It led once, and wrote nothing.
+    // The replica led once, and wrote nothing.
     log.start_leader_epoch(LeaderEpoch(3));
     log.learn_epochs(&lineage(&[(0, 0), (1, 2), (4, 3)]))
         .unwrap();

@@ -112,7 +112,7 @@ impl Unread {
         Self { socket, expected }
     }
 
-    fn is_intact(mut self) -> bool {
+    fn arrives_intact(mut self) -> bool {
         let mut received = Vec::new();
         self.socket.read_to_end(&mut received).unwrap();
         received == self.expected
@@ -140,7 +140,7 @@ fn a_removed_segment_is_shortened_only_if_it_was_never_sent() {
         std::thread::yield_now();
     }
     assert_eq!(sent_file.metadata().unwrap().len(), bytes);
-    assert!(responses.into_iter().all(Unread::is_intact));
+    assert!(responses.into_iter().all(Unread::arrives_intact));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_truncation_below_the_high_watermark_changes_no_response() {
     assert_eq!(log.log_end_offset(), 5100);
     append(&mut log, batch(7, 99)).unwrap();
     flush(&mut log);
-    assert!(response.is_intact());
+    assert!(response.arrives_intact());
     for mut log in [log, open(directory.path(), 0, false).unwrap()] {
         log.advance_high_watermark(Offset::MAX);
         assert_eq!(read_all(&log, 0), 5107);

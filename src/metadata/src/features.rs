@@ -63,7 +63,10 @@ pub const LEVELS: [(i16, &str); 3] = [
         "manifest pages for old remote segments, segments that share an object, access control entries, credentials of users, \
          delegation tokens",
     ),
-    (LEVEL_3, "records of unclean elections"),
+    (
+        LEVEL_3,
+        "records of unclean elections, assignment epochs of replicas, segment names in the flush journal",
+    ),
 ];
 
 /// The level that has manifest pages.
