@@ -178,6 +178,12 @@ impl Cluster {
         Ok(())
     }
 
+    pub fn signal(&self, node: NodeId, signal: Signal) -> Result<()> {
+        let process = self.disturb(node);
+        let child = process.as_ref().context("the node is down")?;
+        Ok(kill_process(Pid::from_child(child), signal)?)
+    }
+
     /// Sends SIGTERM and waits for an exit with status 0.
     pub fn stop(&self, node: NodeId) -> Result<()> {
         let mut child = self.disturb(node).take().context("the node is down")?;

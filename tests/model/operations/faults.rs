@@ -1,6 +1,7 @@
-//! Clean restarts and `kill -9`. Every operation ends with all nodes up.
+//! Clean restarts, `kill -9` and frozen processes. Every operation ends with all nodes up.
 
 use anyhow::Result;
+use rustix::process::Signal;
 
 use super::Worker;
 use crate::cluster::NodeId;
@@ -32,6 +33,22 @@ impl Worker<'_> {
         let nodes = self.run.cluster.nodes();
         self.kill_nodes(&nodes)?;
         self.start_nodes(&nodes)
+    }
+
+    /// Stops the process for a while, often long enough for the others to replace it.
+    pub(super) fn freeze(&mut self) -> Result<()> {
+        let node = self.any_node();
+        self.event(format!("freeze node {node}"));
+        self.run.cluster.signal(node, Signal::STOP)?;
+        let max_ms = if self.run.cluster.nodes().len() == 1 {
+            200
+        } else {
+            5_000
+        };
+        pause(&mut self.rng, max_ms);
+        self.event(format!("resume node {node}"));
+        self.run.cluster.signal(node, Signal::CONT)?;
+        self.client.await_node(node)
     }
 
     /// Starts the nodes and waits until they serve.

@@ -112,6 +112,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Faults, 4, kill),
     operation!(Faults, 2, kill_while_starting),
     operation!(Faults, 1, kill_all),
+    operation!(Faults, 1, freeze),
     operation!(Faults, 12, cut_power, cuts_power),
     operation!(Faults, 12, cut_power_of_all, cuts_power),
     operation!(Faults, 16, cut_power_during_roll, cuts_power),
