@@ -119,7 +119,8 @@ async fn metadata_error(broker: &TestBroker, topic: &str) -> i16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_is_damaged_below_its_recovery_point_stays_offline_and_others_are_served() {
-    let mut broker = TestBroker::start(&[]).await;
+    // A start would repair the batch from the flush journal.
+    let mut broker = TestBroker::start(&[("strandline.log.dir.journal.bytes", "0")]).await;
     let mut client = broker.client().await;
     client.create_topic("damaged", 1, &[]).await.unwrap();
     client.create_topic("whole", 1, &[]).await.unwrap();

@@ -85,7 +85,7 @@ const DAMAGES: [(&str, Damage); 11] = [
     ("zeros", |log| change(log, |bytes| bytes.fill(0))),
     ("producer id", |log| change(log, |bytes| bytes[9] ^= 15)),
     ("first offset", |log| {
-        change(log, |bytes| bytes[10..18].fill(0))
+        change(log, |bytes| bytes[10..18].fill(0));
     }),
     ("stable offset", |log| change(log, |bytes| bytes[26] = 1)),
 ];
