@@ -83,6 +83,11 @@ pub(crate) fn is_torn(bytes: &[u8], end: usize, is_whole: impl Fn(&[u8]) -> bool
     let Some(whole) = (1..rest.len()).find(starts_whole_frame) else {
         return true;
     };
+    // The write may have begun inside a sector. No frame has the length 0, so four bytes of zeros are no frame.
+    let first = bytes.get(end..end.next_multiple_of(SECTOR));
+    if first.is_some_and(|first| first.len() >= size_of::<u32>() && first.iter().all(|b| *b == 0)) {
+        return true;
+    }
     let sectors = (end.next_multiple_of(SECTOR)..).step_by(SECTOR);
     let mut unwritten = sectors
         .map_while(|at| {
@@ -155,6 +160,9 @@ mod tests {
         damaged[2 * one.len() + 100] ^= 0x10;
         assert!(torn(&damaged));
         // Two frames in one write, of which the disk wrote the second page first.
+        let mut reordered = whole.clone();
+        reordered[one.len()..one.len().next_multiple_of(SECTOR)].fill(0);
+        assert!(torn(&reordered), "the write began inside the lost sector");
         let mut reordered = whole;
         reordered[2048..2560].fill(0);
         assert!(torn(&reordered));
