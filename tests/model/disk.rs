@@ -114,13 +114,23 @@ impl Disk {
         let output = switch.0.wait_with_output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         // A cut that did nothing would let every check pass.
-        let is_off = File::create(self.mount_point.join("probe")).is_err();
-        ensure!(is_off, "the file system was not shut down: {errors}");
+        ensure!(
+            self.probe().is_err(),
+            "the file system was not shut down: {errors}"
+        );
         if self.beside("slow").exists() {
             fs::remove_file(self.beside("slow"))?;
         }
         self.unmount()?;
-        self.mount()
+        self.mount()?;
+        self.probe()
+            .context("the file system is still shut down; another mount namespace may hold it")
+    }
+
+    fn probe(&self) -> std::io::Result<()> {
+        let path = self.mount_point.join("probe");
+        File::create(&path)?;
+        fs::remove_file(path)
     }
 
     fn mount(&self) -> Result<()> {
