@@ -144,7 +144,7 @@ impl Model {
     fn excess_below(&self, topic: TopicId, retention_bytes: i64) -> i64 {
         let bytes = |record: &SentRecord| {
             let payload = &record.payload;
-            let bytes = payload.key.len() + payload.value.as_ref().map_or(0, |v| v.len());
+            let bytes = payload.key.len() + payload.value.as_ref().map_or(0, bytes::Bytes::len);
             // A codec makes random bytes a little longer.
             (bytes + bytes / 32) as i64
         };
