@@ -1,4 +1,4 @@
-//! One missing file takes its replica offline at most, never its log directory.
+//! A missing file takes its replica offline at most: never its log directory, and never records of other replicas.
 
 use strandline_tests::TestCluster;
 
@@ -41,4 +41,46 @@ async fn a_replica_whose_directory_was_removed_resigns_and_its_neighbours_go_on(
         others
     );
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_leader_does_not_lead_again_without_its_committed_records() {
+    let losses: [fn(&Path); 2] = [
+        |directory| std::fs::remove_dir_all(directory).unwrap(),
+        |directory| std::fs::write(directory.join(format!("{:020}.log", 0)), "").unwrap(),
+    ];
+    for lose in losses {
+        let mut cluster = TestCluster::start_apart(3, &[]).await;
+        let last = cluster
+            .create_in_sync("t", &[("min.insync.replicas", "2")])
+            .await;
+        let expected = produce(&mut cluster.client(last).await, "t", 300, 200).await;
+        cluster.stop_all_but(last, "t").await;
+        cluster.stop(last).await;
+        lose(&cluster.path(last).join("log/t-0"));
+        // The second start finds the empty log that the first one has made.
+        for _ in 0..2 {
+            cluster.resume(last).await;
+            eventually("the replica resigns", || async {
+                let page = cluster.http_get(last, "/metrics").await;
+                let offline = "kafka_server_replicamanager_offlinereplicacount";
+                (monitoring::sample(&page, offline) == 1).then_some(())
+            })
+            .await;
+            cluster.stop(last).await;
+        }
+        let others: Vec<_> = (1..=3).filter(|id| *id != last).collect();
+        cluster.resume_together(&others).await;
+        cluster
+            .wait_for("t", "the others are in sync", |p| p.isr.len() == 2)
+            .await;
+        cluster.resume(last).await;
+        cluster.wait_until_in_sync("t").await;
+        cluster.stop_all_but(last, "t").await;
+        assert_eq!(
+            read_all(&mut cluster.client(last).await, "t", 0).await,
+            expected
+        );
+        cluster.stop_all().await;
+    }
 }

@@ -236,11 +236,10 @@ async fn a_replaced_leader_returns_retriable_errors_instead_of_its_old_state() {
     let producer = eventually("a new producer epoch", || new.init_producer()).await;
     assert_eq!(cluster.partition(TOPIC, 0).await.unwrap().leader, 1);
 
-    let refuses = || async {
+    let refuses = async |last_epochs: &[i32]| {
         let fetches = async {
-            // Without a last epoch, with the old leader's, and with the new leader's.
-            for last_epoch in [-1, epoch, epoch + 1] {
-                let response = old.fetch(2, last_epoch).await;
+            for last_epoch in last_epochs {
+                let response = old.fetch(2, *last_epoch).await;
                 assert_ne!(response.error_code, OUT_OF_RANGE, "{last_epoch}");
                 assert_eq!(response.diverging_epoch.epoch, -1, "{last_epoch}");
             }
@@ -265,11 +264,12 @@ async fn a_replaced_leader_returns_retriable_errors_instead_of_its_old_state() {
         );
         assert_eq!(responses, expected);
     };
-    refuses().await;
+    // Without a last epoch, with the old leader's, and with the new leader's.
+    refuses(&[-1, epoch, epoch + 1]).await;
     assert_eq!(old.fetch(2, -1).await.error_code, NOT_LEADER);
-    // The same while it learns of its successor.
+    // The same while it learns of its successor. As a follower it soon knows, rightly, that the old epoch ended at 1.
     drop(paused);
-    refuses().await;
+    refuses(&[-1, epoch + 1]).await;
     assert_eq!(new.latest().await, Ok(2));
     assert_eq!(new.committed().await, [Ok(2); 3]);
 }

@@ -159,3 +159,20 @@ fn a_truncation_below_the_high_watermark_changes_no_response() {
         assert_eq!(read_all(&log, 5000), 5107);
     }
 }
+
+#[test]
+fn a_log_whose_segment_file_was_removed_opens_only_after_its_index_is_removed_too() {
+    for lost in [0, 1] {
+        let directory = tempfile::tempdir().unwrap();
+        let segment = with_aborts(directory.path(), 3)
+            .sealed_segments()
+            .remove(lost);
+        std::fs::remove_file(&segment.log_path).unwrap();
+        for clean in [true, false] {
+            let error = open(directory.path(), 6, clean).unwrap_err().to_string();
+            assert!(error.contains("the segment is missing"), "{error}");
+        }
+        std::fs::remove_file(&segment.offset_index_path).unwrap();
+        assert_eq!(open(directory.path(), 6, true).unwrap().log_end_offset(), 6);
+    }
+}

@@ -85,6 +85,7 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
     }
     let log_start_offset =
         log_start_at_open(input.log_start_offset, bases[0], input.first_remote_offset);
+    check_for_lost_segment(&input, &bases)?;
     let cut_from = cut_from(&input, log_start_offset);
     let lost = matches!(input.lineage, Lineage::Lost { .. });
     let mut epochs = first_epochs(input.lineage, bases[0], log_start_offset, directory)?;
@@ -220,6 +221,34 @@ fn segment_bases(directory: &Path) -> Result<Vec<Offset>, LogError> {
     }
     bases.sort_unstable();
     Ok(bases)
+}
+
+/// Refuses a log whose `.log` file was removed in front of another one: the offset index is still there. Opened, the log
+/// would have a hole, or a higher log start, which its followers would take over. Segments below the log start and in the
+/// remote tier are not missed, and the caller compares the log's end with its high watermark.
+fn check_for_lost_segment(input: &RecoveryInput<'_>, bases: &[Offset]) -> Result<(), LogError> {
+    let (Some(first), Some(last)) = (bases.first(), bases.last()) else {
+        return Ok(());
+    };
+    let needed_from = match input.first_remote_offset {
+        Some(_) => input.log_start_offset.max(*first),
+        None => input.log_start_offset,
+    };
+    let directory = input.directory;
+    for entry in fs::read_dir(directory).map_err(LogError::io(directory))? {
+        let path = entry.map_err(LogError::io(directory))?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        let base = name.and_then(|name| name.strip_suffix(".index")?.parse::<Offset>().ok());
+        if base
+            .is_some_and(|b| (needed_from..*last).contains(&b) && bases.binary_search(&b).is_err())
+        {
+            return Err(LogError::Damaged {
+                path: path.with_extension("log"),
+                reason: "the segment is missing; to go on without its records, remove its .index file too".into(),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Removes indexes and snapshots without a segment, which a crash in a roll or in a removal leaves. A later segment with

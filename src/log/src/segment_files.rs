@@ -49,6 +49,8 @@ impl Segment {
     /// Removes the segment's files. Readers that hold the segment keep reading the unlinked files.
     pub(crate) fn remove_files(&self) -> Result<(), LogError> {
         self.keep_files_open()?;
+        // First, so that no crash leaves an offset index without its log: a start takes that for a lost segment.
+        self.unlink(&["index"])?;
         self.unlink(&EXTENSIONS)
     }
 

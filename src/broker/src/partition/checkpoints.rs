@@ -94,11 +94,15 @@ impl DirectoryCheckpoints {
         }
     }
 
-    fn note(&mut self, tp: &TopicPartition, view: &LogView, cleaned: Option<Offset>) {
+    fn note(&mut self, partition: &Partition, view: &LogView) {
+        let tp = &partition.topic_partition;
+        let committed = view
+            .high_watermark
+            .max(partition.lost_records.committed_end());
         self.recovery_points.insert(tp.clone(), view.flushed_offset);
-        self.high_watermarks.insert(tp.clone(), view.high_watermark);
+        self.high_watermarks.insert(tp.clone(), committed);
         self.log_starts.insert(tp.clone(), view.log_start_offset);
-        if let Some(offset) = cleaned {
+        if let Some(offset) = partition.cleaner_checkpoint() {
             self.cleaned.insert(tp.clone(), offset);
         }
     }
@@ -133,7 +137,7 @@ impl PartitionManager {
                 let tp = &partition.topic_partition;
                 // Recovery does not read batches below a recovery point again, so their epochs must be on disk first.
                 match partition.store_epochs() {
-                    Ok(view) => now.note(tp, &view, partition.cleaner_checkpoint()),
+                    Ok(view) => now.note(partition, &view),
                     Err(error) => {
                         partition.report(&error);
                         tracing::error!(partition = %tp, %error, "the leader epochs were not written");

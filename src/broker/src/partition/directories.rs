@@ -14,7 +14,7 @@ use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_replication::directories::{
     Action, FoundDirectory, Membership, Outcome, Stage, claim_assigned,
 };
-use strandline_types::{BrokerId, TopicId, TopicIdPartition, TopicPartition};
+use strandline_types::{BrokerId, Offset, TopicId, TopicIdPartition, TopicPartition};
 
 use super::failed::FailedReplica;
 use super::membership::membership;
@@ -37,6 +37,8 @@ pub(super) struct Claimed {
     pub to_open: HashMap<TopicIdPartition, (usize, PathBuf)>,
     /// Log directories to which the last stop interrupted a move.
     pub moves: HashMap<TopicIdPartition, usize>,
+    /// The checkpointed high watermarks of names that have no directory. They count for the first image only.
+    pub missing: HashMap<TopicPartition, Offset>,
 }
 
 impl Located {

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use super::cleaned::{CleanedOffsets, Reach};
 use super::gaps::Gaps;
 use super::health::Health;
+use super::lost_records::LostRecords;
 use super::owned::OwnedPartition;
 use super::owner::Owner;
 use super::refusals::Refusals;
@@ -144,6 +145,7 @@ pub struct Partition {
     pub refusals: Refusals,
     pub cleaned: CleanedOffsets,
     pub gaps: Gaps,
+    pub(super) lost_records: LostRecords,
     /// Epochs of the producers whose transactions are open in this partition, which this broker leads.
     transactions: Mutex<HashMap<i64, (i16, MonotonicMs)>>,
     /// The last fetch of each follower, and the time at which it was noted.
@@ -196,6 +198,7 @@ impl Partition {
             refusals: Refusals::default(),
             cleaned: CleanedOffsets::default(),
             gaps: Gaps::default(),
+            lost_records: LostRecords::default(),
             transactions: Mutex::default(),
             noted: Mutex::default(),
         }

@@ -16,6 +16,7 @@ mod health;
 mod housekeeping;
 mod leadership;
 mod log_dirs;
+mod lost_records;
 mod membership;
 mod opening;
 mod owned;

@@ -35,6 +35,8 @@ pub(super) struct ToOpen {
     pub options: OpenOptions,
     /// Up to where the log cleaner has come.
     pub cleaned_offset: Option<Offset>,
+    /// The high watermark that the last process has checkpointed, also where the directory is gone.
+    pub committed_end: Offset,
 }
 
 impl ToOpen {
@@ -69,9 +71,10 @@ impl PartitionManager {
         if self.has_failed(&id) {
             return None;
         }
-        let found = {
+        let (found, missing) = {
             let mut claimed = self.claimed.lock().expect("no holder panics");
-            claimed.to_open.remove(&id)
+            let missing = claimed.missing.remove(&topic_partition);
+            (claimed.to_open.remove(&id), missing)
         };
         let is_missed =
             state.offline_replicas.contains(&self.node_id) && !self.postponed().contains(&id);
@@ -128,6 +131,7 @@ impl PartitionManager {
         let cleaned_offset = point_anywhere(|c| &c.cleaned);
         Some(ToOpen {
             cleaned_offset,
+            committed_end: missing.unwrap_or(options.high_watermark),
             topic_partition,
             topic_id: topic.id,
             state: state.clone(),
@@ -168,6 +172,10 @@ impl PartitionManager {
                 owner.clone(),
                 self.log_dirs.health.clone(),
             ));
+            let (committed_end, log_end_offset) = (wanted.committed_end, log.log_end_offset());
+            if partition.lost_records.detect(committed_end, log_end_offset) {
+                tracing::warn!(partition = %partition.topic_partition, log_end_offset, committed_end, "the log ends below its checkpointed high watermark");
+            }
             if let Some(offset) = wanted.cleaned_offset {
                 partition.restore_cleaner_checkpoint(offset);
             }

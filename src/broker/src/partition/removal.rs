@@ -134,6 +134,14 @@ impl PartitionManager {
     }
 
     fn retire_all(&self, closed: Vec<(Arc<Partition>, PathBuf, Disposal)>) {
+        // A start takes a checkpoint without a directory for a loss.
+        let names: Vec<_> = closed
+            .iter()
+            .map(|(p, ..)| p.topic_partition.clone())
+            .collect();
+        if let Err(error) = self.forget_checkpoints(&names) {
+            tracing::error!(%error, "the checkpoints still name removed replicas");
+        }
         let mut retired = Vec::new();
         for (partition, path, disposal) in closed {
             partition.close_lineage();

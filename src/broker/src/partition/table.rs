@@ -91,6 +91,13 @@ impl PartitionManager {
                 .for_each(|path| removals.push(path));
             checkpoints.push(DirectoryCheckpoints::read(dir));
         }
+        let missing = checkpoints.iter().flat_map(|c| c.high_watermarks.clone());
+        let claimed = Claimed {
+            missing: missing
+                .filter(|(tp, _)| !unclaimed.contains_key(tp))
+                .collect(),
+            ..Claimed::default()
+        };
         Ok(Self {
             node_id,
             log_dirs,
@@ -98,7 +105,7 @@ impl PartitionManager {
             isr_requests,
             table: ArcSwap::default(),
             unclaimed: Mutex::new(unclaimed),
-            claimed: Mutex::default(),
+            claimed: Mutex::new(claimed),
             failed: Mutex::default(),
             postponed: Mutex::default(),
             removals,
@@ -209,9 +216,15 @@ impl PartitionManager {
                 }
                 let old_state = old_topic.and_then(|t| t.partitions.get(number));
                 if brokers_changed || old_state.is_none_or(|old| !Arc::ptr_eq(old, state)) {
+                    if state.isr.contains(&self.node_id) && state.leader != Some(self.node_id) {
+                        known.lost_records.forget();
+                    }
                     to_assign.push((known.clone(), self.assignment(&image, known.id(), state)));
                 }
             }
+        }
+        if let Ok(mut claimed) = self.claimed.lock() {
+            claimed.missing.clear();
         }
         let opened = self.open_all(to_open, &broker).await;
         let new: Vec<_> = opened.iter().map(|(p, _)| p.clone()).collect();

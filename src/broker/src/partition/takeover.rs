@@ -27,8 +27,12 @@ impl Partition {
 impl OwnedPartition {
     /// Leads, unless the cold tier says otherwise. `remote` is of the image that named this broker the leader.
     pub(super) fn take_over(&mut self, leadership: Leadership, remote: Option<&RemoteLogImage>) {
-        let step = remote.map(|log| self.reconcile_as_leader(&leadership, log));
-        if step.is_none_or(|step| matches!(step, Ok(Reconciliation::Agrees))) {
+        self.resign_if_records_are_lost(&leadership, remote);
+        let step = remote.filter(|_| !self.handle.is_offline());
+        let step = step.map(|log| self.reconcile_as_leader(&leadership, log));
+        if !self.handle.is_offline()
+            && step.is_none_or(|step| matches!(step, Ok(Reconciliation::Agrees)))
+        {
             self.forget_takeover();
             self.begin_where_held(remote);
             self.lead(leadership);
@@ -41,8 +45,28 @@ impl OwnedPartition {
             is_leader: false,
             enough_in_sync: false,
         });
+        if self.handle.is_offline() {
+            return self.forget_takeover();
+        }
         self.takeover = Some(leadership);
         self.handle.taking_over.store(true, Ordering::Release);
+    }
+
+    /// Only an unclean election, or the lack of any other replica, accepts the loss of committed records.
+    fn resign_if_records_are_lost(
+        &mut self,
+        leadership: &Leadership,
+        remote: Option<&RemoteLogImage>,
+    ) {
+        let committed_end = self.handle.lost_records.committed_end();
+        let remote_end = remote.map_or(0, |log| log.highest_remote_offset().saturating_add(1));
+        let end = self.log.log_end_offset().max(remote_end);
+        if end >= committed_end || leadership.recovering || leadership.replicas.len() == 1 {
+            return self.handle.lost_records.forget();
+        }
+        self.fail_replica(&format_args!(
+            "the committed records from offset {end} to {committed_end} are missing, and other replicas may have them"
+        ));
     }
 
     pub(super) fn forget_takeover(&mut self) {
