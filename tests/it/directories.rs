@@ -59,6 +59,16 @@ async fn a_topic_made_again_while_a_replica_is_away_has_nothing_of_the_old_one()
     })
     .await;
     cluster.stop(3).await;
+    // Broker 3 may have been the active controller: a request that was still sent to it times out.
+    eventually("a controller commits", || async {
+        cluster
+            .client(1)
+            .await
+            .create_topic("probe", 1, &[])
+            .await
+            .ok()
+    })
+    .await;
     delete_topic(&cluster, "t").await;
     let configs = [("min.insync.replicas", "1")];
     eventually("the topic is made again", || async {
