@@ -3,7 +3,8 @@
 //!
 //! The controller still counts such a replica as eligible. As a leader it would make the other replicas truncate their whole
 //! logs. So the replica follows as usual, but resigns from a clean election until it has the records again. The checkpoint
-//! keeps the old high watermark meanwhile, so a restart forgets nothing.
+//! keeps the old high watermark meanwhile, so the next start finds the loss again. A missing directory is the exception for a
+//! moment: its name leaves the checkpoints before the new directory is made, and returns with the next checkpoint.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
