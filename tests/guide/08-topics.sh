@@ -54,7 +54,7 @@ check "bad input: fewer partitions" says 'The topic payments currently has 8 par
 check "bad input: no action" says 'Command must include exactly one action: --list, --describe, --create, --alter or --delete' \
     not kafka-topics.sh "${AT[@]}"
 check "bad input: a setting of an unknown topic" says "UnknownTopicOrPartitionException: The topic 'nosuch' does not exist\." \
-    not kafka-configs.sh --alter "${AT[@]}" --entity-type topics --entity-name nosuch --add-config retention.ms=1000
+    not timeout 30 kafka-configs.sh --alter "${AT[@]}" --entity-type topics --entity-name nosuch --add-config retention.ms=1000
 check "nothing was half applied" not grep -qE '^bad' <(kafka-topics.sh --list "${AT[@]}")
 echo 'default.api.timeout.ms=2000
 request.timeout.ms=1500' >short.conf

@@ -54,11 +54,17 @@ pub async fn alter_resource(
             answer => answer,
         };
         for result in &answer?.responses {
-            check(name, result.error_code, result.error_message.as_ref())?;
+            match check(name, result.error_code, result.error_message.as_ref()) {
+                // The controller knows every topic, so a retry would not find this one either.
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                    return Ok(Err(error));
+                }
+                checked => checked?,
+            }
         }
-        Ok(())
+        Ok(Ok(()))
     };
-    cluster.retrying(attempt).await
+    cluster.retrying(attempt).await?
 }
 
 /// Whether a broker could not be reached.
