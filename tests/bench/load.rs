@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_client::{
     ClientError, ClientOptions, Cluster, Connection, Consumer, ConsumerOptions, OffsetReset,
     Producer, ProducerOptions, check,

@@ -8,7 +8,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::protocol::Decodable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_client::check;
 use strandline_tests::{frame, topic_name};
 use strandline_wire::ApiKey;

@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_security::Principal;
 use strandline_security::authorizer::{Authorizer, AuthorizerConfig, Requester, Resource};
 use strandline_types::acl::{

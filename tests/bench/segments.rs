@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::Parser;
 use futures::future::try_join_all;
-use rand::Rng;
+use rand::RngExt;
 use strandline_broker::Server;
 use strandline_broker::settings::{Properties, PropertySource, Settings};
 use strandline_client::Client;

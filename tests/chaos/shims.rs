@@ -18,7 +18,7 @@ impl Shims {
     pub fn build(directory: &Path) -> Result<Self, String> {
         let mut built = Vec::new();
         for name in SHIMS {
-            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("chaos/{name}.c"));
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../chaos/{name}.c"));
             let library = directory.join(format!("{name}.so"));
             super::cluster::run(&format!(
                 "gcc -shared -fPIC -O1 -o {} {} -ldl",

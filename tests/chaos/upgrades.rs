@@ -6,10 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_client::Connection;
 use strandline_wire::{ApiKey, StrBytes};
 
@@ -68,12 +70,19 @@ async fn history(
             break;
         }
     }
+    let level_before = finalized_level(&history.cluster).await?;
     let level = raise_level(&history.cluster).await?;
     println!(
         "  {:>5.1} s {LEVEL} is {level}",
         began.elapsed().as_secs_f64()
     );
-    no_way_back(&mut history.cluster, before, level).await?;
+    if level > level_before {
+        no_way_back(&mut history.cluster, before, level).await?;
+    } else {
+        println!("          both releases have this level, so a downgrade must still work");
+        roll(&mut history, before, &mut random, silences).await?;
+        roll(&mut history, &options.binary, &mut random, silences).await?;
+    }
     history.wait_for_progress().await?;
     history.end().await
 }
@@ -120,6 +129,23 @@ async fn roll(
         }
     }
     Ok(())
+}
+
+/// The previous release has created the cluster, so this is the highest level of that release.
+async fn finalized_level(cluster: &Cluster) -> Result<i16, String> {
+    let failed = |e| format!("{LEVEL}: {e}");
+    let mut connection = Connection::open(&cluster.address(1))
+        .await
+        .map_err(failed)?;
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("chaos"))
+        .with_client_software_version(StrBytes::from_static_str("1"));
+    let response = connection.call(ApiKey::ApiVersions, 3, &request).await;
+    let response: ApiVersionsResponse = response.map_err(failed)?;
+    let mut features = response.finalized_features.iter();
+    let feature = features.find(|feature| feature.name.as_str() == LEVEL);
+    let feature = feature.ok_or_else(|| format!("{LEVEL} is not finalized"))?;
+    Ok(feature.max_version_level)
 }
 
 /// Raises the level to the highest that this release supports; returns it.

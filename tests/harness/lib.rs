@@ -4,8 +4,11 @@
 mod broker;
 mod cluster;
 pub mod golden;
+mod isolation;
 mod kill;
 mod logs;
+pub mod numbered;
+pub mod page_cache;
 mod requests;
 mod s3;
 mod shared_tier;
@@ -13,8 +16,11 @@ mod wait;
 
 pub use broker::{TestBroker, http_get};
 pub use cluster::{PartitionState, TestCluster};
+pub use isolation::in_own_process;
 pub use logs::logged;
-pub use requests::{commit_of, frame, produce_of, topic_name, unlimited_fetch};
+pub use requests::{
+    commit_of, frame, produce_idempotently, produce_of, topic_name, unlimited_fetch,
+};
 pub use s3::{Fault, S3Server};
 pub use shared_tier::SharedTier;
 pub use wait::eventually;

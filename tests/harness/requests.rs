@@ -8,9 +8,10 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::protocol::Encodable;
+use strandline_client::{ClientError, Connection};
 use strandline_wire::batch::{BatchBuilder, RecordToWrite};
 use strandline_wire::compression::Compression;
-use strandline_wire::{ApiKey, StrBytes};
+use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
 pub fn topic_name(topic: &str) -> m::TopicName {
     m::TopicName(StrBytes::from_string(topic.to_owned()))
@@ -75,4 +76,31 @@ pub fn commit_of(group: &str, topic: &str, offset: i64) -> m::OffsetCommitReques
         .with_group_id(m::GroupId(StrBytes::from_string(group.to_owned())))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic])
+}
+
+/// Sends the first batch of an idempotent producer to partition 0, with `acks=all`.
+pub async fn produce_idempotently(
+    address: &str,
+    topic: &str,
+    producer_id: i64,
+    records: &[RecordToWrite],
+) -> Result<(), ClientError> {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.producer_id = producer_id;
+    builder.producer_epoch = 0;
+    builder.base_sequence = 0;
+    records.iter().for_each(|record| builder.push(record));
+    let mut request = produce_of(topic, 0).with_acks(-1);
+    request.topic_data[0].partition_data[0].records = Some(builder.build());
+    let mut connection = Connection::open(address).await?;
+    let response: m::ProduceResponse = connection.call(ApiKey::Produce, 9, &request).await?;
+    let partition = &response.responses[0].partition_responses[0];
+    match ErrorCode::from_code(partition.error_code).expect("a known error code") {
+        ErrorCode::None => Ok(()),
+        code => Err(ClientError::Broker {
+            what: format!("produce to {topic}"),
+            code,
+            message: partition.error_message.as_deref().map(str::to_owned),
+        }),
+    }
 }

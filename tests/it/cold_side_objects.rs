@@ -3,17 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
-use rdkafka::ClientConfig;
-use rdkafka::producer::{FutureProducer, FutureRecord};
 use strandline_client::Connection;
 use strandline_log::{decode_leader_epochs, decode_snapshot};
 use strandline_metadata::config::broker_def;
-use strandline_tests::TestBroker;
+use strandline_tests::{TestBroker, produce_idempotently};
 use strandline_tiering::side::{SectionKind, SideObject};
-use strandline_wire::batch::split_batches;
+use strandline_wire::batch::{RecordToWrite, split_batches};
 use strandline_wire::special_timestamp::LATEST;
 
 use super::cluster::set_configs;
@@ -90,18 +87,12 @@ async fn damaged_indexes_and_snapshots_are_not_copied() {
     let configs = [TIERED[0], TIERED[1], ("remote.log.copy.disable", "true")];
     client.create_topic("t", 1, &configs).await.unwrap();
     // The first batch is one of an idempotent producer.
-    let producer: FutureProducer = ClientConfig::new()
-        .set("bootstrap.servers", broker.address())
-        .set("enable.idempotence", "true")
-        .create()
-        .unwrap();
-    let payload = vec![b'p'; 200];
-    let record = FutureRecord::<(), _>::to("t")
-        .partition(0)
-        .payload(&payload);
-    let record = record.timestamp(timestamp(0));
-    producer
-        .send(record, Duration::from_secs(30))
+    let record = RecordToWrite {
+        timestamp: timestamp(0),
+        value: Some(vec![b'p'; 200].into()),
+        ..RecordToWrite::default()
+    };
+    produce_idempotently(&broker.address(), "t", 0, &[record])
         .await
         .unwrap();
     let values = produce(&mut client, "t", 1000, 200).await;

@@ -109,11 +109,14 @@ async fn a_leader_loses_its_directory(fault: Fault) {
         began.elapsed()
     );
     send(&cluster, TOPIC, 200..300).await;
-    let storage_error = ErrorCode::KafkaStorageError.code();
-    let error = log_dir_error(&mut cluster.connection(before.leader).await, &home).await;
-    assert_eq!(error, Some(storage_error));
+    // A missing file fails the replica first; the check of the directory follows.
     let name = home.display().to_string();
-    let told = logged(&["ERROR", "the log directory has failed", &name]);
+    let told = eventually("the log directory is offline", || async {
+        let error = log_dir_error(&mut cluster.connection(before.leader).await, &home).await;
+        let told = logged(&["ERROR", "the log directory has failed", &name]);
+        (error == Some(ErrorCode::KafkaStorageError.code()) && !told.is_empty()).then_some(told)
+    })
+    .await;
     assert_eq!(told.len(), 1, "{told:?}");
     let metrics = cluster.http_get(before.leader, "/metrics").await;
     let gauge = format!("strandline_log_dir_offline{{dir=\"{name}\"}} 1");

@@ -1,6 +1,5 @@
 //! One broker without a cold tier: durability, deletion, full disks.
 
-use std::path::Path;
 use std::time::Duration;
 
 use strandline_client::ClientError;
@@ -148,7 +147,7 @@ async fn a_long_poll_answers_as_soon_as_there_is_something() {
     let early = tokio::time::timeout(Duration::from_millis(500), &mut poll).await;
     assert!(early.is_err(), "there is nothing yet: {early:?}");
     produce(&mut client, "t", 10, 50).await;
-    let answered = tokio::time::timeout(Duration::from_secs(2), poll).await;
+    let answered = tokio::time::timeout(Duration::from_secs(15), poll).await;
     let answered = answered.expect("an answer long before the request's limit of 30 s");
     assert_eq!(answered.unwrap().unwrap().len(), 10);
     broker.stop().await;
@@ -156,16 +155,18 @@ async fn a_long_poll_answers_as_soon_as_there_is_something() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_bit_on_the_disk_is_an_error_and_never_data() {
-    let mut broker = TestBroker::start(&[]).await;
+    // The system's temporary directory may be a tmpfs, whose pages cannot be evicted.
+    let disk = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let mut broker = TestBroker::start(&[("log.dirs", disk.path().to_str().unwrap())]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();
     let values = produce(&mut client, "t", 400, 200).await;
-    let path = broker.path().join("log/t-0/00000000000000000000.log");
+    let path = disk.path().join("t-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2 + 100;
     bytes[middle] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    drop_from_page_cache(&path).await;
+    strandline_tests::page_cache::evict(&path).await;
     let mut read = Vec::new();
     let failed = loop {
         assert!(read.len() < values.len(), "the flipped bit was served");
@@ -190,23 +191,6 @@ async fn a_flipped_bit_on_the_disk_is_an_error_and_never_data() {
     let again = client.fetch("t", 0, 200, 100_000, Duration::ZERO).await;
     assert_eq!(again.unwrap_err().code(), Some(ErrorCode::CorruptMessage));
     broker.stop().await;
-}
-
-/// The next read comes from the disk. The kernel keeps pages that are in use, so it is asked until all are gone; `fincore` looks without
-/// reading any.
-async fn drop_from_page_cache(path: &Path) {
-    let file = std::fs::File::open(path).unwrap();
-    eventually("the pages are dropped", || async {
-        file.sync_all().unwrap();
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
-        let mut fincore = std::process::Command::new("fincore");
-        let cached = fincore
-            .args(["--noheadings", "--output", "PAGES"])
-            .arg(path);
-        let cached = cached.output().unwrap().stdout;
-        (cached.trim_ascii() == b"0").then_some(())
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

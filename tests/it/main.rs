@@ -6,7 +6,6 @@ mod beside_kafka;
 mod beside_kafka_groups;
 mod bytes_after_the_last_field;
 mod changed_directories;
-mod clients;
 mod cluster;
 mod cold_lineage;
 mod cold_owner;

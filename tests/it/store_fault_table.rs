@@ -14,7 +14,7 @@ use strandline_wire::ErrorCode;
 use super::*;
 
 /// Cases that run at once.
-const SIDE_BY_SIDE: usize = 6;
+const SIDE_BY_SIDE: usize = 12;
 /// Between two batches: what piles up in a minute is copied within seconds.
 const PACE: Duration = Duration::from_millis(200);
 const BACK_TO_NORMAL: Duration = Duration::from_secs(10);

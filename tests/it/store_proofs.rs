@@ -120,7 +120,7 @@ async fn a_store_that_aborts_no_upload_and_deletes_one_object_at_a_time_will_do(
     let values = produce(&mut client, "t", 1000, 200).await;
     offloaded(&mut client, "t").await;
     assert_eq!(read_all(&mut client, "t", 0).await, values);
-    super::tiers::delete_topic(&broker.address(), "t").await;
+    super::delete_topic(&broker.address(), "t").await;
     eventually("the topic's objects are gone", || async {
         (!s3.keys().iter().any(|k| k.contains("/segments/"))).then_some(())
     })
@@ -142,12 +142,12 @@ async fn a_topic_whose_objects_stay_holds_up_no_other_and_is_not_asked_without_p
     produce(&mut client, "u", 1000, 200).await;
     offloaded(&mut client, "u").await;
     s3.keep(&topic);
-    super::tiers::delete_topic(&broker.address(), "t").await;
+    super::delete_topic(&broker.address(), "t").await;
     eventually("deleting was tried", || async {
         (s3.count("DELETE", "cold") > 0).then_some(())
     })
     .await;
-    super::tiers::delete_topic(&broker.address(), "u").await;
+    super::delete_topic(&broker.address(), "u").await;
     eventually("the other topic's objects are gone", || async {
         let keys = s3.keys();
         let left = keys.iter().filter(|k| k.contains("/segments/"));
@@ -198,7 +198,7 @@ async fn no_unfinished_upload_is_left() {
     let report: serde_json::Value =
         serde_json::from_str(&broker.http_get("/tier/orphans").await).unwrap();
     assert!(report["open_uploads"].as_u64() >= Some(1), "{report}");
-    super::tiers::delete_topic(&broker.address(), "t").await;
+    super::delete_topic(&broker.address(), "t").await;
     eventually("no object is left", || async {
         let keys = s3.keys();
         (!keys.iter().any(|k| k.contains("/segments/"))).then_some(())
@@ -211,7 +211,7 @@ async fn no_unfinished_upload_is_left() {
 /// A rate below one request a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_low_rate_of_cold_reads_is_slow_and_not_dead() {
-    for rate in ["1", "20000"] {
+    let read_at = async |rate: &str| {
         let s3 = S3Server::start().await;
         let limits = [("remote.log.manager.fetch.max.bytes.per.second", rate)];
         let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &limits).await;
@@ -232,7 +232,8 @@ async fn a_low_rate_of_cold_reads_is_slow_and_not_dead() {
         broker.stop().await;
         let took = began.elapsed();
         assert!(took < Duration::from_secs(8), "{rate}: {took:?}");
-    }
+    };
+    tokio::join!(read_at("1"), read_at("20000"));
 }
 
 /// A PUT of 20 KB that hangs is given up after seconds, and holds back neither other steps nor other partitions.

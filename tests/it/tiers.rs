@@ -137,20 +137,6 @@ async fn a_deleted_topics_objects_go_and_a_new_topic_of_the_name_starts_empty() 
     broker.stop().await;
 }
 
-pub(super) async fn delete_topic(address: &str, topic: &str) {
-    use rdkafka::admin::{AdminClient, AdminOptions};
-    use rdkafka::client::DefaultClientContext;
-    let admin: AdminClient<DefaultClientContext> = rdkafka::ClientConfig::new()
-        .set("bootstrap.servers", address)
-        .create()
-        .unwrap();
-    let results = admin
-        .delete_topics(&[topic], &AdminOptions::new())
-        .await
-        .unwrap();
-    assert!(results.iter().all(Result::is_ok), "{results:?}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_log_start_checkpoint_does_not_hide_cold_data() {
     let mut broker = TestBroker::start_tiered(&[]).await;

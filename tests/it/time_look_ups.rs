@@ -5,7 +5,7 @@
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_client::{Client, Connection};
 use strandline_tests::{TestBroker, eventually};
 use strandline_wire::batch::RecordToWrite;

@@ -1,7 +1,7 @@
 //! The end of a seed: with all nodes up and no writer left, every node leads every topic and is read in full.
 
 use anyhow::Result;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};

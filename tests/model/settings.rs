@@ -1,6 +1,6 @@
 //! The configuration of a topic, chosen and changed at random.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::random::pick;

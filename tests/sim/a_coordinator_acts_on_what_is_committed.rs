@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_coordinator::{
     CommitPartition, CoordinatorRecord, GroupConfig, GroupCoordinator, GroupMemory, GroupState,
     JoinRequest, LeaveMember, MemberIdentity, OffsetAndMetadata, Outcome, PendingAppend, Reply,

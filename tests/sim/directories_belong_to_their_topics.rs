@@ -5,7 +5,7 @@
 //! down and on its way up; replicas move; `partition.metadata` is lost and repaired; the process dies between any two steps.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_replication::directories::{Action, FoundDirectory, Outcome, Stage, claim};
 use strandline_types::TopicId;
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_log::{decode_leader_epochs, decode_snapshot};
 use strandline_metadata::decode_records;
 use strandline_wire::batch::{

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{Command, ControllerContext, NewTopic, Registration, decide};
 use strandline_tiering::planner::{

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_log::{
     AppendError, LogConfig, OpenOptions, PartitionLog, SealedSegment, SequenceError,
     decode_snapshot,

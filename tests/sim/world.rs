@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::{
     Answer, Command, ControllerContext, IsrChange, NewTopic, Refusal, Registration, decide,

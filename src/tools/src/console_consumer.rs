@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_client::{Cluster, Consumed, Consumer, ConsumerOptions, OffsetReset};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 

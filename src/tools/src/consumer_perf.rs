@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_client::{Cluster, Consumer};
 
 use crate::command::{Connect, Failure, Outcome, POLL, included_topics, options, parse};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_client::{ClientError, Cluster, Delivery, Producer};
 use strandline_types::base64_id;
 use strandline_wire::batch::RecordToWrite;

@@ -1,7 +1,7 @@
 //! Administration of live topics: settings, DeleteRecords, elections, reassignments and moves between log directories.
 
 use anyhow::Result;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::EARLIEST;

@@ -1,7 +1,7 @@
 //! Readers. They run beside the writers and the faults, at the places where a log changes.
 
 use anyhow::Result;
-use rand::Rng;
+use rand::RngExt;
 use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED};
 

@@ -1,7 +1,7 @@
 //! Transactions of both protocols: committed, aborted, fenced, held open, and left to time out.
 
 use anyhow::Result;
-use rand::Rng;
+use rand::RngExt;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult::{Abort, Commit};
 

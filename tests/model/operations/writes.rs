@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
 

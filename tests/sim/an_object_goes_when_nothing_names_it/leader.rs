@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_metadata::controller::{Command, NewPage, RemoteLogCut, TakenFromPage};
 use strandline_metadata::{ClusterImage, RemoteLogImage};
 use strandline_tiering::manifest::{ManifestPage, Taken, entry_of};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{
     Command, ControllerContext, IsrChange, NewTopic, Registration, decide,

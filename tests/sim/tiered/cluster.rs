@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::{
     Command, ControllerContext, ElectionKind, IsrChange, NewTopic, Registration, decide,

@@ -1,6 +1,6 @@
 //! A leader's work on the cold tier: takes over, copies, cleans up, trims, reads.
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_log::LeaderEpochs;
 use strandline_metadata::RemoteLogImage;
 use strandline_metadata::controller::{Command, RemoteLogCut};

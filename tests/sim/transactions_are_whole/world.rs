@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_coordinator::Token;
 use strandline_coordinator::transaction::{
     ClientVersion, Effect, InitRequest, Outcome, Producer, Reply,

@@ -1,7 +1,7 @@
 //! A page's entry answers as its segments would, and gives them out one after the other.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use strandline_types::{BrokerId, LeaderEpoch};
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ mod session;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchRequest;
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use rand::Rng;
+use rand::RngExt;
 use strandline_metadata::controller::Command;
 use strandline_tiering::collector::purge_topic;
 use strandline_tiering::planner::abandoned_copies;

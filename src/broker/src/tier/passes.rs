@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_types::{
     BrokerId, MonotonicMs, Offset, RemoteLogSegmentId, TopicId, TopicPartition,

@@ -4,7 +4,7 @@ use std::io::{Cursor, Read, Write};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::record::RecordOutline;
 use super::{BATCH_HEADER_BYTES, BatchBuilder, BatchHeader, RecordHeader, RecordToWrite, Records};

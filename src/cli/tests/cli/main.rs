@@ -1,0 +1,9 @@
+//! The built binary, run as a user runs it.
+
+mod check;
+mod dev;
+mod founder;
+mod guide;
+mod mistakes;
+mod storage;
+mod surface;

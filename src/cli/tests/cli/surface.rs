@@ -1,0 +1,294 @@
+//! No released name disappears: commands, flags, settings, routes, JSON fields, metric names and
+//! Terraform variables. `tests/golden/surface.txt` lists the names.
+//!
+//! At a release, `ADD_SURFACE_OF=path/to/strandline` adds the names of that binary to the list.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+type Names = BTreeSet<String>;
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The standard output of a command that must succeed.
+fn output(program: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Adds a command, its flags and its subcommands, as `--help` lists them.
+fn add_command(names: &mut Names, program: &Path, name: &str, path: &[&str]) {
+    let command = [&[name], path].concat().join(" ");
+    names.insert(format!("command {command}"));
+    let help = output(program, &[path, &["--help"]].concat());
+    let mut section = "";
+    for line in help.lines() {
+        let mut words = line.split_whitespace();
+        let indent = line.len() - line.trim_start().len();
+        if indent == 0 && !line.is_empty() {
+            section = line;
+        } else if section == "Commands:" && indent == 2 {
+            if let Some(child) = words.next().filter(|child| *child != "help") {
+                add_command(names, program, name, &[path, &[child]].concat());
+            }
+        } else if indent <= 6 {
+            let flags = words.take_while(|word| word.starts_with('-'));
+            let flags = flags.filter_map(|flag| flag.split([',', '=', '[', '.']).next());
+            names.extend(flags.map(|flag| format!("flag {command} {flag}")));
+        }
+    }
+}
+
+fn add_commands(names: &mut Names, binary: &Path, scratch: &Path) {
+    add_command(names, binary, "strandline", &[]);
+    let tools = scratch.join("tools");
+    output(binary, &["tools", "install", tools.to_str().unwrap()]);
+    for tool in fs::read_dir(tools).unwrap() {
+        let tool = tool.unwrap();
+        add_command(names, &tool.path(), tool.file_name().to_str().unwrap(), &[]);
+    }
+}
+
+/// `--help` does not list aliases, so the released ones are tried. Each takes a value.
+fn add_aliases(names: &mut Names, binary: &Path, released: &Names) {
+    for alias in released
+        .iter()
+        .filter_map(|name| name.strip_prefix("alias "))
+    {
+        let mut command = Command::new(binary);
+        command.args(alias.split(' ')).args(["1", "--help"]);
+        if command.output().unwrap().status.success() {
+            names.insert(format!("alias {alias}"));
+        }
+    }
+}
+
+/// Adds the path of every field of a JSON value.
+fn add_fields(names: &mut Names, path: &str, value: &Value) {
+    match value {
+        Value::Array(items) => {
+            for item in items {
+                add_fields(names, &format!("{path}[]"), item);
+            }
+        }
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                let path = format!("{path}.{name}");
+                add_fields(names, &path, field);
+                names.insert(path);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn add_terraform_variables(names: &mut Names, directory: &str) {
+    for entry in fs::read_dir(repository().join(directory)).unwrap() {
+        let entry = entry.unwrap();
+        let name = entry.file_name().into_string().unwrap();
+        if entry.path().is_dir() && !name.starts_with('.') {
+            add_terraform_variables(names, &format!("{directory}/{name}"));
+        } else if name.ends_with(".tf") {
+            for line in fs::read_to_string(entry.path()).unwrap().lines() {
+                let parts: Vec<&str> = line.split('"').collect();
+                if let [kind @ ("variable " | "output "), variable, ..] = parts[..] {
+                    names.insert(format!("{kind}{directory} {variable}"));
+                }
+            }
+        }
+    }
+}
+
+/// `strandline dev`, with a topic that has remote segments and a consumer group.
+struct Broker<'a> {
+    binary: &'a Path,
+    process: Child,
+    bootstrap: String,
+    http: String,
+}
+
+impl<'a> Broker<'a> {
+    fn start(binary: &'a Path, data: &Path) -> Self {
+        let process = Command::new(binary)
+            .args([
+                "dev",
+                "--listen",
+                "127.0.0.1:0",
+                "--http",
+                "127.0.0.1:0",
+                "--data",
+            ])
+            .arg(data)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut broker = Self {
+            binary,
+            process,
+            bootstrap: String::new(),
+            http: String::new(),
+        };
+        let mut line = String::new();
+        let mut stdout = BufReader::new(broker.process.stdout.as_mut().unwrap());
+        stdout.read_line(&mut line).unwrap();
+        let mut addresses = line.split("127.0.0.1:").skip(1).map(|after| {
+            let port: String = after.chars().take_while(char::is_ascii_digit).collect();
+            format!("127.0.0.1:{port}")
+        });
+        broker.bootstrap = addresses.next().expect(&line);
+        broker.http = addresses.next().expect(&line);
+        broker.run(&format!(
+            "demo --bytes 4000000 --bootstrap {}",
+            broker.bootstrap
+        ));
+        broker.run_tool("kafka-topics --create --topic t");
+        broker.run_tool(
+            "kafka-consumer-groups --reset-offsets --to-earliest --group g --topic t --execute",
+        );
+        broker
+    }
+
+    fn run(&self, command: &str) -> String {
+        let line = format!("{command} --http {}", self.http);
+        output(self.binary, &line.split(' ').collect::<Vec<_>>())
+    }
+
+    fn run_tool(&self, command: &str) -> String {
+        let line = format!("{command} --bootstrap-server {}", self.bootstrap);
+        output(self.binary, &line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// The body of the response, if the status is 200.
+    fn get(&self, route: &str) -> Option<String> {
+        let mut stream = TcpStream::connect(&self.http).unwrap();
+        stream
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
+        write!(stream, "GET {route} HTTP/1.0\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
+    }
+
+    fn add_settings(&self, names: &mut Names) {
+        for (kind, name) in [("brokers", "1"), ("topics", "t"), ("groups", "g")] {
+            let command =
+                format!("kafka-configs --describe --all --entity-type {kind} --entity-name {name}");
+            for line in self.run_tool(&command).lines() {
+                if let Some((key, _)) = line.trim().split_once('=') {
+                    names.insert(format!("setting {kind} {key}"));
+                }
+            }
+        }
+    }
+
+    /// A server does not list its routes, so the released ones are requested.
+    fn add_routes(&self, names: &mut Names, released: &Names) {
+        for route in released
+            .iter()
+            .filter_map(|name| name.strip_prefix("route "))
+        {
+            let Some(body) = self.get(route) else {
+                continue;
+            };
+            names.insert(format!("route {route}"));
+            if let Ok(value) = serde_json::from_str(&body) {
+                add_fields(names, &format!("json GET {route} "), &value);
+            }
+            let metrics = body.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+            names.extend(metrics.map(|metric| format!("metric {metric}")));
+        }
+    }
+
+    fn add_json_commands(&self, names: &mut Names) {
+        for command in [
+            "tier status",
+            "tier status --verify",
+            "tier orphans",
+            "upgrade status",
+        ] {
+            let value = serde_json::from_str(&self.run(&format!("{command} --json"))).unwrap();
+            add_fields(names, &format!("json strandline {command} "), &value);
+        }
+    }
+}
+
+/// `tier measure` reads the bucket without a broker.
+fn add_measure_fields(names: &mut Names, binary: &Path, data: &Path) {
+    let config = repository().join("config/dev.properties");
+    let store = format!(
+        "strandline.remote.store.url=file://{}/remote",
+        data.display()
+    );
+    let config = config.to_str().unwrap();
+    let json = output(
+        binary,
+        &["tier", "measure", config, "--override", &store, "--json"],
+    );
+    let value = serde_json::from_str(&json).unwrap();
+    add_fields(names, "json strandline tier measure ", &value);
+}
+
+impl Drop for Broker<'_> {
+    fn drop(&mut self) {
+        self.process.kill().ok();
+        self.process.wait().ok();
+    }
+}
+
+fn surface(binary: &Path, released: &Names) -> Names {
+    let scratch = tempfile::tempdir().unwrap();
+    let mut names = Names::new();
+    add_commands(&mut names, binary, scratch.path());
+    add_aliases(&mut names, binary, released);
+    add_terraform_variables(&mut names, "terraform");
+    let data = scratch.path().join("data");
+    let broker = Broker::start(binary, &data);
+    add_measure_fields(&mut names, binary, &data);
+    broker.add_settings(&mut names);
+    broker.add_routes(&mut names, released);
+    broker.add_json_commands(&mut names);
+    names
+}
+
+#[test]
+fn no_released_name_disappears() {
+    let list = repository().join("tests/golden/surface.txt");
+    let text = fs::read_to_string(&list).unwrap();
+    let mut released: Names = text.lines().map(str::to_owned).collect();
+    if let Some(release) = std::env::var_os("ADD_SURFACE_OF") {
+        released.extend(surface(&repository().join(release), &released));
+        let lines = released.iter().map(|name| format!("{name}\n"));
+        fs::write(&list, lines.collect::<String>()).unwrap();
+    }
+    for kind in [
+        "command ",
+        "flag ",
+        "setting ",
+        "route ",
+        "json ",
+        "metric ",
+        "variable ",
+    ] {
+        let listed = released.iter().any(|name| name.starts_with(kind));
+        assert!(listed, "the list has no {kind}");
+    }
+    let present = surface(Path::new(env!("CARGO_BIN_EXE_strandline")), &released);
+    let missing: Vec<_> = released.difference(&present).collect();
+    assert!(
+        missing.is_empty(),
+        "released names are missing: {missing:#?}"
+    );
+}

@@ -1,0 +1,5 @@
+//! Brokers in process, with librdkafka as the client.
+
+mod admin;
+mod cluster;
+mod groups;
