@@ -18,7 +18,7 @@ import time
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CACHE = ROOT / "tests/compat/.cache"
+CACHE = pathlib.Path(subprocess.check_output(["bash", "-c", 'source tests/cache.sh && printf %s "$CACHE"'], cwd=ROOT, text=True))
 JARS = CACHE / "kafka"
 STRANDLINE = ROOT / "target/release/strandline"
 # Contestants whose names end like this run the binary that strandline is compared with.

@@ -1,9 +1,9 @@
 # Shared by the compatibility run and the benchmark: where things are, how a broker is started and stopped.
-# Everything that is downloaded or built goes to tests/compat/.cache and is reused.
+# Everything that is downloaded or built goes to the directory of tests/cache.sh and is reused.
 
 HERE="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 ROOT="$(cd "$HERE/../.." && pwd)"
-CACHE="$HERE/.cache"
+source "$ROOT/tests/cache.sh"
 WORK="$(mktemp -d "${TMPDIR:-/tmp}/strandline-compat.XXXXXX")"
 PASSED=0
 FAILED=0
@@ -31,14 +31,21 @@ trap cleanup EXIT
 
 # Kafka 4.3.1's broker and tools as jars, from Maven Central.
 install_kafka() {
-    [ -e "$CACHE/kafka/connect-mirror-4.3.1.jar" ] && return
+    cmp -s "$HERE/pom.xml" "$CACHE/kafka.pom" && [ -d "$CACHE/kafka" ] && return
+    rm -rf "$CACHE/kafka.part"
     (cd "$HERE" && mvn -q -B dependency:copy-dependencies -DoutputDirectory="$CACHE/kafka.part") || return 1
-    rm -rf "$CACHE/kafka" && mv "$CACHE/kafka.part" "$CACHE/kafka"
+    rm -rf "$CACHE/kafka" && mv "$CACHE/kafka.part" "$CACHE/kafka" && cp "$HERE/pom.xml" "$CACHE/kafka.pom"
 }
 
-# MinIO's server, built from its Go module; static, so that it runs in an empty container too.
+# MinIO's server; static, so that it runs in an empty container too. Without micromamba, Go builds it in some minutes.
 install_minio() {
-    [ -x "$CACHE/bin/minio" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/minio/minio@latest
+    [ -x "$CACHE/bin/minio" ] && return
+    if command -v micromamba >/dev/null; then
+        micromamba create -y -q -p "$WORK/minio-server" -c conda-forge minio-server &&
+            install -D "$WORK/minio-server/bin/minio" "$CACHE/bin/minio"
+    else
+        CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/minio/minio@latest
+    fi
 }
 
 # The newest clients of Python from PyPI. quixstreams asks for a librdkafka of its own choice, so it has an environment of
@@ -97,7 +104,7 @@ wait_for() {
 
 start_minio() {
     MINIO_PORT=$(free_port)
-    MINIO_ROOT_USER=strandline MINIO_ROOT_PASSWORD=strandline-secret \
+    MINIO_UPDATE=off MINIO_ROOT_USER=strandline MINIO_ROOT_PASSWORD=strandline-secret \
         "$CACHE/bin/minio" server --quiet --address "127.0.0.1:$MINIO_PORT" "$WORK/minio" >"$WORK/minio.log" 2>&1 &
     MINIO_PID=$!
     wait_for curl -sf "http://127.0.0.1:$MINIO_PORT/minio/health/live"

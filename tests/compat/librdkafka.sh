@@ -7,7 +7,7 @@ install_librdkafka_tests() {
     [ -e "$sources/complete" ] && return
     # Without RapidJSON, 0098 is left out.
     [ -e /usr/include/rapidjson/schema.h ] || apt-get install -y -qq rapidjson-dev || return 1
-    manifest=$(cd "$ROOT" && cargo metadata --format-version 1 --locked | jq -r '.packages[] | select(.name == "rdkafka-sys") | .manifest_path')
+    manifest=$(cd "$ROOT" && cargo metadata --format-version 1 --locked --all-features | jq -r '.packages[] | select(.name == "rdkafka-sys") | .manifest_path')
     rm -rf "$sources" && cp -r "${manifest%/*}/librdkafka" "$sources" &&
         (cd "$sources" && ./configure --disable-gssapi --disable-curl --disable-zstd && make -j "$(nproc)" libs && make -j "$(nproc)" -C tests build) &&
         touch "$sources/complete"
