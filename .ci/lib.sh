@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# Shared by the scripts of this directory: phases, and the installation of Debian packages.
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+source tests/cache.sh
+export CARGO_TERM_COLOR=never
+# The message of a panic stands alone.
+export RUST_BACKTRACE=0
+# No test asks an instance metadata service for credentials.
+export AWS_EC2_METADATA_DISABLED=true
+# shellcheck disable=SC2034
+LIBRDKAFKA=(--features strandline-test-programs/librdkafka)
+# shellcheck disable=SC2034
+LIBRDKAFKA_PACKAGES=(g++ libssl-dev pkg-config zlib1g-dev)
+
+phase() {
+    PHASE=$1
+    printf '\n=== %s (%ss)\n' "$PHASE" "$SECONDS"
+}
+
+# Installs those of the named packages that are missing. PROGRAM:PACKAGE names a package that is
+# not needed if the program is on the PATH.
+install_packages() {
+    local name missing=()
+    for name in "$@"; do
+        if [[ $name == *:* ]]; then
+            command -v "${name%:*}" >/dev/null || missing+=("${name#*:}")
+        elif [ "$(dpkg-query --show --showformat '${db:Status-Status}' "$name" 2>/dev/null)" != installed ]; then
+            missing+=("$name")
+        fi
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    local sudo=()
+    [ "$(id -u)" = 0 ] || sudo=(sudo)
+    "${sudo[@]}" apt-get update -qq
+    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"
+}
+
+install_venv_module() {
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+}

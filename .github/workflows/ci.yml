@@ -1,0 +1,53 @@
+---
+name: CI
+
+"on":
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The linters compare with the last release.
+          fetch-depth: 0
+      - uses: ./.github/actions/toolchains
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/strandline
+          key: check-${{ hashFiles('**/Cargo.toml', 'Cargo.lock', 'rust-toolchain.toml', '.ci/**') }}
+          restore-keys: check-
+      - run: .ci/run
+
+  full:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        suites:
+          - compatibility
+          - deployment
+          - settings limits linters
+          - chaos power-loss upgrade
+          - fresh-machine
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade suite builds the last release.
+          fetch-depth: 0
+      - uses: ./.github/actions/toolchains
+      # No cache is restored: the suites install the newest clients every night.
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full ${{ matrix.suites }}
