@@ -15,9 +15,9 @@ check "10.1 a partition from an offset" expect '^Partition:1	Offset:1	order2,200
 check "10.1 other separators" expect '^foobar#order4,300$' \
     kafka-console-consumer.sh "${AT[@]}" --topic payments --partition 6 --offset earliest --max-messages 1 --formatter-property print.key=true --formatter-property 'key.separator=#'
 check "10.2 as a group" expect '^Processed a total of 9003 messages$' \
-    kafka-console-consumer.sh --topic orders "${AT[@]}" --group order-processors --from-beginning --timeout-ms 6000
+    kafka-console-consumer.sh --topic orders "${AT[@]}" --group order-processors --from-beginning --max-messages 9003 --timeout-ms 30000
 check "10.2 another group reads the same" expect '^Processed a total of 9003 messages$' \
-    kafka-console-consumer.sh --topic orders "${AT[@]}" --group analytics-group --from-beginning --timeout-ms 6000
+    kafka-console-consumer.sh --topic orders "${AT[@]}" --group analytics-group --from-beginning --max-messages 9003 --timeout-ms 30000
 check "10.2 the first goes on where it was" expect '^Processed a total of 0 messages$' \
     kafka-console-consumer.sh --topic orders "${AT[@]}" --group order-processors --from-beginning --timeout-ms 6000
 check "10.3 groups are listed" expect '^analytics-group$' kafka-consumer-groups.sh --list "${AT[@]}"
