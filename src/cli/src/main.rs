@@ -199,6 +199,12 @@ fn main() -> ExitCode {
     }
     let arguments = Arguments::parse();
     logging::start(arguments.log_json);
+    if !matches!(
+        arguments.command,
+        Command::Dev { .. } | Command::Server { .. }
+    ) {
+        end_quietly_without_reader();
+    }
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .expect("no other provider was installed before");

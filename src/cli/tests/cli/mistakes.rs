@@ -292,3 +292,21 @@ fn a_server_that_aborts_leaves_no_core_file_with_its_secrets() {
     assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()));
     assert!(!status.core_dumped());
 }
+
+#[test]
+fn a_command_whose_output_is_closed_exits_without_a_panic() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = properties(directory.path(), "");
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let output = strandline(&["check", &file])
+        .stdout(writer)
+        .output()
+        .unwrap();
+    assert!(
+        !String::from_utf8_lossy(&output.stderr).contains("panicked"),
+        "{output:?}"
+    );
+    // A process that another test is starting may still hold the reading end.
+    assert!(matches!(output.status.code(), Some(0 | 141)), "{output:?}");
+}
