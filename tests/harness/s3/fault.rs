@@ -42,6 +42,8 @@ pub enum Fault {
     /// The first byte takes this long.
     SlowFirstByte(Duration),
     /// Half of the objects that a request names are deleted; then nothing happens for so long, and the connection ends.
+    /// A request for a few objects succeeds: such a request may name only the missing objects of an
+    /// unfinished upload, and its endless failure would keep the deletion of the others from starting.
     DeleteHalf(Duration),
 }
 
@@ -136,7 +138,10 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
         _ => {}
     }
     let request = match fault {
-        Some(Fault::DeleteHalf(_)) => half_of(request).await,
+        Some(Fault::DeleteHalf(_)) => match half_of(request).await {
+            Ok(half) => half,
+            Err(small) => return serve(store, small, &path).await,
+        },
         Some(Fault::FlipBitUp) => flipped(request).await,
         _ => request,
     };
@@ -191,13 +196,18 @@ async fn flipped(request: Request) -> Request {
 }
 
 /// A request to delete many objects, shortened to the first half of them.
-async fn half_of(request: Request) -> Request {
+/// The first half of a request for deletions, or as the error the whole of a small request.
+async fn half_of(request: Request) -> Result<Request, Request> {
+    const FEW_OBJECTS: usize = 16;
     let (parts, body) = request.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX)
         .await
         .unwrap_or_default();
     let text = String::from_utf8_lossy(&body).into_owned();
     let objects: Vec<&str> = text.split_inclusive("</Object>").collect();
+    if objects.len() <= FEW_OBJECTS {
+        return Err(Request::from_parts(parts, body.into()));
+    }
     let half: String = objects[..objects.len() / 2].concat();
-    Request::from_parts(parts, half.into())
+    Ok(Request::from_parts(parts, half.into()))
 }
