@@ -2,13 +2,14 @@
 //! `sasl.jaas.config`, `sasl.oauthbearer.*`.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use strandline_types::Secret;
 use thiserror::Error;
 use tokio::net::TcpStream;
 
-use crate::jaas::JaasConfig;
+use crate::jaas::{JAAS_LOCATION, JaasConfig, JaasFile};
 use crate::protocol::SecurityProtocol;
 use crate::sasl::Mechanism;
 use crate::sasl::client::Login;
@@ -87,11 +88,12 @@ impl ClientSecurity {
                 property: mechanism_key.to_owned(),
                 value: name,
             })?;
+            let config = jaas(properties, mechanism)?;
             let login = match mechanism {
-                Mechanism::Bearer => {
-                    LoginSource::Token(Arc::new(TokenSource::new(token_request(properties)?)))
-                }
-                _ => LoginSource::Known(login(properties)?),
+                Mechanism::Bearer => LoginSource::Token(Arc::new(TokenSource::new(token_request(
+                    properties, config,
+                )?))),
+                _ => LoginSource::Known(login(config)?),
             };
             Some((mechanism, login))
         } else {
@@ -102,6 +104,18 @@ impl ClientSecurity {
 
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
+    }
+
+    pub fn tls(&self) -> Option<&ClientTls> {
+        self.tls.as_ref()
+    }
+
+    /// The user and password, unless the mechanism uses tokens.
+    pub fn password_login(&self) -> Option<&Login> {
+        match &self.login {
+            Some((_, LoginSource::Known(login))) => Some(login),
+            _ => None,
+        }
     }
 
     /// Whether both lead to the same connections.
@@ -134,15 +148,27 @@ impl ClientSecurity {
     }
 }
 
-fn jaas(properties: Properties<'_>) -> Result<Option<JaasConfig>, ClientSecurityError> {
-    let text = properties("sasl.jaas.config").filter(|text| !text.trim().is_empty());
-    let parsed = text.map(|text| JaasConfig::parse(&text)).transpose();
-    parsed.map_err(|error| ClientSecurityError::Login(error.to_string()))
+/// `sasl.jaas.config`, or else the section `KafkaClient` of the JAAS file.
+fn jaas(
+    properties: Properties<'_>,
+    mechanism: Mechanism,
+) -> Result<Option<JaasConfig>, ClientSecurityError> {
+    let given = |key: &str| properties(key).filter(|text| !text.trim().is_empty());
+    let config = match (given("sasl.jaas.config"), given(JAAS_LOCATION)) {
+        (Some(text), _) => JaasConfig::parse(&text)
+            .map(Some)
+            .map_err(|e| e.to_string()),
+        (None, Some(path)) => {
+            JaasFile::read(Path::new(&path)).map(|file| file.of_client(mechanism))
+        }
+        (None, None) => Ok(None),
+    };
+    config.map_err(ClientSecurityError::Login)
 }
 
-fn login(properties: Properties<'_>) -> Result<Login, ClientSecurityError> {
+fn login(config: Option<JaasConfig>) -> Result<Login, ClientSecurityError> {
     let failed = |reason: String| ClientSecurityError::Login(reason);
-    let config = jaas(properties)?.ok_or_else(|| failed("missing".into()))?;
+    let config = config.ok_or_else(|| failed("missing".into()))?;
     let option = |name: &str| {
         let value = config.option(name);
         value.ok_or_else(|| failed(format!("{} needs {name}", config.module)))
@@ -157,14 +183,17 @@ fn login(properties: Properties<'_>) -> Result<Login, ClientSecurityError> {
 }
 
 /// A client's id and secret are properties since Kafka 4.2, and options of the login module as before.
-fn token_request(properties: Properties<'_>) -> Result<TokenRequest, ClientSecurityError> {
+fn token_request(
+    properties: Properties<'_>,
+    config: Option<JaasConfig>,
+) -> Result<TokenRequest, ClientSecurityError> {
     let failed = ClientSecurityError::TokenEndpoint;
     let place = properties("sasl.oauthbearer.token.endpoint.url").unwrap_or_default();
     if place.trim().is_empty() {
         return Err(failed("missing".into()));
     }
     let place = Place::parse(&place).map_err(failed)?;
-    let config = jaas(properties)?;
+    let place = place.with_tls_of(config.as_ref())?;
     let value = |key: &str, option: &str| {
         let own = properties(key).filter(|value| !value.trim().is_empty());
         let module = config.as_ref().and_then(|config| config.option(option));

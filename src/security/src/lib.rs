@@ -5,6 +5,7 @@ pub mod authority;
 pub mod authorizer;
 mod client_security;
 pub mod delegation;
+mod files;
 pub mod jaas;
 mod links;
 mod principal;

@@ -7,6 +7,8 @@ pub mod client;
 mod client_certificate;
 mod connection;
 mod distinguished_name;
+mod encrypted_key;
+mod java_store;
 mod options;
 mod pem;
 mod pinned;
@@ -15,6 +17,8 @@ pub mod server;
 mod socket;
 mod source;
 mod stores;
+mod version1;
+mod weaknesses;
 
 use std::sync::Arc;
 
@@ -25,6 +29,7 @@ pub use client_certificate::ClientCertificate;
 pub use connection::{TlsConnection, Wake};
 pub use distinguished_name::subject_name;
 pub use source::{OWN_AUTHORITY, OWN_CHAIN, OWN_KEY, Properties, TlsSource};
+pub use weaknesses::{Weakness, WeaknessKind};
 
 /// A property that TLS cannot begin with. Neither field has a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -45,5 +50,7 @@ impl TlsError {
 
 /// One provider for the whole process, whatever others have installed.
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(aws_lc_rs::default_provider())
+    let mut provider = aws_lc_rs::default_provider();
+    provider.signature_verification_algorithms.all = version1::algorithms();
+    Arc::new(provider)
 }

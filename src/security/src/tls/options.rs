@@ -8,24 +8,30 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::{TlsError, TlsSource, provider};
 
-/// `ssl.enabled.protocols`; versions before TLS 1.2 are broken and are not there.
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const SUITES: &str = "ssl.cipher.suites";
+
+fn version(name: &str) -> Option<&'static SupportedProtocolVersion> {
+    match name {
+        "TLSv1.3" => Some(&TLS13),
+        "TLSv1.2" => Some(&TLS12),
+        _ => None,
+    }
+}
+
+/// The supported entries of `ssl.enabled.protocols`; versions before TLS 1.2 are broken and are not there.
 pub(super) fn versions(
     source: &TlsSource,
 ) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
-    const KEY: &str = "ssl.enabled.protocols";
-    let mut versions = Vec::new();
-    for name in source.list(KEY) {
-        versions.push(match name {
-            "TLSv1.3" => &TLS13,
-            "TLSv1.2" => &TLS12,
-            other => {
-                let reason = format!("{other} is not supported, only TLSv1.2 and TLSv1.3");
-                return Err(TlsError::new(KEY, reason));
-            }
-        });
+    if source.list(PROTOCOLS).next().is_none() {
+        return Ok(vec![&TLS13, &TLS12]);
     }
+    let versions: Vec<_> = source.list(PROTOCOLS).filter_map(version).collect();
     if versions.is_empty() {
-        versions = vec![&TLS13, &TLS12];
+        return Err(TlsError::new(
+            PROTOCOLS,
+            "names neither TLSv1.2 nor TLSv1.3",
+        ));
     }
     Ok(versions)
 }
@@ -36,24 +42,40 @@ fn name(suite: &SupportedCipherSuite) -> String {
     name.replacen("TLS13_", "TLS_", 1)
 }
 
-/// The provider with the suites of `ssl.cipher.suites`, in that order; with all of them where the list is empty.
+fn suite(provider: &CryptoProvider, wanted: &str) -> Option<SupportedCipherSuite> {
+    let mut all = provider.cipher_suites.iter();
+    all.find(|suite| name(suite) == wanted).copied()
+}
+
+/// The provider with the supported suites of `ssl.cipher.suites`, in that order; with all of them where the list is empty.
 pub(super) fn suites(source: &TlsSource) -> Result<Arc<CryptoProvider>, TlsError> {
-    const KEY: &str = "ssl.cipher.suites";
     let all = provider();
-    let mut chosen = Vec::new();
-    for wanted in source.list(KEY) {
-        let found = all.cipher_suites.iter().find(|suite| name(suite) == wanted);
-        let found = found.ok_or_else(|| {
-            let known: Vec<String> = all.cipher_suites.iter().map(name).collect();
-            TlsError::new(KEY, format!("{wanted} is not one of {}", known.join(", ")))
-        })?;
-        chosen.push(*found);
-    }
-    if chosen.is_empty() {
+    if source.list(SUITES).next().is_none() {
         return Ok(all);
+    }
+    let chosen = source.list(SUITES).filter_map(|wanted| suite(&all, wanted));
+    let chosen: Vec<_> = chosen.collect();
+    if chosen.is_empty() {
+        let known: Vec<String> = all.cipher_suites.iter().map(name).collect();
+        return Err(TlsError::new(
+            SUITES,
+            format!("names none of {}", known.join(", ")),
+        ));
     }
     Ok(Arc::new(CryptoProvider {
         cipher_suites: chosen,
         ..(*all).clone()
     }))
+}
+
+/// The entries of each list that are left out.
+pub(super) fn unsupported(source: &TlsSource) -> [(&'static str, Vec<&str>); 2] {
+    let all = provider();
+    let versions = source
+        .list(PROTOCOLS)
+        .filter(|name| version(name).is_none());
+    let suites = source
+        .list(SUITES)
+        .filter(|name| suite(&all, name).is_none());
+    [(PROTOCOLS, versions.collect()), (SUITES, suites.collect())]
 }

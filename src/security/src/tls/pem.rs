@@ -22,6 +22,11 @@ pub(super) fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
         let number = found.len() + 1;
         let (label, body, behind) =
             parts.ok_or_else(|| format!("PEM section {number} has no end"))?;
+        if body.contains("Proc-Type:") {
+            return Err(format!(
+                "PEM section {number} has OpenSSL's traditional encryption; convert it: openssl pkcs8 -topk8 -in KEY -out NEW"
+            ));
+        }
         let body: String = body.split_whitespace().collect();
         let der = BASE64_STANDARD
             .decode(body)

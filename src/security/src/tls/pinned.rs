@@ -11,6 +11,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 
+use super::version1::as_version3;
+
 /// The certificates of a trust store.
 #[derive(Clone, Debug)]
 pub(super) struct Pinned(pub Arc<[CertificateDer<'static>]>);
@@ -52,8 +54,9 @@ impl ServerCertVerifier for ServerCheck {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let parsable = as_version3(end_entity);
         let found = self.library.verify_server_cert(
-            end_entity,
+            &parsable,
             intermediates,
             server_name,
             ocsp_response,
@@ -76,7 +79,7 @@ impl ServerCertVerifier for ServerCheck {
         };
         self.pinned.or(verdict, end_entity, now)?;
         if self.checks_host {
-            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+            verify_server_name(&ParsedCertificate::try_from(&parsable)?, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -87,7 +90,8 @@ impl ServerCertVerifier for ServerCheck {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls12_signature(message, cert, dss)
+        self.library
+            .verify_tls12_signature(message, &as_version3(cert), dss)
     }
 
     fn verify_tls13_signature(
@@ -96,7 +100,8 @@ impl ServerCertVerifier for ServerCheck {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls13_signature(message, cert, dss)
+        self.library
+            .verify_tls13_signature(message, &as_version3(cert), dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -131,7 +136,7 @@ impl ClientCertVerifier for ClientCheck {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let library = &self.library;
-        let found = library.verify_client_cert(end_entity, intermediates, now);
+        let found = library.verify_client_cert(&as_version3(end_entity), intermediates, now);
         found.or_else(|verdict| {
             self.pinned.or(verdict, end_entity, now)?;
             Ok(ClientCertVerified::assertion())
@@ -144,7 +149,8 @@ impl ClientCertVerifier for ClientCheck {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls12_signature(message, cert, dss)
+        self.library
+            .verify_tls12_signature(message, &as_version3(cert), dss)
     }
 
     fn verify_tls13_signature(
@@ -153,7 +159,8 @@ impl ClientCertVerifier for ClientCheck {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.library.verify_tls13_signature(message, cert, dss)
+        self.library
+            .verify_tls13_signature(message, &as_version3(cert), dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

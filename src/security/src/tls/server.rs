@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use tokio::net::TcpStream;
@@ -38,6 +39,7 @@ pub struct ServerTls {
     verifier: Arc<dyn ClientCertVerifier>,
     rules: PrincipalRules,
     names: Names,
+    pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
 /// A client after its handshake.
@@ -84,10 +86,16 @@ impl ServerTls {
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&options::versions(source)?)
             .map_err(|e| TlsError::new("ssl.cipher.suites", e))?;
-        let certificates = match source.get("ssl.client.auth").unwrap_or("none") {
+        let certificates = match source.get("ssl.client.auth").map_or("none", str::trim) {
             auth if auth.eq_ignore_ascii_case("required") => ClientCertificates::Required,
             auth if auth.eq_ignore_ascii_case("requested") => ClientCertificates::Requested,
-            _ => ClientCertificates::None,
+            auth if auth.eq_ignore_ascii_case("none") => ClientCertificates::None,
+            _ => {
+                return Err(TlsError::new(
+                    "ssl.client.auth",
+                    "must be required, requested or none",
+                ));
+            }
         };
         let verifier: Arc<dyn ClientCertVerifier> = if certificates == ClientCertificates::None {
             Arc::new(NoClientAuth)
@@ -97,9 +105,10 @@ impl ServerTls {
                 let reason = "missing: ssl.client.auth needs the authorities whose certificates are accepted";
                 TlsError::new(property, reason)
             })?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(trusted.roots, provider)
-                .with_crls(source.revocation_lists()?)
-                .allow_unknown_revocation_status();
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(trusted.roots, provider.clone())
+                    .with_crls(source.revocation_lists()?)
+                    .allow_unknown_revocation_status();
             let verifier = if certificates == ClientCertificates::Requested {
                 verifier.allow_unauthenticated()
             } else {
@@ -111,15 +120,12 @@ impl ServerTls {
         };
         let names = identity.chain.first().and_then(|c| Names::of(c));
         let names = names.ok_or_else(|| TlsError::new(LOCATION, "the certificate is damaged"))?;
+        let chain = identity.chain.clone();
+        let certified = identity.certified(&provider);
+        let certified = certified.map_err(|reason| TlsError::new(LOCATION, reason))?;
         let mut config = builder
             .with_client_cert_verifier(verifier.clone())
-            .with_single_cert(identity.chain, identity.key)
-            .map_err(|error| match error {
-                rustls::Error::InconsistentKeys(_) => {
-                    TlsError::new(LOCATION, "the key does not belong to the certificate")
-                }
-                error => TlsError::new(LOCATION, error),
-            })?;
+            .with_cert_resolver(Arc::new(certified));
         config.ticketer = Ticketer::new().map_err(|e| TlsError::new(LOCATION, e))?;
         let rules = source.get("ssl.principal.mapping.rules");
         Ok(Self {
@@ -127,6 +133,7 @@ impl ServerTls {
             verifier,
             rules: PrincipalRules::parse(rules.unwrap_or("DEFAULT"))?,
             names,
+            chain,
         })
     }
 
@@ -155,6 +162,10 @@ impl ServerTls {
     /// Fails, with the reason, if the certificate has expired or was revoked since the handshake.
     pub fn check(&self, certificate: &ClientCertificate) -> Result<(), &'static str> {
         certificate.check(&self.verifier)
+    }
+
+    pub fn requires_certificates(&self) -> bool {
+        self.verifier.client_auth_mandatory()
     }
 
     /// Without a certificate, nobody in particular.

@@ -13,12 +13,10 @@ use strandline_types::Secret;
 use super::TlsError;
 use super::pinned::Pinned;
 use super::stores::{self, Identity};
+use crate::files::read_limited;
 
 /// Looks a property up by its name, for one listener or one client. Empty values are as good as none.
 pub type Properties<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-/// Largest key store or trust store. A machine's bundle of all public authorities has 0.3 MB.
-const MOST_FILE_BYTES: u64 = 16 << 20;
 
 /// A key, its certificates and the authorities that are trusted, all in PEM: where no key store and no trust store is configured. Made
 /// by the process itself, and no property of anybody's file.
@@ -109,15 +107,7 @@ impl TlsSource {
 
 fn read_file(property: &str, path: &Path) -> Result<Vec<u8>, TlsError> {
     let failed = |reason: String| TlsError::new(property, format!("{}: {reason}", path.display()));
-    let length = std::fs::metadata(path).map_err(|e| failed(e.to_string()))?;
-    // A device or a pipe may never end.
-    if !length.is_file() {
-        return Err(failed("not a regular file".into()));
-    }
-    if length.len() > MOST_FILE_BYTES {
-        return Err(failed(format!("more than {MOST_FILE_BYTES} bytes")));
-    }
-    std::fs::read(path).map_err(|e| failed(e.to_string()))
+    read_limited(path).map_err(failed)
 }
 
 impl TlsSource {

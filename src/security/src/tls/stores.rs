@@ -1,13 +1,19 @@
-//! Key stores and trust stores: PEM and PKCS #12, told apart by their first bytes and not by `ssl.keystore.type`, as Java does too.
+//! Key stores and trust stores: PEM, PKCS #12 and JKS, told apart by their first bytes and not by `ssl.keystore.type`, as Java does too.
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
-use pkcs8::pkcs5::pbes2::Kdf;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs1KeyDer,
     PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use super::encrypted_key::decrypted;
+use super::java_store::JavaStore;
 use super::pem::{Section, sections};
+use super::version1::as_version3;
+use super::weaknesses::unusable_key;
 
 /// A certificate with the chain up to its authority, and the key that belongs to it.
 #[derive(Debug)]
@@ -16,51 +22,62 @@ pub(super) struct Identity {
     pub key: PrivateKeyDer<'static>,
 }
 
-impl Clone for Identity {
-    fn clone(&self) -> Self {
-        Self {
-            chain: self.chain.clone(),
-            key: self.key.clone_key(),
-        }
+impl Identity {
+    /// The identity as rustls presents it, if the key is usable and belongs to the certificate.
+    pub fn certified(self, provider: &CryptoProvider) -> Result<SingleCertAndKey, String> {
+        let leaf = self.chain.first().ok_or("no certificate")?;
+        let parsable = vec![as_version3(leaf).into_owned()];
+        let certified = CertifiedKey::from_der(parsable, self.key, provider);
+        let mut certified = certified.map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                "the key does not belong to the certificate".into()
+            }
+            error => unusable_key(leaf, &error),
+        })?;
+        certified.cert = self.chain;
+        Ok(certified.into())
     }
 }
 
-/// The first bytes of Java's own key stores: JKS and JCEKS.
-const JAVA_STORES: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce, 0xce, 0xce, 0xce]];
+const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const JCEKS: [u8; 4] = [0xce; 4];
 /// The first byte of every PKCS #12 file: a sequence in DER.
 const SEQUENCE: u8 = 0x30;
-
-/// The most memory that scrypt may fill to decrypt a key. OpenSSL's keys need 16 MiB.
-const MOST_SCRYPT_BYTES: u128 = 256 << 20;
-/// The most iterations of PBKDF2: a few seconds. OpenSSL's keys need 2 048.
-const MOST_ITERATIONS: u32 = 10_000_000;
 
 enum Form<'a> {
     Pem(Vec<Section<'a>>),
     Pkcs12(KeyStore),
+    Java(JavaStore),
 }
 
 fn read<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Form<'a>, String> {
-    if JAVA_STORES.iter().any(|magic| bytes.starts_with(magic)) {
+    if bytes.starts_with(&JKS) {
+        return JavaStore::read(bytes, password).map(Form::Java);
+    }
+    if bytes.starts_with(&JCEKS) {
         return Err(
-            "the file is a Java key store (JKS), which only Java reads; convert it: keytool -importkeystore -srckeystore FILE \
+            "the file is a JCEKS store, which only Java reads; convert it: keytool -importkeystore -srckeystore FILE \
              -destkeystore FILE.p12 -deststoretype PKCS12"
                 .into(),
         );
     }
     if bytes.first() != Some(&SEQUENCE) {
         let text =
-            std::str::from_utf8(bytes).map_err(|_| "the file is neither PEM nor PKCS #12")?;
+            std::str::from_utf8(bytes).map_err(|_| "the file is neither PEM, PKCS #12 nor JKS")?;
         return Ok(Form::Pem(sections(text)?));
     }
-    let password = password.ok_or("a PKCS #12 file needs its password")?;
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Relaxed);
-    store
-        .map(Form::Pkcs12)
-        .map_err(|_| "the password is wrong, or the PKCS #12 file is damaged".into())
+    let store = KeyStore::from_pkcs12(
+        bytes,
+        password.unwrap_or_default(),
+        Pkcs12ImportPolicy::Relaxed,
+    );
+    store.map(Form::Pkcs12).map_err(|_| match password {
+        Some(_) => "the password is wrong, or the PKCS #12 file is damaged".into(),
+        None => "the PKCS #12 file needs its password".into(),
+    })
 }
 
-/// Reads a key with its certificates. `key_password` opens an encrypted key in a PEM file.
+/// Reads a key with its certificates. `key_password` opens an encrypted key in a PEM or JKS file.
 pub(super) fn identity(
     bytes: &[u8],
     password: Option<&str>,
@@ -68,6 +85,14 @@ pub(super) fn identity(
 ) -> Result<Identity, String> {
     match read(bytes, password)? {
         Form::Pem(sections) => identity_of(sections, key_password),
+        Form::Java(store) => {
+            let (key, chain) =
+                store.key_and_chain(key_password.or(password).unwrap_or_default())?;
+            Ok(Identity {
+                chain: chain.into_iter().map(Into::into).collect(),
+                key: PrivatePkcs8KeyDer::from(key).into(),
+            })
+        }
         Form::Pkcs12(store) => {
             let (_, chain) = store.private_key_chain().ok_or("no private key")?;
             let certificates = chain.certs().iter();
@@ -108,29 +133,6 @@ fn identity_of(sections: Vec<Section<'_>>, password: Option<&str>) -> Result<Ide
     Ok(Identity { chain, key })
 }
 
-/// A key in PKCS #8 that was encrypted with a password.
-fn decrypted(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let encrypted = pkcs8::EncryptedPrivateKeyInfoRef::try_from(der)
-        .map_err(|_| "the encrypted key is damaged")?;
-    let scheme = encrypted.encryption_algorithm.pbes2();
-    if scheme.is_some_and(|scheme| is_too_costly(&scheme.kdf)) {
-        return Err("the key asks for too much memory or time to be decrypted".into());
-    }
-    let key = encrypted
-        .decrypt(password)
-        .map_err(|_| "the key cannot be decrypted: ssl.key.password is wrong")?;
-    Ok(key.as_bytes().to_vec())
-}
-
-fn is_too_costly(derivation: &Kdf) -> bool {
-    let bytes = derivation.scrypt().map_or(0, |scrypt| {
-        let blocks = u128::from(scrypt.block_size) * u128::from(scrypt.parallelization);
-        128 * blocks * u128::from(scrypt.cost_parameter)
-    });
-    let iterations = derivation.pbkdf2().map_or(0, |p| p.iteration_count);
-    bytes > MOST_SCRYPT_BYTES || iterations > MOST_ITERATIONS
-}
-
 /// Reads one revocation list in DER, or any number of them in PEM.
 pub(super) fn revocation_lists(
     bytes: &[u8],
@@ -159,6 +161,7 @@ pub(super) fn trusted(
             let certificates = sections.into_iter().filter(|s| s.label == "CERTIFICATE");
             certificates.map(|section| section.der.into()).collect()
         }
+        Form::Java(store) => store.certificates().map(Into::into).collect(),
         Form::Pkcs12(store) => {
             let entries = store.entries().filter_map(|(_, entry)| match entry {
                 KeyStoreEntry::Certificate(certificate) => Some(certificate),

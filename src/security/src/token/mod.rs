@@ -32,7 +32,7 @@ const ALGORITHMS: [Algorithm; 9] = [
 /// The demands of a listener on tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRules {
-    /// `sasl.oauthbearer.expected.audience`: the token is for one of these; empty: for anybody.
+    /// `sasl.oauthbearer.expected.audience`: the token is for one of these; empty: the token has no audience.
     pub audiences: Vec<String>,
     /// `sasl.oauthbearer.expected.issuer`
     pub issuer: Option<String>,
@@ -78,6 +78,10 @@ impl TokenRules {
         let claims = claims
             .map_err(|e| TokenError::Refused(e.to_string()))?
             .claims;
+        if self.audiences.is_empty() && claims.get("aud").is_some_and(|aud| !aud.is_null()) {
+            let reason = "it has an audience, and sasl.oauthbearer.expected.audience is not set";
+            return Err(TokenError::Refused(reason.into()));
+        }
         let user = claims.get(&self.subject_claim).and_then(Value::as_str);
         let user = user.filter(|user| !user.trim().is_empty());
         let user = user.ok_or_else(|| TokenError::Subject(self.subject_claim.clone()))?;

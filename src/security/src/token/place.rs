@@ -7,6 +7,10 @@ use strandline_types::Secret;
 use tokio::io::AsyncReadExt;
 use url::{Host, Url};
 
+use crate::jaas::JaasConfig;
+use crate::tls::client::ClientTls;
+use crate::tls::{TlsError, TlsSource};
+
 /// Time for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest answer or file.
@@ -18,7 +22,8 @@ pub struct Place(Inner);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Inner {
     File(PathBuf),
-    Http(Url),
+    /// With TLS settings of its own, or with the CAs of the machine.
+    Http(Url, Option<Box<TlsSource>>),
 }
 
 /// A request for a token, instead of a plain read.
@@ -43,14 +48,27 @@ impl Place {
                 let path = path.map_err(|()| format!("{text}: no path of this machine"))?;
                 Ok(Self(Inner::File(path)))
             }
-            "https" => Ok(Self(Inner::Http(url))),
-            "http" if is_here => Ok(Self(Inner::Http(url))),
+            "https" => Ok(Self(Inner::Http(url, None))),
+            "http" if is_here => Ok(Self(Inner::Http(url, None))),
             "http" => Err(format!(
                 "{text}: whoever is between could answer; use https"
             )),
             _ => Err(format!(
                 "{text}: begins neither with https:// nor with file://"
             )),
+        }
+    }
+
+    /// Applies the `ssl.*` options of a login module to HTTPS requests (KIP-768).
+    pub fn with_tls_of(self, module: Option<&JaasConfig>) -> Result<Self, TlsError> {
+        let module = module.filter(|module| module.options_with("ssl.").next().is_some());
+        match (self.0, module) {
+            (Inner::Http(url, _), Some(module)) if url.scheme() == "https" => {
+                let source = TlsSource::read(&|key| Some(module.option(key)?.expose().to_owned()))?;
+                ClientTls::new(&source)?;
+                Ok(Self(Inner::Http(url, Some(Box::new(source)))))
+            }
+            (inner, _) => Ok(Self(inner)),
         }
     }
 
@@ -72,13 +90,15 @@ impl Place {
                 file.read_to_end(&mut bytes).await.map_err(failed)?;
                 Ok(bytes)
             }
-            Inner::Http(url) => {
+            Inner::Http(url, source) => {
+                let tls = source.as_deref().map(ClientTls::new).transpose();
+                let tls = tls.map_err(|e| e.to_string())?;
                 // Errors are shown without the URL's query, which may have a secret.
                 let shown = |e: reqwest::Error| {
                     let place = url.host_str().unwrap_or_default();
                     format!("{place}: {}", chain(&e.without_url()))
                 };
-                answer(url, form).await.map_err(shown)?
+                answer(url, tls, form).await.map_err(shown)?
             }
         }
     }
@@ -86,12 +106,19 @@ impl Place {
 
 async fn answer(
     url: &Url,
+    tls: Option<ClientTls>,
     form: Option<Form<'_>>,
 ) -> Result<Result<Vec<u8>, String>, reqwest::Error> {
     let mut client = reqwest::Client::builder().timeout(TIMEOUT);
     if url.scheme() == "http" {
         // Loading the system's CA certificates fails where there are none.
         client = client.tls_certs_only([]);
+    } else {
+        // A redirect must not leave TLS.
+        client = client.https_only(true);
+    }
+    if let Some(tls) = tls {
+        client = client.tls_backend_preconfigured(tls.config());
     }
     let client = client.build()?;
     let request = match form {

@@ -131,6 +131,27 @@ fn cve_2026_33557_a_token_with_anything_wrong_is_refused() {
 }
 
 #[test]
+fn without_an_expected_audience_a_token_must_have_none() {
+    let issuer = Issuer::new();
+    let rules = TokenRules {
+        audiences: Vec::new(),
+        ..rules()
+    };
+    for (audience, is_accepted) in [
+        (json!(null), true),
+        (json!("billing"), false),
+        (json!(["a"]), false),
+    ] {
+        let token = issuer.sign(&json!({"alg": "ES256"}), &claims(&json!({"aud": audience})));
+        assert_eq!(
+            rules.check(&token, &issuer.keys()).is_ok(),
+            is_accepted,
+            "{audience}"
+        );
+    }
+}
+
+#[test]
 fn keys_come_from_files_and_by_https() {
     for good in [
         "file:///etc/keys.json",

@@ -2,10 +2,14 @@
 //!
 //! `org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="alice-secret";`
 
+mod file;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use strandline_types::Secret;
+
+pub use file::{JAAS_LOCATION, JaasFile, location_in_java_options};
 
 /// A login module's options. Their values are secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +49,39 @@ impl JaasConfig {
 
     pub fn parse(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens { text, at: 0 };
+        let config = Self::read(&mut tokens)?;
+        tokens.skip_space();
+        if tokens.rest().is_empty() {
+            Ok(config)
+        } else {
+            Err(tokens.error("nothing behind the first login module"))
+        }
+    }
+
+    /// The text that [`Self::parse`] reads back, with the passwords.
+    pub fn to_text(&self) -> Secret {
+        let quoted = |text: &str| format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""));
+        let options = self.options.iter();
+        let options =
+            options.map(|(name, value)| format!(" {}={}", quoted(name), quoted(value.expose())));
+        let options: String = options.collect();
+        Secret::new(format!("{} required{options};", quoted(&self.module)))
+    }
+
+    /// Keeps the options that `keeps` accepts, by name and value.
+    pub fn retain(&mut self, keeps: impl Fn(&str, &Secret) -> bool) {
+        self.options.retain(|name, value| keeps(name, value));
+    }
+
+    /// Adds the options of `other` that this module lacks.
+    pub fn complete_with(&mut self, other: Self) {
+        for (name, value) in other.options {
+            self.options.entry(name).or_insert(value);
+        }
+    }
+
+    /// Reads one login module, up to and including its semicolon.
+    fn read(tokens: &mut Tokens<'_>) -> Result<Self, JaasError> {
         let class = tokens.word("a login module")?;
         let module = class.rsplit('.').next().unwrap_or_default().to_owned();
         let flag = tokens.word("required, requisite, sufficient or optional")?;
@@ -53,10 +90,7 @@ impl JaasConfig {
             return Err(tokens.error("required, requisite, sufficient or optional"));
         }
         let mut options = BTreeMap::new();
-        loop {
-            if tokens.takes(';') {
-                break;
-            }
+        while !tokens.takes(';') {
             let name = tokens.word("an option or ;")?;
             if !tokens.takes('=') {
                 return Err(tokens.error("="));
@@ -64,12 +98,7 @@ impl JaasConfig {
             let value = tokens.word("a value")?;
             options.insert(name, Secret::new(value));
         }
-        tokens.skip_space();
-        if tokens.rest().is_empty() {
-            Ok(Self { module, options })
-        } else {
-            Err(tokens.error("nothing behind the first login module"))
-        }
+        Ok(Self { module, options })
     }
 }
 
@@ -89,9 +118,19 @@ impl<'a> Tokens<'a> {
         JaasError { at, expected }
     }
 
+    /// Skips white space and comments.
     fn skip_space(&mut self) {
-        let rest = self.rest();
-        self.at += rest.len() - rest.trim_start().len();
+        loop {
+            let rest = self.rest().trim_start();
+            self.at = self.text.len() - rest.len();
+            let end = match rest.get(..2) {
+                Some("//") => "\n",
+                Some("/*") => "*/",
+                _ => return,
+            };
+            let behind = rest.get(2..).and_then(|comment| comment.split_once(end));
+            self.at = self.text.len() - behind.map_or(0, |(_, behind)| behind.len());
+        }
     }
 
     fn takes(&mut self, wanted: char) -> bool {
@@ -154,6 +193,10 @@ mod tests {
         assert_eq!(option("password"), Some("a \"b' ; c"));
         let users: Vec<_> = config.options_with("user_").map(|(name, _)| name).collect();
         assert_eq!(users, ["admin", "bob"]);
+        assert_eq!(
+            JaasConfig::parse(config.to_text().expose()).as_ref(),
+            Ok(&config)
+        );
         assert!(!format!("{config:?}").contains("admin\", password"));
     }
 
