@@ -4,7 +4,9 @@
 use std::io::IsTerminal;
 
 use strandline_broker::log_levels;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt, reload};
@@ -41,12 +43,35 @@ pub fn start(json: bool) {
     if json {
         registry.with(lines.json()).init();
     } else {
-        registry.with(lines.with_target(false)).init();
+        registry
+            .with(lines.with_target(false).fmt_fields(OneLine))
+            .init();
     }
     log_levels::start(&levels, move |changed| {
         let filter = EnvFilter::try_new(changed).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     });
+}
+
+/// Escapes control characters in messages and fields, so that a client's text cannot forge a log line.
+struct OneLine;
+
+impl<'w> FormatFields<'w> for OneLine {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'w>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        text.chars().try_for_each(|c| {
+            if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
+                write!(writer, "{}", c.escape_default())
+            } else {
+                writer.write_char(c)
+            }
+        })
+    }
 }
 
 /// The mistake in levels that were asked for. A word that is no level would mean a module of that name, and log

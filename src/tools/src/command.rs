@@ -12,6 +12,7 @@ use clap::error::ErrorKind;
 use regex::Regex;
 use strandline_client::{ClientError, ClientOptions, Cluster};
 use strandline_security::ClientSecurity;
+use strandline_security::jaas::{JAAS_LOCATION, location_in_java_options};
 
 use crate::properties::Properties;
 
@@ -171,7 +172,13 @@ pub fn client_options(path: Option<&Path>, client_id: &str) -> Result<ClientOpti
 pub fn options(properties: &Properties, client_id: &str) -> Result<ClientOptions, Failure> {
     let defaults = ClientOptions::default();
     let resolved = properties.resolved().map_err(Failure::stderr)?;
-    let security = ClientSecurity::from_properties(&|key| resolved.get(key).map(str::to_owned));
+    let properties = &resolved;
+    let security = ClientSecurity::from_properties(&|key| match resolved.get(key) {
+        None if key == JAAS_LOCATION => {
+            location_in_java_options(&std::env::var("KAFKA_OPTS").ok()?)
+        }
+        value => value.map(str::to_owned),
+    });
     Ok(ClientOptions {
         client_id: properties.get("client.id").unwrap_or(client_id).to_owned(),
         request_timeout: properties.millis("request.timeout.ms", defaults.request_timeout)?,

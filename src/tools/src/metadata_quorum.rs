@@ -244,6 +244,7 @@ async fn replication_of(cluster: &Cluster, human_readable: bool) -> Outcome {
 
 /// Id, directory id and controller listeners from a controller's properties file.
 fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<Listener>), Failure> {
+    let properties = &properties.resolved_for_node()?;
     let id = properties
         .get("node.id")
         .and_then(|id| id.parse().ok())

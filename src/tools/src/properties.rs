@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use strandline_security::references::resolve;
+use strandline_security::references::Providers;
 use strandline_types::parse_properties;
 
 use crate::command::Failure;
@@ -25,11 +25,33 @@ impl Properties {
 
     /// With the values of references such as `${file:/run/secrets/password}`.
     pub fn resolved(&self) -> Result<Self, String> {
-        let resolved = self.0.iter().map(|(key, value)| {
-            let value = resolve(value).map_err(|reason| format!("{key}: {reason}"))?;
-            Ok((key.clone(), value))
-        });
-        resolved.collect::<Result<_, String>>().map(Self)
+        self.resolved_where(|_| true)
+    }
+
+    /// The same for the keys of a node's file that place the node. Its secrets may be out of a tool's reach.
+    pub fn resolved_for_node(&self) -> Result<Self, Failure> {
+        let families = [
+            "node.id",
+            "broker.id",
+            "log.dir",
+            "metadata.log.dir",
+            "process.roles",
+            "controller.",
+        ];
+        let places_node =
+            |key: &str| key.ends_with("listeners") || families.iter().any(|f| key.starts_with(f));
+        self.resolved_where(places_node).map_err(Failure::stderr)
+    }
+
+    fn resolved_where(&self, wanted: impl Fn(&str) -> bool) -> Result<Self, String> {
+        let providers = Providers::from_properties(&|key| self.0.get(key).cloned())?;
+        let mut resolved = self.clone();
+        for (key, value) in resolved.0.iter_mut().filter(|(key, _)| wanted(key)) {
+            *value = providers
+                .resolve(value)
+                .map_err(|reason| format!("{key}: {reason}"))?;
+        }
+        Ok(resolved)
     }
 
     /// Adds `key=value` pairs as options give them.

@@ -80,18 +80,34 @@ fn target(options: &Options) -> Result<Target, Failure> {
 /// The lines of an export; `Err` is the first that is none.
 fn parse_file(csv: &str, group: Option<&String>) -> Result<Plan, String> {
     let mut plan = Plan::new();
-    for line in csv.lines().map(str::trim).filter(|l| !l.is_empty()) {
-        let fields: Vec<&str> = line
-            .split(',')
-            .map(|f| f.trim().trim_matches('"'))
-            .collect();
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(csv.as_bytes());
+    for record in reader.records() {
+        let record = record.map_err(|error| error.to_string())?;
+        let line = record.iter().collect::<Vec<_>>().join(",");
+        if line.trim().is_empty() {
+            continue;
+        }
+        // White space may be a part of a group's name, which is the first of four fields.
+        let is_group = |index: usize| index == 0 && record.len() == 4;
+        let fields = record.iter().enumerate();
+        let fields = fields.map(|(index, f)| {
+            if is_group(index) {
+                f
+            } else {
+                f.trim().trim_matches('"')
+            }
+        });
+        let fields: Vec<&str> = fields.collect();
         let (group, topic, partition, offset) = match (fields.as_slice(), group) {
             ([topic, partition, offset], Some(group)) => (group.as_str(), topic, partition, offset),
             ([group, topic, partition, offset], _) => (*group, topic, partition, offset),
-            _ => return Err(line.to_owned()),
+            _ => return Err(line),
         };
         let (Ok(partition), Ok(offset)) = (partition.parse(), offset.parse()) else {
-            return Err(line.to_owned());
+            return Err(line);
         };
         let of_group = plan.entry(group.to_owned()).or_default();
         of_group.insert((Arc::from(*topic), partition), offset);
@@ -145,7 +161,7 @@ pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
         }
     }
     if options.export {
-        export(&plan);
+        export(&plan).map_err(|error| Failure::stderr(format!("the export failed: {error}")))?;
     } else {
         print(&plan);
     }
@@ -280,17 +296,19 @@ async fn check_known(cluster: &Cluster, partitions: &BTreeSet<Key>) -> Result<()
     })
 }
 
-fn export(plan: &Plan) {
+fn export(plan: &Plan) -> csv::Result<()> {
+    let mut writer = csv::Writer::from_writer(std::io::stdout().lock());
     for (group, offsets) in plan {
         for ((topic, partition), offset) in offsets {
-            if plan.len() == 1 {
-                println!("{topic},{partition},{offset}");
-            } else {
-                println!("{group},{topic},{partition},{offset}");
+            if plan.len() > 1 {
+                writer.write_field(group)?;
             }
+            writer.write_record([&**topic, &partition.to_string(), &offset.to_string()])?;
         }
     }
+    writer.flush()?;
     println!();
+    Ok(())
 }
 
 fn print(plan: &Plan) {

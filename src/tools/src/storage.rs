@@ -92,7 +92,7 @@ struct Node {
 
 impl Node {
     fn load(path: &Path) -> Result<Self, Failure> {
-        let properties = Properties::load(path)?;
+        let properties = Properties::load(path)?.resolved_for_node()?;
         let pairs = properties.iter().map(|(k, v)| (k.clone(), v.clone()));
         let config = BrokerConfig {
             file: pairs.collect(),
