@@ -29,5 +29,6 @@ pub use error::{ClientError, check};
 pub use group_protocol::decode_assignment;
 pub use mirrored::{Mirrored, mirrored_position};
 pub use offsets::{CommittedOffset, Key, commit_offsets, committed, list_offsets};
+pub use opening::authenticate;
 pub use partitioner::{murmur2, partition_of_key};
 pub use producer::{Acks, Delivery, GroupMetadata, Producer, ProducerOptions, TransactionPhase};

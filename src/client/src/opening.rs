@@ -47,18 +47,26 @@ pub(crate) async fn open(address: &str, security: &ClientSecurity) -> Result<Ope
             failed(source)
         }
     })?;
+    let (stream, replace_at) = authenticate(stream, address, security).await?;
+    Ok(Opened { stream, replace_at })
+}
+
+/// Runs SASL on a connection, where the protocol has it. Also returns the time at which another
+/// connection must take over, if the session expires.
+pub async fn authenticate(
+    stream: Stream,
+    address: &str,
+    security: &ClientSecurity,
+) -> Result<(Stream, Option<Instant>), ClientError> {
     let mut login = Login {
         address,
         stream,
         correlation_id: 0,
     };
     let lifetime = login.log_in(security).await?;
-    Ok(Opened {
-        stream: login.stream,
-        replace_at: lifetime.and_then(|lifetime| {
-            Instant::now().checked_add(lifetime.saturating_sub(lifetime / SPARE))
-        }),
-    })
+    let replace_at = lifetime
+        .and_then(|lifetime| Instant::now().checked_add(lifetime.saturating_sub(lifetime / SPARE)));
+    Ok((login.stream, replace_at))
 }
 
 fn refused(address: &str, reason: String) -> ClientError {

@@ -7,10 +7,12 @@
 //! At first, the voters are the processes named by `controller.quorum.voters`. Later, they are those that an operator
 //! has added and not removed; all other processes follow as learners. `link` carries the messages between members,
 //! `peers` and `presence` know which of them are connected, `node` answers, `forming` begins the quorum, `voters` changes it.
+//! `guard` and `admission` authenticate and authorize peers.
 //! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
 //! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
 //! `migration` converts the files of release 9169f6b.
 
+mod admission;
 mod alive;
 #[cfg(test)]
 mod damage_tests;
@@ -18,6 +20,7 @@ mod door;
 mod election_gate;
 mod forming;
 mod forms;
+mod guard;
 mod link;
 mod log_store;
 mod migration;
@@ -38,6 +41,8 @@ mod timers;
 mod types;
 mod voters;
 
+pub use guard::{CurrentImage, LinkAccess, LinkGuard, LinkPeer, SecuredLink};
+pub use link::PREFACE;
 pub use migration::Migration;
 pub use presence::{Presence, Presences};
 pub use quorum::{

@@ -22,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::rpc::{Request, Response};
 
-const PREFACE: &[u8; 8] = b"STRLINE2";
+/// The first bytes of each side, after TLS and SASL.
+pub const PREFACE: &[u8; 8] = b"STRLINE2";
 const MAX_FRAME_BYTES: usize = 64 << 20;
 /// Frames that wait to be written; above it callers wait.
 const QUEUE: usize = 256;
@@ -70,7 +71,7 @@ impl RefusedLinks {
         Self(SharedLogWindow::new(Self::LINES, Self::WINDOW))
     }
 
-    pub fn note(&self, peer: Option<SocketAddr>, error: &io::Error) {
+    pub fn note(&self, peer: Option<SocketAddr>, error: &dyn std::fmt::Display) {
         let Some(AdmittedLine { left_out, last }) = self.0.admit() else {
             return;
         };
@@ -121,6 +122,26 @@ impl Link {
         handler: Handler,
         refused: Arc<RefusedLinks>,
     ) -> Self {
+        Self::start_expecting(PREFACE, stream, peer, handler, refused)
+    }
+
+    /// The same on a connection whose peer's preface has been read.
+    pub fn start_after_preface(
+        stream: Stream,
+        peer: Option<SocketAddr>,
+        handler: Handler,
+        refused: Arc<RefusedLinks>,
+    ) -> Self {
+        Self::start_expecting(&[], stream, peer, handler, refused)
+    }
+
+    fn start_expecting(
+        preface: &'static [u8],
+        stream: Stream,
+        peer: Option<SocketAddr>,
+        handler: Handler,
+        refused: Arc<RefusedLinks>,
+    ) -> Self {
         let (reader, writer) = stream.into_split();
         let (outgoing, queue) = mpsc::channel(QUEUE);
         let link = Self {
@@ -151,7 +172,7 @@ impl Link {
         let reading = link.clone();
         tokio::spawn(async move {
             let closed = reading.closed.clone();
-            let read = reading.read(reader, handler);
+            let read = reading.read(preface, reader, handler);
             ends(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
             closed.cancel();
             // Callers that wait for an answer learn that none will come.
@@ -227,12 +248,12 @@ impl Link {
         result
     }
 
-    async fn read(&self, reader: ReadHalf, handler: Handler) -> io::Result<()> {
+    async fn read(&self, expected: &[u8], reader: ReadHalf, handler: Handler) -> io::Result<()> {
         let mut reader = BufReader::new(reader);
-        let mut preface = [0; PREFACE.len()];
+        let mut preface = vec![0; expected.len()];
         reader.read_exact(&mut preface).await?;
-        if preface != *PREFACE {
-            return Err(invalid("the peer does not speak the quorum's protocol"));
+        if preface != expected {
+            return Err(wrong_preface());
         }
         let turns = Arc::new(Semaphore::new(CONCURRENT));
         loop {
@@ -268,6 +289,10 @@ impl Link {
             }
         }
     }
+}
+
+pub(crate) fn wrong_preface() -> io::Error {
+    invalid("the peer does not speak the quorum's protocol")
 }
 
 fn invalid(error: impl std::fmt::Display) -> io::Error {

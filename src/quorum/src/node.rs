@@ -2,25 +2,25 @@
 //! quorum is in `forming`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io;
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use openraft::ServerState;
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide};
-use strandline_metadata::{ClusterImage, features};
-use strandline_security::LinkSecurity;
+use strandline_metadata::{ClusterImage, ConfigResource, features};
 use strandline_types::BrokerId;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use crate::admission::{GREETING_TIMEOUT, Remote};
 use crate::alive::{Alive, MAX_SUSPECTS};
 use crate::door::Door;
+use crate::guard::LinkGuard;
 use crate::link::{Handler, Link, RefusedLinks};
 use crate::log_store::LogStore;
 use crate::peers::Peers;
@@ -34,6 +34,8 @@ use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between attempts to reach a controller.
 const REDIAL: Duration = Duration::from_millis(100);
+/// Between attempts that fail for their credentials or ACLs.
+const REDIAL_REFUSED: Duration = Duration::from_secs(1);
 /// Between looks at whether every controller is dialled.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -91,47 +93,27 @@ pub(crate) struct Node {
     pub refused_links: Arc<RefusedLinks>,
     /// Its log directories belong to a cluster, though its metadata is new: no quorum is founded with this process.
     pub remembers: bool,
-    pub security: Arc<LinkSecurity>,
+    pub guard: Arc<dyn LinkGuard>,
+    /// The last index of the log at the start.
+    pub recovered_index: u64,
     pub stop: CancellationToken,
     /// The tasks that take links.
     pub listening: TaskTracker,
 }
 
 impl Node {
-    fn handler(self: &Arc<Self>) -> Handler {
+    /// Serves a controller that this process has dialled.
+    fn dialled_handler(self: &Arc<Self>) -> Handler {
         let node = self.clone();
-        let introduced: Arc<AtomicBool> = Arc::default();
-        Arc::new(move |link: &Link, request: Request| {
-            let (node, link, introduced) = (node.clone(), link.clone(), introduced.clone());
-            Box::pin(async move {
-                match request {
-                    Request::Hello(hello) => {
-                        if let Some(reason) = node.refuses(&hello) {
-                            return Response::Refused(reason);
-                        }
-                        let is_first = !introduced.swap(true, Ordering::AcqRel);
-                        if is_first {
-                            node.peers.accepted(hello.id, link.clone());
-                        }
-                        node.peers.came(&hello, &link);
-                        if is_first {
-                            let node = node.clone();
-                            tokio::spawn(async move {
-                                link.closed().await;
-                                node.peers.ended(&hello);
-                            });
-                        }
-                        Response::Hello(node.hello())
-                    }
-                    other => node.answer(other).await,
-                }
-            })
+        Arc::new(move |_: &Link, request: Request| {
+            let node = node.clone();
+            Box::pin(async move { node.answer(request).await })
         })
     }
 
     /// The reason why a process stays outside: another one that lives has its `node.id`, or its release does not support the
     /// cluster's levels.
-    fn refuses(&self, hello: &Hello) -> Option<String> {
+    pub fn refuses(&self, hello: &Hello) -> Option<String> {
         let node_id = hello.member.node_id;
         let image = self.image.borrow().clone();
         if let Some(reason) = features::mismatch(&image, &hello.member.features) {
@@ -149,7 +131,7 @@ impl Node {
         Some(taken(node_id, &place))
     }
 
-    fn hello(&self) -> Hello {
+    pub fn hello(&self) -> Hello {
         Hello {
             id: self.id,
             member: self.member.clone(),
@@ -158,7 +140,7 @@ impl Node {
         }
     }
 
-    async fn answer(&self, request: Request) -> Response {
+    pub async fn answer(&self, request: Request) -> Response {
         match request {
             Request::Hello(_) => Response::Refused("introduced already".into()),
             Request::Alive(mut alive) => {
@@ -225,6 +207,14 @@ impl Node {
         }
         let image = self.image.borrow().clone();
         let mut context = self.context.load_full();
+        // A controller without the broker role follows no configuration by itself.
+        let cluster_wide = image.configs(&ConfigResource::Broker(None));
+        if context.broker.dynamic_default != *cluster_wide {
+            Arc::make_mut(&mut context)
+                .broker
+                .dynamic_default
+                .clone_from(cluster_wide);
+        }
         if let Command::UpdateFeatures { .. } = &command {
             Arc::make_mut(&mut context).members = self.members();
         }
@@ -342,63 +332,29 @@ impl Node {
         })
     }
 
-    /// Takes links of other members until the process stops.
-    pub async fn accept(self: Arc<Self>, listener: TcpListener) {
-        loop {
-            let accepted = tokio::select! {
-                () = self.stop.cancelled() => return,
-                accepted = listener.accept() => accepted,
-            };
-            match accepted {
-                Ok((stream, peer)) => {
-                    self.peers.connection_accepted();
-                    let taking = self.clone().take(stream, peer);
-                    self.listening.spawn(taking);
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a link of the quorum was not accepted");
-                    let pause = tokio::time::sleep(REDIAL);
-                    self.stop.run_until_cancelled(pause).await;
-                }
-            }
-        }
-    }
-
-    async fn take(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        let _ = stream.set_nodelay(true);
-        let securing = tokio::time::timeout(HELLO_TIMEOUT, self.security.accept(stream));
-        match self.stop.run_until_cancelled(securing).await {
-            Some(Ok(Ok(stream))) => {
-                Link::start(
-                    stream,
-                    Some(peer),
-                    self.handler(),
-                    self.refused_links.clone(),
-                );
-            }
-            Some(Ok(Err(error))) => self.refused_links.note(Some(peer), &error),
-            Some(Err(_)) | None => {}
-        }
-    }
-
     /// Keeps a link to one controller until `stop`.
     pub async fn dial(self: Arc<Self>, address: String, stop: CancellationToken) {
         loop {
-            if let Some(link) = self.connect(&address).await {
-                if link.is_closed() {
-                    return;
+            let pause = match self.connect(&address).await {
+                Ok((link, _)) if link.is_closed() => return,
+                Ok((link, renew_at)) => {
+                    self.say_alive(&link).await;
+                    let renewal =
+                        tokio::time::sleep_until(renew_at.unwrap_or_else(|| Instant::now().into()));
+                    tokio::select! {
+                        () = stop.cancelled() => return link.close(),
+                        () = link.closed() => self.read_indexes.invalidate(),
+                        // The old link serves its requests until the controller closes it.
+                        () = renewal, if renew_at.is_some() => self.read_indexes.invalidate(),
+                    }
+                    // A link that broke between two processes that live is there again at once.
+                    continue;
                 }
-                self.say_alive(&link).await;
-                tokio::select! {
-                    () = stop.cancelled() => return link.close(),
-                    () = link.closed() => self.read_indexes.invalidate(),
-                }
-                // A link that broke between two processes that live is there again at once.
-                continue;
-            }
+                Err(pause) => pause,
+            };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(REDIAL) => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }
@@ -415,7 +371,10 @@ impl Node {
                 address.filter(|a| !self.contacts.contains(*a)).cloned()
             };
             dialling.retain(|id, (address, stop)| {
-                let stays = address_of(id).as_ref() == Some(address);
+                // While a controller moves to another listener, the configuration may name one
+                // address and the membership the other.
+                let is_redundant = self.peers.dialled_to(*id) && !self.peers.is_connected(address);
+                let stays = address_of(id).as_ref() == Some(address) && !is_redundant;
                 if !stays {
                     stop.cancel();
                 }
@@ -446,42 +405,57 @@ impl Node {
         }
     }
 
-    /// A link that is closed at once leads to this process itself.
-    async fn connect(self: &Arc<Self>, address: &str) -> Option<Link> {
-        let connecting = TcpStream::connect(address);
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
-            .await
-            .ok()?
-            .ok()?;
+    /// Returns the link and when to renew it, or the pause before the next attempt. A link that is closed at once leads to this
+    /// process itself.
+    async fn connect(
+        self: &Arc<Self>,
+        address: &str,
+    ) -> Result<(Link, Option<tokio::time::Instant>), Duration> {
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
+        let stream = connecting.await.ok().and_then(Result::ok).ok_or(REDIAL)?;
         let _ = stream.set_nodelay(true);
         let peer = stream.peer_addr().ok();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let securing = tokio::time::timeout(HELLO_TIMEOUT, self.security.connect(stream, host));
-        let stream = match securing.await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
+        let securing = tokio::time::timeout(GREETING_TIMEOUT, self.guard.connect(stream, host));
+        let secured = match securing.await {
+            Ok(Ok(secured)) => secured,
+            Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
                 self.refused_links.note(peer, &error);
-                return None;
+                let is_refused = error.kind() == io::ErrorKind::InvalidData;
+                return Err(if is_refused { REDIAL_REFUSED } else { REDIAL });
             }
-            Err(_) => return None,
+            _ => return Err(REDIAL),
         };
-        let link = Link::start(stream, peer, self.handler(), self.refused_links.clone());
+        let link = Link::start(
+            secured.stream,
+            peer,
+            self.dialled_handler(),
+            self.refused_links.clone(),
+        );
         let hello = Request::Hello(self.hello());
         match link.call(hello, HELLO_TIMEOUT).await {
             Ok(Response::Hello(other)) if other.id == self.id => link.close(),
             Ok(Response::Hello(other)) => {
                 self.door.opened();
                 self.peers.dialled(address, other, link.clone());
+                let (node, link) = (self.clone(), link.clone());
+                tokio::spawn(async move { node.watch(&link, &Remote::new(secured.peer)).await });
             }
             answer => {
-                if let Ok(Response::Refused(reason)) = answer {
-                    self.door.refused(reason);
-                }
                 link.close();
-                return None;
+                match answer {
+                    Ok(Response::Refused(reason)) => self.door.refused(reason),
+                    Ok(Response::Unauthorized(reason)) => {
+                        let reason = format!("the controller refuses this node: {reason}");
+                        self.refused_links.note(peer, &reason);
+                        return Err(REDIAL_REFUSED);
+                    }
+                    _ => {}
+                }
+                return Err(REDIAL);
             }
         }
-        Some(link)
+        Ok((link, secured.renew_at))
     }
 
     async fn say_alive(&self, link: &Link) {

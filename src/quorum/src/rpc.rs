@@ -98,6 +98,9 @@ pub(crate) enum Response {
     /// `None` if the member does not lead or has no majority.
     #[n(10)]
     ReadIndex(#[n(0)] Option<u64>),
+    /// The peer's principal may not join. Unlike `Refused`, this does not end the peer: an ACL may follow.
+    #[n(11)]
+    Unauthorized(#[n(0)] String),
 }
 
 /// The result of a committed command.

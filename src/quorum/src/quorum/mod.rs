@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use self::start::start;
 use self::submit::SUBMIT_TIMEOUT;
+use crate::guard::LinkGuard;
 use crate::link::CallError;
 use crate::node::Node;
 use crate::presence::{Presence, Presences};
@@ -57,6 +58,17 @@ impl Drop for Quorum {
 impl Quorum {
     /// Opens the metadata log, replays it, and begins to find the other members. A quorum of one leads when this returns.
     pub async fn open(options: QuorumOptions) -> Result<Self, QuorumError> {
+        let guard = options.security.clone();
+        Self::open_guarded(options, guard, Vec::new()).await
+    }
+
+    /// The same with `guard` in place of `options.security`. The guard knows `options.listener` by
+    /// the index 0, and `further_listeners` by the following ones.
+    pub async fn open_guarded(
+        options: QuorumOptions,
+        guard: Arc<dyn LinkGuard>,
+        further_listeners: Vec<std::net::TcpListener>,
+    ) -> Result<Self, QuorumError> {
         let directory = options.directory.clone();
         let io = move |source| QuorumError::Io {
             path: directory.clone(),
@@ -70,7 +82,7 @@ impl Quorum {
             .build()
             .map_err(&io)?;
         let alone = options.voters.len() <= 1 && options.founds && !options.remembers;
-        let opening = threads.spawn(start(options));
+        let opening = threads.spawn(start(options, guard, further_listeners));
         let node = match opening.await.expect("opening the quorum does not panic") {
             Ok(node) => node,
             Err(error) => {

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use super::QuorumError;
 use super::options::{QuorumOptions, SIGN_OF_LIFE};
 use crate::door::Door;
+use crate::guard::LinkGuard;
 use crate::link::RefusedLinks;
 use crate::log_store::VOTE;
 use crate::network::LinkNetwork;
@@ -38,7 +39,11 @@ const ELECTION_MS: std::ops::Range<u64> = 100..250;
 const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 
 /// Runs on the quorum's threads.
-pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumError> {
+pub(super) async fn start(
+    options: QuorumOptions,
+    guard: Arc<dyn LinkGuard>,
+    further_listeners: Vec<std::net::TcpListener>,
+) -> Result<Arc<Node>, QuorumError> {
     let io = |source| QuorumError::Io {
         path: options.directory.clone(),
         source,
@@ -58,6 +63,7 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
     let config = Arc::new(config.validate().map_err(|e| raft_error(&e))?);
     let (published, image) = watch::channel(Arc::new(ClusterImage::default()));
     let Recovered { id, log, machine } = recover(&options.directory, published).map_err(io)?;
+    let recovered_index = log.last_index().unwrap_or(0);
     let peers = Arc::new(Peers::default());
     let gate = SharedGate::default();
     let network = LinkNetwork {
@@ -108,15 +114,16 @@ pub(super) async fn start(options: QuorumOptions) -> Result<Arc<Node>, QuorumErr
         door: Door::new(),
         refused_links: Arc::new(RefusedLinks::new()),
         remembers: options.remembers,
-        security: options.security,
+        guard,
+        recovered_index,
         stop: CancellationToken::new(),
         listening: TaskTracker::new(),
     });
-    if let Some(listener) = listener {
+    for (index, listener) in listener.into_iter().chain(further_listeners).enumerate() {
         listener
             .set_nonblocking(true)
             .and_then(|()| TcpListener::from_std(listener))
-            .map(|listener| node.listening.spawn(node.clone().accept(listener)))
+            .map(|listener| node.listening.spawn(node.clone().accept(listener, index)))
             .map_err(io)?;
     }
     for address in &node.contacts {
