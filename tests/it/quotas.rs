@@ -72,11 +72,11 @@ async fn who_overdraws_a_quota_is_told_at_once_and_not_read_from_for_a_while() {
     limit_every_client(&mut admin, "producer_byte_rate", Some(RATE)).await;
     // Two windows' worth may be used at once.
     assert_eq!(produce(&mut limited, 150_000).await, Duration::ZERO);
-    // Eight seconds' worth too much: the longest wait is what all windows last.
+    // Eight seconds' worth too much.
     let began = Instant::now();
     let wait = produce(&mut limited, 900_000).await;
     assert!(began.elapsed() < wait, "the answer does not wait");
-    assert_eq!(wait, Duration::from_secs(3));
+    assert!((5..=8).contains(&wait.as_secs()), "{wait:?}");
     produce(&mut limited, 10).await;
     assert!(began.elapsed() >= wait, "{:?}", began.elapsed());
 

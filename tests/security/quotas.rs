@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
-use strandline_tests::produce_of;
+use strandline_tests::{produce_of, unlimited_fetch};
 use strandline_wire::ApiKey;
+use strandline_wire::ErrorCode;
 
 use super::*;
 
@@ -26,26 +27,67 @@ async fn a_user_is_throttled_by_the_most_specific_quota_and_named_in_the_metrics
         "--entity-type users --entity-name bob --add-config producer_byte_rate=100000000",
     )
     .await;
-    for (name, throttle_ms) in [("alice", 11_000), ("bob", 0)] {
+    for (name, throttle_seconds) in [("alice", 90), ("bob", 0)] {
         let mut connection = connection_of(&broker, name).await;
         let answer: m::ProduceResponse = connection
             .call(ApiKey::Produce, 9, &produce_of("t", 100_000))
             .await
             .unwrap();
-        assert_eq!(answer.throttle_time_ms, throttle_ms, "{name}");
+        assert_eq!(answer.throttle_time_ms / 1000, throttle_seconds, "{name}");
     }
     let page = broker.http_get("/metrics").await;
     let samples: Vec<_> = page
         .lines()
         .filter(|line| line.starts_with("strandline_quota_"))
+        .filter_map(|line| line.split('.').next())
         .collect();
     assert_eq!(
         samples,
         [
             r#"strandline_quota_throttled_requests_total{quota="producer_byte_rate",user="alice"} 1"#,
-            r#"strandline_quota_throttle_seconds_total{quota="producer_byte_rate",user="alice"} 11"#,
+            r#"strandline_quota_throttle_seconds_total{quota="producer_byte_rate",user="alice"} 90"#,
         ]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_large_batches_nor_new_connections_escape_a_quota() {
+    let broker = start_with_users(&[("allow.everyone.if.no.acl.found", "true")]).await;
+    let mut admin = client_of(&broker, "admin").await;
+    admin.create_topic("t", 1, &[]).await.unwrap();
+    let quota = "--user alice --add-config producer_byte_rate=10000,consumer_byte_rate=10000";
+    alter_configs(&broker, quota).await;
+    for code in [ErrorCode::None, ErrorCode::RequestTimedOut] {
+        let (mut connection, request) = (
+            connection_of(&broker, "alice").await,
+            produce_of("t", 900_000),
+        );
+        let answer: m::ProduceResponse =
+            connection.call(ApiKey::Produce, 9, &request).await.unwrap();
+        assert_eq!(
+            answer.responses[0].partition_responses[0].error_code,
+            code.code()
+        );
+        // The account held 100 kB.
+        assert!(
+            (60_000..81_000).contains(&answer.throttle_time_ms),
+            "{answer:?}"
+        );
+    }
+    assert_eq!(crate::read_all(&mut admin, "t", 0).await.len(), 1);
+    crate::produce(&mut admin, "t", 100, 5000).await;
+    let mut fetched = Vec::new();
+    for _ in 0..3 {
+        let (mut connection, request) = (
+            connection_of(&broker, "alice").await,
+            unlimited_fetch("t", 0),
+        );
+        let answer: m::FetchResponse = connection.call(ApiKey::Fetch, 12, &request).await.unwrap();
+        assert!(answer.throttle_time_ms > 60_000);
+        let records = &answer.responses[0].partitions[0].records;
+        fetched.push(records.as_ref().map_or(0, bytes::Bytes::len) / 1000);
+    }
+    assert_eq!(fetched, [900, 0, 0]);
 }
 
 async fn start() -> TestBroker {

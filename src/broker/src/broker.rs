@@ -1,10 +1,9 @@
 //! Starting and stopping a broker.
 //!
-//! Order of start: registration, cold tier, partitions, group coordinators, listeners, unfencing. Order of stop:
+//! Order of start: registration, dynamic security settings, cold tier, partitions, group coordinators, listeners, unfencing. Order of stop:
 //! leaderships handed over, whoever waits answered, then the reverse: connections and coordinators, fetchers, cold tier,
 //! partitions (flushed and marked clean).
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -15,7 +14,6 @@ use strandline_types::BrokerId;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::cleaning::{Cleaning, clean_logs};
@@ -24,21 +22,21 @@ use crate::cluster::{Lifecycle, forward_isr_requests, report_replicas, watch_dir
 use crate::context::BrokerContext;
 use crate::coordinators::Groups;
 use crate::disconnects::Disconnects;
-use crate::endpoints::{Bound, advertised};
+use crate::endpoints::{Bound, advertised, secure_bound};
 use crate::fetch_session::FetchSessions;
 use crate::follow::{follow, follow_image};
 use crate::hot_config::HotConfig;
 use crate::http::Pages;
-use crate::listener::accept;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::open_listeners::OpenListeners;
 use crate::partition::{IsrRequest, LogDirs, PartitionManager};
 use crate::producer_ids::ProducerIds;
 use crate::quotas::ClientQuotas;
 use crate::retention::retention;
 use crate::security::{
-    Audit, Authorization, flush_audit, follow_security, inter_broker_security, token_secret,
-    write_audit,
+    Audit, Authorization, DynamicSecurity, apply_security, flush_audit, follow_security,
+    node_config, token_secret, write_audit,
 };
 use crate::settings::Settings;
 use crate::start_error::StartError;
@@ -52,9 +50,7 @@ use crate::transactions::{Transactions, end_hanging_transactions, send_markers};
 pub(crate) struct Broker {
     context: Arc<BrokerContext>,
     pub addresses: Vec<SocketAddr>,
-    /// Listeners and connections; `BrokerContext::stopping` ends them.
-    serving: TaskTracker,
-    /// Ends the tasks behind them, also when the broker is dropped without a shutdown.
+    /// Ends the tasks behind the connections, also when the broker is dropped without a shutdown.
     stop_tasks: DropGuard,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -69,10 +65,13 @@ impl Broker {
         listeners: Vec<Bound>,
         pages: &Pages,
     ) -> Result<Self, StartError> {
-        let inter_broker = inter_broker_security(&settings, &file)?;
         let token_secret = token_secret(&file)?;
         let audit = Arc::new(Audit::of(&file)?);
-        let advertised = advertised(&settings, &listeners);
+        let bound: Vec<_> = listeners
+            .iter()
+            .map(|bound| (&bound.endpoint, bound.address))
+            .collect();
+        let advertised = advertised(&settings, &bound);
         let lifecycle = Lifecycle::register(
             &settings,
             incarnation,
@@ -81,6 +80,16 @@ impl Broker {
             &advertised,
         )
         .await?;
+        // The image has the registration, so it has every earlier change.
+        let stored = node_config(&settings, &quorum.image());
+        let of_file = listeners
+            .iter()
+            .map(|bound| &bound.security)
+            .chain([&pages.security]);
+        let of_file: Vec<_> = of_file.cloned().collect();
+        let (dynamic_security, plan) = DynamicSecurity::at_start(&settings, &stored, &of_file)?;
+        let listeners = secure_bound(listeners, &plan).await;
+        pages.settle(&plan.config);
         let (tier, prefix_keepers) = open_tier(&settings, &file, &quorum).await?;
         let (isr_requests, isr_wishes) = mpsc::unbounded_channel();
         let (outbox, effects) = mpsc::unbounded_channel();
@@ -106,11 +115,9 @@ impl Broker {
             quotas: ClientQuotas::default(),
             authorization: Authorization::default(),
             audit,
-            inter_broker: ArcSwap::new(inter_broker),
-            listeners: listeners
-                .iter()
-                .map(|(security, _)| security.clone())
-                .collect(),
+            inter_broker: ArcSwap::new(plan.inter_broker),
+            listeners: OpenListeners::new(advertised, pages.security.clone()),
+            dynamic_security,
             token_secret,
             memory: Memory::of(&file),
             disconnects: Disconnects::default(),
@@ -119,7 +126,6 @@ impl Broker {
             standing_changed: Notify::new(),
             hot: ArcSwap::from_pointee(HotConfig::of(&file)),
             config: ArcSwap::from_pointee(file),
-            advertised,
             settings,
         });
         check_coordinators(&context);
@@ -130,16 +136,21 @@ impl Broker {
         let sending = send_markers(context.clone(), effects, stop.clone());
         tasks.push(tokio::spawn(sending));
         tasks.push(tokio::spawn(prefix_keepers.run_until(stop.clone())));
-        let stop_tasks = stop.drop_guard();
-        let serving = TaskTracker::new();
-        let addresses = listen(&context, listeners, &serving)?;
+        let stop_tasks = stop.clone().drop_guard();
+        let mut accepting = context.listeners.lock().await;
+        listeners
+            .into_iter()
+            .for_each(|bound| accepting.open(&context, bound));
+        drop(accepting);
+        apply_security(&context).await;
+        tasks.push(tokio::spawn(follow_security(context.clone(), stop)));
+        let addresses = context.listeners.addresses();
         context.lifecycle.wait_until_unfenced().await;
         let unfenced_at = context.quorum.image().applied_index;
         context.partitions.wait_until_applied(unfenced_at).await;
         Ok(Self {
             context,
             addresses,
-            serving,
             stop_tasks,
             tasks,
         })
@@ -156,7 +167,7 @@ impl Broker {
         let handing_over = context.lifecycle.say_goodbye();
         within(stop::HANDOVER, "handing over leaderships", handing_over).await;
         context.stopping.cancel();
-        self.serving.close();
+        context.listeners.tracker.close();
         // A member that joins a group waits for its coordinator, so coordinators stop together with connections.
         let serving = async {
             let coordinators = async {
@@ -165,7 +176,7 @@ impl Broker {
                     context.transactions.running.shutdown()
                 )
             };
-            tokio::join!(self.serving.wait(), coordinators)
+            tokio::join!(context.listeners.tracker.wait(), coordinators)
         };
         within(stop::SERVING, "connections and group coordinators", serving).await;
         drop(self.stop_tasks);
@@ -206,7 +217,6 @@ fn background(
         tokio::spawn(report_replicas(context.clone(), stop.clone())),
         tokio::spawn(keep_registered(context.clone(), stop.clone())),
         tokio::spawn(write_audit(context.clone(), stop.clone())),
-        tokio::spawn(follow_security(context.clone(), stop.clone())),
         tokio::spawn(housekeeping(context.clone(), stop.clone())),
         tokio::spawn(checkpoints(context.clone(), stop.clone())),
         tokio::spawn(retention(context.clone(), stop.clone())),
@@ -218,28 +228,6 @@ fn background(
         tasks.push(tier.threads.handle().spawn(manager.run(stop.clone())));
     }
     tasks
-}
-
-/// Accepts connections; gives the addresses of the listeners.
-fn listen(
-    context: &Arc<BrokerContext>,
-    listeners: Vec<Bound>,
-    serving: &TaskTracker,
-) -> io::Result<Vec<SocketAddr>> {
-    let mut addresses = Vec::new();
-    for (security, listener) in listeners {
-        addresses.push(listener.local_addr()?);
-        let stopping = context.stopping.clone();
-        let accepting = accept(
-            context.clone(),
-            listener,
-            security,
-            serving.clone(),
-            stopping,
-        );
-        serving.spawn(accepting);
-    }
-    Ok(addresses)
 }
 
 async fn keep_registered(context: Arc<BrokerContext>, stop: CancellationToken) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::{Answer, Command, ControllerContext, decide};
-use strandline_metadata::{BrokerImage, ClusterImage, Listener};
+use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_quorum::{Change, Quorum, SubmitError};
 use strandline_security::delegation::TokenSecret;
 use strandline_types::{BrokerEpoch, BrokerId, TopicIdPartition};
@@ -21,10 +21,11 @@ use crate::fetch_session::FetchSessions;
 use crate::hot_config::HotConfig;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::open_listeners::OpenListeners;
 use crate::partition::PartitionManager;
 use crate::producer_ids::ProducerIds;
 use crate::quotas::ClientQuotas;
-use crate::security::{Audit, Authorization, InterBroker, ListenerSecurity};
+use crate::security::{Audit, Authorization, DynamicSecurity, InterBroker};
 use crate::settings::Settings;
 use crate::throttle::Throttle;
 use crate::tier::Tier;
@@ -57,8 +58,8 @@ pub struct BrokerContext {
     pub(crate) audit: Arc<Audit>,
     /// How this broker logs in at others.
     pub(crate) inter_broker: InterBroker,
-    /// The demands of the listeners for clients.
-    pub(crate) listeners: Vec<Arc<ListenerSecurity>>,
+    pub(crate) listeners: OpenListeners,
+    pub(crate) dynamic_security: DynamicSecurity,
     /// Makes the passwords of delegation tokens, where they are switched on.
     pub(crate) token_secret: Option<TokenSecret>,
     /// The memory for requests and answers.
@@ -71,8 +72,6 @@ pub struct BrokerContext {
     pub standing_changed: Notify,
     pub(crate) config: ArcSwap<BrokerConfig>,
     pub(crate) hot: ArcSwap<HotConfig>,
-    /// Endpoints as clients must see them: listener name, host, port.
-    pub(crate) advertised: Vec<Listener>,
 }
 
 impl BrokerContext {
@@ -101,7 +100,11 @@ impl BrokerContext {
     /// Takes over a changed configuration.
     pub fn set_config(&self, config: BrokerConfig) {
         self.hot.store(Arc::new(HotConfig::of(&config)));
-        self.config.store(Arc::new(config));
+        let next = Arc::new(config);
+        let before = self.config.swap(next.clone());
+        if before.dynamic != next.dynamic || before.dynamic_default != next.dynamic_default {
+            self.dynamic_security.changed.notify_one();
+        }
     }
 
     pub fn max_request_bytes(&self) -> usize {
@@ -120,8 +123,8 @@ impl BrokerContext {
 
     /// Whether partitions ask the coordinators of transactions that clients have added them to.
     pub fn verifies_transactions(&self) -> bool {
-        let key = "transaction.partition.verification.enable";
-        self.config().get(key).is_none_or(|value| value != "false")
+        self.config()
+            .boolean("transaction.partition.verification.enable")
     }
 
     /// The epoch of this broker's registration.
@@ -171,7 +174,8 @@ impl BrokerContext {
         broker: &BrokerImage,
         listener: &str,
     ) -> Option<(String, i32)> {
-        let own = (broker.id.0 == self.node_id()).then_some(&self.advertised);
+        let advertised = self.listeners.advertised.load();
+        let own = (broker.id.0 == self.node_id()).then_some(&**advertised);
         let endpoint = own
             .unwrap_or(&broker.listeners)
             .iter()
@@ -181,7 +185,8 @@ impl BrokerContext {
 
     /// `host:port` of the first listener, as clients must see it.
     pub fn address_for_clients(&self) -> Option<String> {
-        let first = self.advertised.first()?;
+        let advertised = self.listeners.advertised.load();
+        let first = advertised.first()?;
         Some(format!("{}:{}", first.host, first.port))
     }
 

@@ -5,15 +5,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_metadata::ClusterImage;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
-use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
 use crate::quotas::QuotaWindows;
+use crate::security::node_config;
 
 /// Between attempts to create a replica that found no space.
 const CREATION_RETRY: Duration = Duration::from_secs(1);
@@ -41,12 +42,7 @@ pub(crate) async fn follow(context: Arc<BrokerContext>, stop: CancellationToken)
 }
 
 pub(crate) async fn follow_image(context: &Arc<BrokerContext>, image: Arc<ClusterImage>) {
-    let broker = ConfigResource::Broker(Some(BrokerId(context.node_id())));
-    let config = BrokerConfig {
-        file: context.settings.properties.clone(),
-        dynamic: image.configs(&broker).clone(),
-        dynamic_default: image.configs(&ConfigResource::Broker(None)).clone(),
-    };
+    let config = node_config(&context.settings, &image);
     context.set_config(config.clone());
     let windows = |prefix: &str| {
         let seconds = config.number(&format!("{prefix}.size.seconds")).max(1);
@@ -67,6 +63,9 @@ pub(crate) async fn follow_image(context: &Arc<BrokerContext>, image: Arc<Cluste
     let (leader, follower) = (&context.leader_throttle, &context.follower_throttle);
     leader.set_rate(rate("leader.replication.throttled.rate"));
     follower.set_rate(rate("follower.replication.throttled.rate"));
+    if let Some(tier) = &context.tier {
+        tier.follow(&config);
+    }
     let partitions = &context.partitions;
     let level = image.feature_level(STRANDLINE_VERSION);
     partitions.log_dirs.set_level(level);

@@ -63,14 +63,18 @@ impl Founding {
             Self::Formatted(first) => first.founds.unwrap_or(settings.founds_quorum),
         }
     }
+}
 
-    /// The first records of a cluster that this process founds.
-    pub fn into_first_records(self) -> Vec<MetadataRecord> {
-        match self {
-            Self::Formatted(first) => first.records,
-            Self::Free | Self::OnlyJoin => Vec::new(),
-        }
-    }
+/// The records that `kafka-storage format` has left. They count until a first broker has
+/// registered, which may be several starts later.
+pub fn first_records(settings: &Settings) -> Vec<MetadataRecord> {
+    let parent = settings
+        .metadata_dir
+        .parent()
+        .filter(|_| settings.roles.controller);
+    // `founding` reports a file that cannot be read.
+    let first = parent.and_then(|parent| first_start(parent).ok()?);
+    first.map(|first| first.records).unwrap_or_default()
 }
 
 /// Looks at the directories before anything is written to them.

@@ -22,6 +22,8 @@ pub struct HotConfig {
     pub remote_fetch_max_wait: Duration,
     /// `replica.selector.class` names Kafka's rack-aware selector.
     pub prefers_near_replicas: bool,
+    /// `auto.create.topics.enable`
+    pub auto_creates_topics: bool,
 }
 
 impl HotConfig {
@@ -36,6 +38,7 @@ impl HotConfig {
             max_connections: size("max.connections").max(1),
             fetch_max_bytes: size("fetch.max.bytes"),
             remote_fetch_max_wait: Duration::from_millis(wait.unsigned_abs()),
+            auto_creates_topics: config.boolean("auto.create.topics.enable"),
             prefers_near_replicas: selector
                 .is_some_and(|class| class.ends_with("RackAwareReplicaSelector")),
         }

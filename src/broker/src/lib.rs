@@ -33,6 +33,7 @@ mod memory;
 mod metadata_migration;
 mod metadata_place;
 mod metrics;
+mod open_listeners;
 mod partition;
 mod peer;
 mod producer_ids;
@@ -56,7 +57,7 @@ mod transactions;
 
 pub use founding::check_founding;
 pub use releases::{MemberRelease, UpgradeStatus};
-pub use security::check_security;
+pub use security::{SecurityWarning, check_security, security_warnings};
 pub use server::Server;
 pub use start_error::StartError;
 pub use tier::status::PartitionTierStatus;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use strandline_metadata::config::BrokerConfig;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::connection;
 use crate::context::BrokerContext;
@@ -66,7 +65,7 @@ fn bind_to(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener
 
 /// How many connections each address has.
 #[derive(Default)]
-struct Connections(Mutex<HashMap<IpAddr, usize>>);
+pub(crate) struct Connections(Mutex<HashMap<IpAddr, usize>>);
 
 /// The place of one connection among those that are allowed; released when the value is dropped.
 struct Place {
@@ -123,7 +122,7 @@ fn creation_pause(context: &BrokerContext, listener: &str, own: &CreationRate) -
     const KEY: &str = "max.connection.creation.rate";
     let (config, quotas) = (context.config(), &context.quotas);
     let is_spared =
-        context.listeners.len() > 1 && context.settings.inter_broker_listener == listener;
+        context.listeners.count() > 1 && context.settings.inter_broker_listener == listener;
     let of_broker = (config.is_set(KEY) && !is_spared).then(|| config.number(KEY) as f64);
     let of_listener = own_limit(&config, listener, KEY).map(|rate| rate as f64);
     let windows = quotas.windows.load();
@@ -132,20 +131,23 @@ fn creation_pause(context: &BrokerContext, listener: &str, own: &CreationRate) -
     broker.max(listener).unwrap_or_default()
 }
 
-/// Accepts and serves connections until the broker stops.
+/// Accepts and serves connections until the listener closes or the broker stops.
 pub async fn accept(
     context: Arc<BrokerContext>,
     listener: TcpListener,
     security: Arc<ListenerSecurity>,
-    serving: TaskTracker,
     stop: CancellationToken,
 ) {
     let name = security.name.clone();
-    let connections = Arc::<Connections>::default();
+    let (serving, connections) = (&context.listeners.tracker, &context.listeners.connections);
     let creation_rate = CreationRate::default();
     loop {
         let accepted = tokio::select! {
+            biased;
             () = stop.cancelled() => {
+                if !context.stopping.is_cancelled() {
+                    return tracing::info!(listener = %name, "a listener is closed with its connections");
+                }
                 // The tracked tasks include this one.
                 let connections = serving.len().saturating_sub(1);
                 tracing::info!(listener = %name, connections, "the broker stops and closes its connections");

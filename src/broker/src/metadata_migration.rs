@@ -3,7 +3,7 @@
 use strandline_log::{LogDirError, identify, lock_directory, remove_stale_checkpoints};
 use strandline_quorum::Migration;
 
-use crate::endpoints::bind_controller;
+use crate::endpoints::bind_blocking;
 use crate::quorum_options::metadata_parent;
 use crate::settings::Settings;
 use crate::start_error::StartError;
@@ -17,7 +17,7 @@ pub(crate) fn migrate_metadata(settings: &Settings) -> Result<(), StartError> {
     // The old release may still run. A broker holds its log directories, and a controller its port.
     let controller = settings.controller_listener.as_ref();
     let _port = controller
-        .map(|(endpoint, _)| bind_controller(endpoint))
+        .map(|(endpoint, _)| bind_blocking(endpoint))
         .transpose()?;
     let mut locked = Vec::new();
     for path in settings.log_dirs.iter().filter(|_| settings.roles.broker) {

@@ -1,6 +1,6 @@
 //! The client at the other end of a connection, as the handlers of its requests see it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ pub struct Peer {
     pub listener: Arc<str>,
     muted_until: Arc<Mutex<Option<Instant>>>,
     requests: Arc<Requests>,
+    has_produced: Arc<AtomicBool>,
 }
 
 /// Counts the requests of a connection.
@@ -37,6 +38,7 @@ impl Peer {
             listener,
             muted_until: Arc::default(),
             requests: Arc::default(),
+            has_produced: Arc::default(),
         }
     }
 
@@ -60,6 +62,11 @@ impl Peer {
             }
             more.await;
         }
+    }
+
+    /// Counts a produce request; returns whether it is the connection's first.
+    pub fn begins_to_produce(&self) -> bool {
+        !self.has_produced.swap(true, Ordering::Relaxed)
     }
 
     /// Begins no request of the client for this long: it has exceeded its quota (KIP-219).

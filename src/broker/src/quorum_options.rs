@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_quorum::{ControllerListener, QuorumOptions};
-use strandline_security::LinkSecurity;
 use strandline_types::BrokerId;
 use uuid::Uuid;
 
-use crate::endpoints::bind_controller;
+use crate::endpoints::bind_blocking;
 use crate::founding::Founding;
 use crate::settings::Settings;
 use crate::start_error::StartError;
@@ -25,11 +24,10 @@ pub(crate) fn quorum_options(
     config: &BrokerConfig,
     incarnation: Uuid,
     founding: &Founding,
-    security: Arc<LinkSecurity>,
 ) -> Result<QuorumOptions, StartError> {
     let controller = settings.controller_listener.as_ref();
     let listener = controller.map(|(endpoint, address)| {
-        let listener = bind_controller(endpoint)?;
+        let listener = bind_blocking(endpoint)?;
         Ok::<_, StartError>(ControllerListener {
             listener,
             address: address.clone(),
@@ -61,7 +59,8 @@ pub(crate) fn quorum_options(
         remembers: *founding == Founding::OnlyJoin,
         listener: listener.transpose()?,
         voters: settings.voters.clone(),
-        security,
+        // `Quorum::open_guarded` takes the guard.
+        security: Arc::default(),
         contacts,
         heartbeat_interval: Duration::from_millis(heartbeat),
     })

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
 use strandline_quorum::Quorum;
-use strandline_security::LinkSecurity;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -17,15 +16,17 @@ use uuid::Uuid;
 use crate::broker::Broker;
 use crate::cluster::controller;
 use crate::descriptors;
-use crate::endpoints::{Bound, bind_all, bind_http};
+use crate::endpoints::{Bound, bind_all, bind_blocking, bind_http};
 use crate::follow::reserve_bytes;
-use crate::founding::{Founding, forget_first_start, founding};
+use crate::founding::{Founding, first_records, forget_first_start, founding};
 use crate::http::{self, Pages};
 use crate::metadata_migration::migrate_metadata;
 use crate::metadata_place::{MetadataPlace, note_cluster_id};
 use crate::partition::{LogDirs, SetApart};
 use crate::quorum_options::{metadata_parent, quorum_options};
-use crate::security::{follow_links, link_security, read_first_keys, secure_http};
+use crate::security::{
+    ControllerGuard, SecurityPlan, follow_controllers, read_first_keys, security_warnings,
+};
 use crate::settings::Settings;
 use crate::start_error::StartError;
 use crate::stop::{self, within};
@@ -56,33 +57,34 @@ impl Server {
         descriptors::raise();
         strandline_log::limit_open_files(descriptors::segments());
         let file = settings.file();
-        let links = link_security(&settings, &file)?;
+        let plan = SecurityPlan::build(&settings, &file)?;
+        let guard = Arc::new(ControllerGuard::new(&settings, &first_records(&settings))?);
+        let warnings = security_warnings(&settings);
         let founding = founding(&settings)??;
         // Bind first: a port that another process has taken is reported before anything is changed on disk.
-        let listeners = bind_all(&settings, &file).await?;
+        let listeners = bind_all(&plan).await?;
         let http_listener = bind_http(&settings).await?;
-        let http_security = secure_http(&settings, &file)?;
         let http_address = http_listener
             .as_ref()
             .map(TcpListener::local_addr)
             .transpose()?;
         let stop = CancellationToken::new();
         let mut tasks = Vec::new();
-        let pages = Pages::new(&settings);
+        let pages = Pages::new(&settings, plan.http);
         if let Some(listener) = http_listener {
-            read_first_keys(&http_security).await;
+            read_first_keys(&pages.security).await;
             let (pages, file) = (pages.clone(), file.clone());
-            let serving = http::serve(pages, listener, http_security, file, stop.clone());
+            let serving = http::serve(pages, listener, file, stop.clone());
             tasks.push(tokio::spawn(serving));
         }
-        if settings.protocol(&settings.controllers).has_tls() {
-            let following =
-                follow_links(links.clone(), settings.clone(), file.clone(), stop.clone());
-            tasks.push(tokio::spawn(following));
+        let starting =
+            Self::start_behind_pages(settings, file, founding, guard, listeners, &pages, &stop);
+        let started = starting.await;
+        // At the end of the start, where they are seen.
+        for warning in warnings {
+            tracing::warn!("{}", warning.text);
         }
-        let started =
-            Self::start_behind_pages(settings, file, founding, links, listeners, &pages, &stop);
-        match started.await {
+        match started {
             Ok((quorum, broker, metadata_dir, more)) => {
                 tasks.extend(more);
                 Ok(Self {
@@ -107,7 +109,7 @@ impl Server {
         settings: Settings,
         file: BrokerConfig,
         founding: Founding,
-        links: Arc<LinkSecurity>,
+        guard: Arc<ControllerGuard>,
         listeners: Vec<Bound>,
         pages: &Arc<Pages>,
         stop: &CancellationToken,
@@ -132,17 +134,24 @@ impl Server {
         };
         let metadata_directory = metadata_parent(&settings).to_path_buf();
         let incarnation = Uuid::new_v4();
-        let options = quorum_options(&settings, &file, incarnation, &founding, links)?;
-        let quorum = Arc::new(Quorum::open(options).await?);
+        let options = quorum_options(&settings, &file, incarnation, &founding)?;
+        let further = settings
+            .further_controller_listeners
+            .iter()
+            .map(bind_blocking);
+        let further = further.collect::<Result<_, _>>()?;
+        guard.read_first_keys().await;
+        let quorum = Arc::new(Quorum::open_guarded(options, guard.clone(), further).await?);
         let metadata_dir = MetadataPlace::of(&metadata_directory)?;
         quorum.set_context(ControllerContext {
             broker: file.clone(),
             remote_enabled: settings.remote.is_some(),
-            first_records: founding.into_first_records(),
+            first_records: first_records(&settings),
             ..ControllerContext::default()
         });
         pages.show_quorum(quorum.clone());
-        let mut tasks = Vec::new();
+        let following = follow_controllers(guard, settings.clone(), quorum.clone(), stop.clone());
+        let mut tasks = vec![tokio::spawn(following)];
         if settings.roles.controller {
             let duties = controller::run(quorum.clone(), file.clone(), stop.clone());
             tasks.push(quorum.threads().spawn(duties));

@@ -449,6 +449,12 @@ pub async fn alter_configs(
 }
 
 async fn commit(call: &Call, validate_only: bool, command: Command) -> Result<(), Failure> {
+    if let Command::AlterConfigs { resource, .. } | Command::ReplaceConfigs { resource, .. } =
+        &command
+        && let ConfigResource::Broker(id) = *resource
+    {
+        return super::broker_configs::commit(call, id, command, validate_only).await;
+    }
     let submitted = call.context.submit(command, validate_only).await;
     submitted.map(|_| ()).map_err(|e| submit_error(&e))
 }

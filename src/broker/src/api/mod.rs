@@ -3,6 +3,7 @@
 
 mod access;
 mod acls;
+mod broker_configs;
 mod by_timestamp;
 mod call;
 mod changes;
@@ -79,6 +80,7 @@ pub(crate) async fn begin(
         version: frame.api_version,
         image: context.quorum.image(),
         audit: context.audit.clone(),
+        auto_creates_topics: context.hot().auto_creates_topics,
     });
     let mut call = Call {
         context: context.clone(),

@@ -26,6 +26,9 @@ use crate::partition::{Acks, AppendReply};
 use crate::quotas::QuotaKind;
 use crate::stop::{commit_timeout, patience};
 
+/// The part of a request's timeout that counts for its wait on a quota.
+const MAX_QUOTA_WAIT: Duration = Duration::from_secs(30);
+
 /// The state of one partition of a request before the request is answered.
 enum Outcome {
     Failed(ProducePartitionResponse),
@@ -46,7 +49,9 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
         Err(answer) => return Ok(async move { answer }.boxed()),
     };
     let acks = request.acks;
+    let is_affordable = wait_for_quota(&call, &request).await;
     let deadline = Instant::now() + commit_timeout(request.timeout_ms);
+    let used = if is_affordable { used } else { 0 };
     let wait = call
         .context
         .quotas
@@ -55,7 +60,13 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     if let Some(tier) = &call.context.tier {
         tier.governor.note_hot();
     }
-    let admission = admit(&call, &request).await;
+    let mut admission = admit(&call, &request).await;
+    if !is_affordable {
+        admission.refused = Some((
+            ErrorCode::RequestTimedOut,
+            "the producer_byte_rate quota is exceeded",
+        ));
+    }
     let mut topics: TopicOutcomes = Vec::with_capacity(request.topics.len());
     // Kafka's answer has no place for a topic without partitions.
     for topic in request
@@ -83,6 +94,23 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
         answer(&call, topics, acks, deadline, wait).await
     }
     .boxed())
+}
+
+/// A connection's first produce waits for the debt of other connections, which muting has not told
+/// it. Returns `false` if the client would time out first; without acks it could not retry, so it waits.
+async fn wait_for_quota(call: &Call, request: &ProduceRequest) -> bool {
+    if !call.peer.begins_to_produce() {
+        return true;
+    }
+    let debt = call.context.quotas.debt(QuotaKind::Produce, call.spender());
+    let patience = commit_timeout(request.timeout_ms).min(MAX_QUOTA_WAIT) / 2;
+    if debt > patience && request.acks != 0 {
+        return false;
+    }
+    if !debt.is_zero() {
+        tokio::time::sleep(debt).await;
+    }
+    true
 }
 
 async fn append(

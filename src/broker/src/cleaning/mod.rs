@@ -137,14 +137,20 @@ impl Cleaning {
     }
 }
 
+/// A dynamic change of the backoff ends a pause after this time.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Cleans logs until `stop`.
 pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
     let cleaning = &context.cleaning;
-    let mut next_look = Instant::now();
+    // `None`: a look is due at once.
+    let mut looked_at: Option<Instant> = None;
     loop {
-        let looks = next_look <= Instant::now();
         let config = context.config();
         let number = |key: &str| config.number(key);
+        let ms = u64::try_from(number("log.cleaner.backoff.ms")).unwrap_or(0);
+        let backoff = Duration::from_millis(ms.clamp(10, LONGEST_PAUSE_MS));
+        let looks = looked_at.is_none_or(|at| at.elapsed() >= backoff);
         let is_on = config
             .get("log.cleaner.enable")
             .is_none_or(|on| on != "false");
@@ -202,14 +208,14 @@ pub async fn clean_logs(context: Arc<BrokerContext>, stop: CancellationToken) {
             }
         }
         if has_more {
-            next_look = Instant::now();
+            looked_at = None;
         } else if looks {
-            let ms = u64::try_from(number("log.cleaner.backoff.ms")).unwrap_or(0);
-            next_look = Instant::now() + Duration::from_millis(ms.clamp(10, LONGEST_PAUSE_MS));
+            looked_at = Some(Instant::now());
         }
+        let pause = looked_at.map_or(Duration::ZERO, |at| backoff.saturating_sub(at.elapsed()));
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep_until(next_look.into()) => {}
+            () = tokio::time::sleep(pause.min(SETTINGS_INTERVAL)) => {}
             () = cleaning.waiting.news.notified() => {}
         }
     }

@@ -123,7 +123,7 @@ async fn first_dirty_offsets(
             if found.error_code == ErrorCode::None.code() {
                 offsets.insert(partition, found.offset);
             } else if found.error_code == ErrorCode::TopicAuthorizationFailed.code() {
-                tracing::warn!(%broker, %partition, "tombstones stay, because this broker may not describe the topic (super.users)");
+                tracing::warn!(%broker, %partition, "tombstones stay, because this broker lacks ClusterAction");
             }
         }
     }

@@ -89,6 +89,9 @@ impl Door {
         headers: &HeaderMap,
         operation: AclOperation,
     ) -> Result<(), Response> {
+        if !caller.is_settled {
+            return Err(([(header::CONNECTION, "close")], not_yet(&self.pages)).into_response());
+        }
         let certified = self.security.check(caller.certificate.as_deref());
         certified.map_err(|reason| refused(StatusCode::FORBIDDEN, reason.into()))?;
         let config = self.config();

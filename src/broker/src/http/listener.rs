@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
@@ -12,8 +13,8 @@ use strandline_security::{Principal, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::Pages;
 use crate::disconnects::{Cause, Disconnect, Disconnects};
-use crate::security::ListenerSecurity;
 
 /// Handshakes at the same time. More clients wait in the socket's backlog.
 const MOST_HANDSHAKES: usize = 1024;
@@ -27,11 +28,13 @@ pub(super) struct Caller {
     /// By its certificate; `None`: no rule has a user for that.
     pub principal: Option<Principal>,
     pub certificate: Option<Arc<ClientCertificate>>,
+    /// Whether the listener had its dynamic settings before the handshake.
+    pub is_settled: bool,
 }
 
 pub(super) struct HttpListener {
     pub listener: TcpListener,
-    pub security: Arc<ListenerSecurity>,
+    pub pages: Arc<Pages>,
     pub disconnects: Arc<Disconnects>,
     pub handshakes: JoinSet<Option<(Stream, Caller)>>,
 }
@@ -46,8 +49,8 @@ impl axum::serve::Listener for HttpListener {
                 accepted = self.listener.accept(), if self.handshakes.len() < MOST_HANDSHAKES => match accepted {
                     Ok((stream, from)) => {
                         let address = SocketAddr::new(from.ip().to_canonical(), from.port());
-                        let (security, disconnects) = (self.security.clone(), self.disconnects.clone());
-                        self.handshakes.spawn(secure(security, disconnects, stream, address));
+                        let (pages, disconnects) = (self.pages.clone(), self.disconnects.clone());
+                        self.handshakes.spawn(secure(pages, disconnects, stream, address));
                     }
                     Err(error) => {
                         tracing::warn!(%error, "a connection to the HTTP listener was not accepted");
@@ -68,6 +71,7 @@ impl axum::serve::Listener for HttpListener {
             address: self.listener.local_addr()?,
             principal: None,
             certificate: None,
+            is_settled: false,
         })
     }
 }
@@ -80,17 +84,19 @@ impl Connected<IncomingStream<'_, HttpListener>> for Caller {
 
 /// Begins TLS, where the listener has it.
 async fn secure(
-    security: Arc<ListenerSecurity>,
+    pages: Arc<Pages>,
     disconnects: Arc<Disconnects>,
     stream: TcpStream,
     address: SocketAddr,
 ) -> Option<(Stream, Caller)> {
+    let (security, is_settled) = (&pages.security, pages.is_settled.load(Ordering::Acquire));
     let reason = match security.accept(stream).await {
         Ok(accepted) => {
             let caller = Caller {
                 address,
                 principal: accepted.principal,
                 certificate: accepted.certificate,
+                is_settled,
             };
             return Some((accepted.stream, caller));
         }

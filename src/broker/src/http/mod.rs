@@ -4,6 +4,7 @@
 mod access;
 mod listener;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use axum::routing::get;
 use serde_json::json;
 use strandline_metadata::config::BrokerConfig;
 use strandline_quorum::Quorum;
+use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::SweepError;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
@@ -36,8 +38,10 @@ use crate::tier::status::PartitionTierStatus;
 use crate::tier::{OrphanError, OrphanRequest, look_for_orphans, verify_tier};
 
 /// The sources of the pages. The listener answers from the beginning of the start on, with what there is by then.
-#[derive(Default)]
 pub struct Pages {
+    pub(crate) security: Arc<ListenerSecurity>,
+    /// Whether `security` has the dynamic settings.
+    is_settled: AtomicBool,
     quorum: OnceLock<Arc<Quorum>>,
     broker: OnceLock<Arc<BrokerContext>>,
     node_id: i32,
@@ -45,12 +49,23 @@ pub struct Pages {
 }
 
 impl Pages {
-    pub fn new(settings: &Settings) -> Arc<Self> {
+    pub(crate) fn new(settings: &Settings, security: Arc<ListenerSecurity>) -> Arc<Self> {
         Arc::new(Self {
             node_id: settings.node_id,
             is_controller_only: !settings.roles.broker,
-            ..Self::default()
+            is_settled: AtomicBool::new(
+                !settings.roles.broker || security.protocol == SecurityProtocol::Plaintext,
+            ),
+            security,
+            quorum: OnceLock::new(),
+            broker: OnceLock::new(),
         })
+    }
+
+    /// Applies the dynamic settings. Until then a secured listener serves only the open pages.
+    pub fn settle(&self, config: &BrokerConfig) {
+        self.security.follow(config);
+        self.is_settled.store(true, Ordering::Release);
     }
 
     pub fn show_quorum(&self, quorum: Arc<Quorum>) {
@@ -87,10 +102,10 @@ const LOOK: Duration = Duration::from_secs(5);
 pub(crate) async fn serve(
     pages: Arc<Pages>,
     listener: TcpListener,
-    security: Arc<ListenerSecurity>,
     file: BrokerConfig,
     stop: CancellationToken,
 ) {
+    let security = pages.security.clone();
     let disconnects = Arc::new(Disconnects::default());
     let door = Arc::new(Door {
         pages: pages.clone(),
@@ -102,7 +117,7 @@ pub(crate) async fn serve(
     });
     let listener = HttpListener {
         listener,
-        security: security.clone(),
+        pages: pages.clone(),
         disconnects,
         handshakes: JoinSet::new(),
     };
@@ -125,7 +140,8 @@ pub(crate) async fn serve(
                 tracing::error!(%error, "the HTTP listener ended");
             }
         }
-        () = follow_files(&door) => {}
+        // A broker follows the files of all its listeners.
+        () = follow_files(&door), if door.pages.is_controller_only => {}
         () = follow_keys(&security) => {}
     }
 }

@@ -211,6 +211,13 @@ impl PartitionManager {
     fn open_blocking(&self, to_open: Vec<ToOpen>, threads_per_directory: usize) -> Vec<Opened> {
         let new = to_open.iter().filter(|wanted| wanted.is_new);
         let new: Vec<_> = new.map(|wanted| wanted.topic_partition.clone()).collect();
+        if new.len() < to_open.len() {
+            tracing::info!(
+                logs = to_open.len() - new.len(),
+                threads_per_directory,
+                "opening existing logs"
+            );
+        }
         let mut by_directory: Vec<Vec<ToOpen>> = Vec::new();
         by_directory.resize_with(self.log_dirs.dirs.len(), Vec::new);
         let forgotten = self.forget_checkpoints(&new);

@@ -20,6 +20,7 @@ const SHARD_BYTES: usize = 1 << 20;
 const ACCOUNT_BYTES: usize = 250;
 /// Accounts that have not been used for so long are full again, unless they were overdrawn for longer.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
+const MAX_REMEMBERED_DEBT: Duration = Duration::from_secs(3600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 type Owner = (QuotaKind, QuotaEntity);
@@ -101,8 +102,10 @@ impl Shard {
             return;
         }
         self.swept = Some(now);
-        self.accounts
-            .retain(|_, a| now.saturating_duration_since(a.as_of()) < FORGET_AFTER);
+        self.accounts.retain(|_, a| {
+            now.saturating_duration_since(a.as_of())
+                < FORGET_AFTER.saturating_add(a.wait(MAX_REMEMBERED_DEBT))
+        });
         self.bytes = self.accounts.keys().map(bytes_of).sum();
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! An account holds the allowance of `quota.window.num` - 1 windows and fills up at the quota's rate. A client that
 //! overdraws its account is answered at once, with the time until the account is even again as `throttle_time_ms`; the
-//! broker reads nothing from the client for as long (KIP-219).
+//! broker reads nothing from the client for as long (KIP-219). A new connection does not escape the debt: a fetch gets no records until the
+//! account is even, and a connection's first produce waits.
 
 mod account;
 mod accounts;
@@ -23,6 +24,9 @@ use accounts::{Accounts, Charge};
 pub use creation_rate::CreationRate;
 pub use kind::QuotaKind;
 use throttled::Throttled;
+
+/// Bounds the wait for a debt of bytes, which a rate of zero would make endless.
+const MAX_BYTES_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// Length and number of the windows that are looked at, the one that is being filled included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,22 +87,42 @@ impl ClientQuotas {
 
     /// Counts the amount that a client uses; returns how long the client must wait.
     pub fn spend(&self, kind: QuotaKind, client: Spender<'_>, amount: usize) -> Duration {
-        if !self.active.load(Ordering::Acquire) {
-            return Duration::ZERO;
-        }
-        let owner = effective(
-            &self.rules.load(),
-            kind.key(),
-            client.user,
-            client.client_id,
-        );
-        let wait = owner.map_or(Duration::ZERO, |(owner, rate)| {
-            self.charge(kind, owner, rate, amount)
-        });
+        let wait = self
+            .quota_of(kind, client)
+            .map_or(Duration::ZERO, |(owner, rate)| {
+                self.charge(kind, owner, rate, amount)
+            });
         if !wait.is_zero() {
             self.throttled.note(kind, client.user, wait);
         }
         wait
+    }
+
+    /// The time until a client's account is even.
+    pub fn debt(&self, kind: QuotaKind, client: Spender<'_>) -> Duration {
+        let quota = self.quota_of(kind, client);
+        quota.map_or(Duration::ZERO, |(owner, rate)| {
+            self.charge(kind, owner, rate, 0)
+        })
+    }
+
+    /// The most bytes that a client's account can hold, if it has a fetch quota.
+    pub fn fetch_allowance(&self, client: Spender<'_>) -> Option<f64> {
+        let (_, rate) = self.quota_of(QuotaKind::Fetch, client)?;
+        let (sample, samples) = self.windows.load().clients;
+        Some(rate * full_windows(sample, samples).as_secs_f64())
+    }
+
+    fn quota_of(&self, kind: QuotaKind, client: Spender<'_>) -> Option<(QuotaEntity, f64)> {
+        if !self.active.load(Ordering::Acquire) {
+            return None;
+        }
+        effective(
+            &self.rules.load(),
+            kind.key(),
+            client.user,
+            client.client_id,
+        )
     }
 
     /// Counts a connection from an address; gives how long it has to wait before it is served.
@@ -136,7 +160,10 @@ impl ClientQuotas {
             amount: amount as f64,
             rate: rate * kind.per_unit(),
             window: full_windows(sample, samples),
-            longest_wait: sample.saturating_mul(samples),
+            longest_wait: match kind {
+                QuotaKind::Produce | QuotaKind::Fetch => MAX_BYTES_WAIT,
+                _ => sample.saturating_mul(samples),
+            },
         };
         self.accounts.charge(kind, owner, charge, Instant::now())
     }
@@ -195,7 +222,7 @@ mod tests {
         );
         assert_eq!(
             quotas.spend(QuotaKind::Produce, client("c"), 1 << 30),
-            Duration::from_secs(11)
+            MAX_BYTES_WAIT
         );
     }
 

@@ -1,30 +1,71 @@
-//! How this broker logs in at others: by the listener of `inter.broker.listener.name`.
+//! How this node authenticates to others: with the settings of the listener that it connects to.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::ClientSecurity;
+use strandline_security::jaas::JAAS_LOCATION;
+use strandline_security::sasl::Mechanism;
 
-use crate::settings::{Settings, SettingsError, with_secrets};
-
-const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+use super::login_module::login_module;
+use crate::settings::{Settings, SettingsError, invalid};
 
 /// The security of connections to other brokers, as the configuration says now.
 pub(crate) type InterBroker = ArcSwap<ClientSecurity>;
 
+/// `config` has its secrets.
 pub(crate) fn inter_broker_security(
     settings: &Settings,
     config: &BrokerConfig,
 ) -> Result<Arc<ClientSecurity>, SettingsError> {
-    let config = &with_secrets(config)?;
-    let listener = &settings.inter_broker_listener;
-    let mechanism = config.of_listener(listener, MECHANISM).unwrap_or_default();
-    let property = |key: &str| config.of_mechanism(listener, mechanism.trim(), key);
+    let listener = (
+        "inter.broker.listener.name",
+        &*settings.inter_broker_listener,
+    );
+    client_of(
+        settings,
+        config,
+        listener,
+        "sasl.mechanism.inter.broker.protocol",
+    )
+}
+
+/// The security of connections to controllers.
+pub(super) fn controller_client_security(
+    settings: &Settings,
+    config: &BrokerConfig,
+) -> Result<Arc<ClientSecurity>, SettingsError> {
+    let listener = ("controller.listener.names", &*settings.controllers);
+    client_of(
+        settings,
+        config,
+        listener,
+        "sasl.mechanism.controller.protocol",
+    )
+}
+
+fn client_of(
+    settings: &Settings,
+    config: &BrokerConfig,
+    (listener_key, listener): (&str, &str),
+    mechanism_key: &str,
+) -> Result<Arc<ClientSecurity>, SettingsError> {
     let protocol = settings.protocol(listener);
-    let made = ClientSecurity::new(protocol, MECHANISM, &property);
-    made.map(Arc::new).map_err(|error| SettingsError::Property {
-        property: "inter.broker.listener.name".into(),
-        reason: format!("{listener}: {error}"),
-    })
+    let name = config
+        .of_listener(listener, mechanism_key)
+        .unwrap_or_default();
+    let module = match Mechanism::from_name(name.trim()).filter(|_| protocol.has_sasl()) {
+        Some(mechanism) => login_module(config, listener, mechanism)?,
+        None => None,
+    };
+    let property = |key: &str| match key {
+        "sasl.jaas.config" => Some(module.as_ref()?.to_text().expose().to_owned()),
+        // The section KafkaClient is for tools.
+        JAAS_LOCATION => None,
+        _ => config.of_mechanism(listener, name.trim(), key),
+    };
+    let made = ClientSecurity::new(protocol, mechanism_key, &property);
+    made.map(Arc::new)
+        .map_err(|error| invalid(listener_key, format!("{listener}: {error}")))
 }

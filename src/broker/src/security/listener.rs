@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use super::SaslSettings;
 use super::token_keys::KnownKeys;
-use crate::settings::{Settings, SettingsError, with_secrets};
+use crate::settings::SettingsError;
 
 /// How long a client may take to begin TLS.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -29,30 +29,9 @@ pub(crate) struct ListenerSecurity {
     pub keys: KnownKeys,
 }
 
-/// The demands of every listener for clients. An error names the property at fault.
-pub(crate) fn secure_all(
-    settings: &Settings,
-    config: &BrokerConfig,
-) -> Result<Vec<Arc<ListenerSecurity>>, SettingsError> {
-    let config = &with_secrets(config)?;
-    let listeners = settings.listeners.iter().map(|endpoint| {
-        let protocol = settings.protocol(&endpoint.name);
-        ListenerSecurity::new(&endpoint.name, protocol, config).map(Arc::new)
-    });
-    listeners.collect()
-}
-
-/// The demands of the HTTP listener, whose own settings begin with `listener.name.http.`.
-pub(crate) fn secure_http(
-    settings: &Settings,
-    config: &BrokerConfig,
-) -> Result<Arc<ListenerSecurity>, SettingsError> {
-    let config = with_secrets(config)?;
-    ListenerSecurity::new("HTTP", settings.http_protocol, &config).map(Arc::new)
-}
-
 impl ListenerSecurity {
-    fn new(
+    /// `config` has its secrets. The settings of the HTTP listener begin with `listener.name.http.`.
+    pub fn new(
         name: &str,
         protocol: SecurityProtocol,
         config: &BrokerConfig,
@@ -90,13 +69,39 @@ impl ListenerSecurity {
         })?
     }
 
-    /// Fails, with the reason, if a client's certificate has expired or was revoked since its handshake.
+    /// Fails, with the reason, if a client's certificate has expired or was revoked since its handshake, or has become necessary.
     pub fn check(&self, certificate: Option<&ClientCertificate>) -> Result<(), &'static str> {
-        let Some(certificate) = certificate else {
+        if !self.protocol.has_tls() {
             return Ok(());
+        }
+        match (self.tls.load().as_ref(), certificate) {
+            (Some(tls), Some(certificate)) => tls.check(certificate),
+            (Some(tls), None) if tls.requires_certificates() => {
+                Err("the client has no certificate (ssl.client.auth)")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn tls(&self) -> Option<Arc<ServerTls>> {
+        self.tls.load_full()
+    }
+
+    /// Why the certificate of `next` cannot replace this listener's while the broker runs.
+    pub fn refuses(&self, next: &Self, config: &BrokerConfig) -> Option<String> {
+        self.tls()?
+            .refuses(&*next.tls()?, self.allowed_changes(config))
+    }
+
+    fn allowed_changes(&self, config: &BrokerConfig) -> NameChanges {
+        let is_allowed = |key: &str| {
+            let value = config.of_listener(&self.name, key);
+            value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
         };
-        let tls = self.tls.load();
-        tls.as_ref().map_or(Ok(()), |tls| tls.check(certificate))
+        NameChanges {
+            subject: is_allowed("ssl.allow.dn.changes"),
+            alternatives: is_allowed("ssl.allow.san.changes"),
+        }
     }
 
     pub fn sasl(&self) -> Arc<SaslSettings> {
@@ -107,7 +112,9 @@ impl ListenerSecurity {
     pub fn follow(&self, config: &BrokerConfig) {
         match SaslSettings::of(&self.name, self.protocol, config) {
             Ok(sasl) => self.sasl.store(Arc::new(sasl)),
-            Err(error) => tracing::debug!(listener = %self.name, %error, "settings of SASL stay"),
+            Err(error) => {
+                tracing::warn!(listener = %self.name, %error, "the SASL settings cannot be read anew; those in use stay");
+            }
         }
         let Some(current) = self.tls.load_full() else {
             return;
@@ -122,17 +129,9 @@ impl ListenerSecurity {
             next.map(Some)
         });
         let listener = &self.name;
-        let is_allowed = |key: &str| {
-            let value = config.of_listener(listener, key);
-            value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
-        };
-        let allowed = NameChanges {
-            subject: is_allowed("ssl.allow.dn.changes"),
-            alternatives: is_allowed("ssl.allow.san.changes"),
-        };
         match next {
             Ok(None) => {}
-            Ok(Some(next)) => match current.refuses(&next, allowed) {
+            Ok(Some(next)) => match current.refuses(&next, self.allowed_changes(config)) {
                 None => {
                     self.tls.store(Some(Arc::new(next)));
                     tracing::info!(%listener, "the certificates were read anew; new connections have them");
@@ -149,11 +148,11 @@ impl ListenerSecurity {
     }
 }
 
-fn read(name: &str, config: &BrokerConfig) -> Result<TlsSource, TlsError> {
+pub(super) fn read(name: &str, config: &BrokerConfig) -> Result<TlsSource, TlsError> {
     TlsSource::read(&|key| config.of_listener(name, key))
 }
 
-pub(super) fn of_listener(name: &str, error: TlsError) -> SettingsError {
+fn of_listener(name: &str, error: TlsError) -> SettingsError {
     SettingsError::Property {
         property: error.property,
         reason: format!("{} (listener {name})", error.reason),

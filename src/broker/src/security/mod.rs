@@ -2,24 +2,34 @@
 //!
 //! [`ListenerSecurity`] is one listener's TLS and SASL; the state of a login belongs to its connection (`connection/login.rs`).
 //! [`Authorization`] holds the authorizer, which the table of APIs asks.
+//!
+//! `strandline check`, the start and a dynamic change all build a [`SecurityPlan`]; `follow.rs` applies one to a running broker.
+//! `dynamic/` decides which stored values count, and `controllers/` guards the controller listeners.
 
 mod audit;
 mod authorization;
+mod controllers;
+mod dynamic;
 mod follow;
 mod inter_broker;
-mod links;
 mod listener;
+mod login_module;
+mod plan;
 mod sasl;
 mod token_keys;
+mod warnings;
 
 pub(crate) use audit::{Audit, Event, flush_audit, write_audit};
 pub(crate) use authorization::{Authorization, has_authorizer};
-pub(crate) use follow::follow_security;
+pub(crate) use controllers::{ControllerGuard, follow_controllers};
+pub(crate) use dynamic::{CHECKED, DynamicSecurity, SecurityChange, node_config};
+pub(crate) use follow::{apply_security, follow_security};
 pub(crate) use inter_broker::{InterBroker, inter_broker_security};
-pub(crate) use links::{follow_links, link_security};
-pub(crate) use listener::{ListenerSecurity, secure_all, secure_http};
+pub(crate) use listener::ListenerSecurity;
+pub(crate) use plan::SecurityPlan;
 pub(crate) use sasl::{SaslSettings, Users};
 pub(crate) use token_keys::{follow_keys, read_first_keys};
+pub use warnings::{SecurityWarning, security_warnings};
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::Secret;
@@ -37,10 +47,8 @@ pub(crate) fn token_secret(config: &BrokerConfig) -> Result<Option<TokenSecret>,
 /// Whether a server could start with these settings of TLS and SASL: reads the files that they name.
 pub fn check_security(settings: &Settings) -> Result<(), SettingsError> {
     let config = &settings.file();
-    secure_all(settings, config)?;
-    secure_http(settings, config)?;
-    inter_broker_security(settings, config)?;
-    link_security(settings, config)?;
+    SecurityPlan::build(settings, config)?;
+    ControllerGuard::new(settings, &[])?;
     token_secret(config)?;
     Audit::of(config)?;
     Ok(())

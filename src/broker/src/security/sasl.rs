@@ -13,6 +13,7 @@ use strandline_security::token::{Bearer, Place, TokenError, TokenRules};
 use strandline_security::{Principal, Secret, SecurityProtocol};
 use strandline_types::scram::{ScramCredential, ScramMechanism};
 
+use super::login_module::login_module;
 use super::token_keys::KnownKeys;
 use crate::clock::now_ms;
 use crate::settings::SettingsError;
@@ -66,8 +67,14 @@ impl SaslSettings {
         let names = names.split(',').map(str::trim).filter(|n| !n.is_empty());
         let mechanisms = names.map(|name| {
             let known = Mechanism::ALL.map(Mechanism::name).join(", ");
+            let hint = if name == "GSSAPI" {
+                "; Kerberos is not supported"
+            } else {
+                ""
+            };
+            let name = name.split('=').next().unwrap_or_default();
             Mechanism::from_name(name)
-                .ok_or_else(|| invalid(ENABLED, format!("{name} is not one of {known}")))
+                .ok_or_else(|| invalid(ENABLED, format!("{name} is not one of {known}{hint}")))
         });
         let mechanisms = mechanisms.collect::<Result<Vec<_>, _>>()?;
         if mechanisms.is_empty() {
@@ -75,15 +82,18 @@ impl SaslSettings {
         }
         let mut plain = BTreeMap::new();
         if mechanisms.contains(&Mechanism::Plain) {
-            let (property, text) = jaas(listener, Mechanism::Plain, config)
-                .ok_or_else(|| invalid("plain.sasl.jaas.config", "missing".into()))?;
-            let jaas = JaasConfig::parse(&text).map_err(|e| invalid(&property, e.to_string()))?;
+            let jaas = login_module(config, listener, Mechanism::Plain)?.ok_or_else(|| {
+                let reason = "missing, and no JAAS file has a section KafkaServer";
+                invalid("plain.sasl.jaas.config", reason.into())
+            })?;
             let users = jaas.options_with("user_");
             plain.extend(users.map(|(name, password)| (name.to_owned(), password.clone())));
         }
         let tokens = mechanisms.contains(&Mechanism::Bearer).then(|| {
             let own = |key: &str| config.of_mechanism(listener, Mechanism::Bearer.name(), key);
-            TokenSettings::of(&own).map_err(|(property, reason)| invalid(property, reason))
+            let module = login_module(config, listener, Mechanism::Bearer)?;
+            TokenSettings::of(&own, module.as_ref())
+                .map_err(|(property, reason)| invalid(property, reason))
         });
         let tokens = tokens.transpose()?;
         let number = |key: &str| {
@@ -117,7 +127,10 @@ impl SaslSettings {
 
 impl TokenSettings {
     /// `Err` has the property at fault.
-    fn of(property: &dyn Fn(&str) -> Option<String>) -> Result<Self, (&'static str, String)> {
+    fn of(
+        property: &dyn Fn(&str) -> Option<String>,
+        module: Option<&JaasConfig>,
+    ) -> Result<Self, (&'static str, String)> {
         let text = |key: &str| property(key).filter(|value| !value.trim().is_empty());
         let number = |key: &str| {
             let value = property(key).and_then(|value| value.trim().parse::<u64>().ok());
@@ -125,7 +138,7 @@ impl TokenSettings {
         };
         let keys = text(KEYS).ok_or_else(|| {
             let reason =
-                "missing: without the keys of those who sign them no token can be believed";
+                "missing: unsigned tokens are not supported, and signed ones need the keys of their issuer";
             (KEYS, reason.to_owned())
         })?;
         let audiences = text("sasl.oauthbearer.expected.audience").unwrap_or_default();
@@ -133,6 +146,9 @@ impl TokenSettings {
             .split(',')
             .map(str::trim)
             .filter(|a| !a.is_empty());
+        let keys_at = Place::parse(&keys)
+            .map_err(|reason| (KEYS, reason))?
+            .with_tls_of(module);
         let ms = |key: &str| Duration::from_millis(number(key).max(1));
         Ok(Self {
             rules: TokenRules {
@@ -141,7 +157,8 @@ impl TokenSettings {
                 skew: Duration::from_secs(number("sasl.oauthbearer.clock.skew.seconds")),
                 subject_claim: text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub".into()),
             },
-            keys_at: Place::parse(&keys).map_err(|reason| (KEYS, reason))?,
+            keys_at: keys_at
+                .map_err(|error| ("oauthbearer.sasl.jaas.config", error.to_string()))?,
             refresh: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
             retry_backoff: (
                 ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
@@ -149,18 +166,6 @@ impl TokenSettings {
             ),
         })
     }
-}
-
-/// The login module of a listener's mechanism, with the key that has it:
-/// `listener.name.<listener>.<mechanism>.sasl.jaas.config`, or without the mechanism, or without both.
-fn jaas(listener: &str, mechanism: Mechanism, config: &BrokerConfig) -> Option<(String, String)> {
-    let own = format!("{}.sasl.jaas.config", mechanism.name().to_lowercase());
-    [own.as_str(), "sasl.jaas.config"]
-        .into_iter()
-        .find_map(|key| {
-            let value = config.of_listener(listener, key)?;
-            Some((key.to_owned(), value))
-        })
 }
 
 /// Everybody who can log in at a listener.

@@ -108,7 +108,8 @@ fn this_year() -> i32 {
 
 /// The hosts by which others reach this process, as its properties say.
 fn hosts(config: &BrokerConfig) -> BTreeSet<String> {
-    let text = |key: &str| config.get(key).unwrap_or_default();
+    // A dynamic change of listeners must not take a name out of the certificate.
+    let text = |key: &str| config.file.get(key).cloned().unwrap_or_default();
     let mut hosts: BTreeSet<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
     hosts.insert(host_name());
     for key in ["listeners", "advertised.listeners"] {

@@ -4,11 +4,15 @@
 //! cannot be used results in a line that names its property, never in a panic.
 
 mod authority;
+mod bitnami;
+mod dynamic_listeners;
 mod endpoint;
+mod environment;
 mod paths;
 mod properties;
 mod protocols;
 mod quorum;
+mod review;
 mod secrets;
 mod store;
 
@@ -24,11 +28,16 @@ use thiserror::Error;
 
 pub use endpoint::{Endpoint, host_name, is_unspecified};
 use endpoint::{advertised_within, check_address, endpoints};
-pub use properties::{Properties, PropertySource, key_of_variable};
-use protocols::{inter_broker_listener, protocols};
+pub use environment::key_of_variable;
+pub use properties::{Properties, PropertySource};
+use protocols::{
+    DEFAULT_CONTROLLER, all_listeners, controller_names, inter_broker_listener, listener_protocols,
+};
 pub use quorum::Roles;
 use quorum::{check_voters, contacts, controller_listener, is_own, roles, voters};
+pub(crate) use review::{KeyReview, concerns, listener_of};
 pub use secrets::authorities;
+use secrets::keeps_reference;
 pub(crate) use secrets::with_secrets;
 
 /// A property that the broker cannot start with.
@@ -49,6 +58,8 @@ pub struct Settings {
     pub controllers: String,
     /// The controller's own listener, and `host:port` as the other members see it.
     pub controller_listener: Option<(Endpoint, String)>,
+    /// The controller's listeners after the first of `controller.listener.names`.
+    pub further_controller_listeners: Vec<Endpoint>,
     /// `controller.quorum.voters`: address by `node.id`.
     pub voters: BTreeMap<i32, String>,
     /// `controller.quorum.bootstrap.servers`
@@ -91,7 +102,7 @@ impl fmt::Debug for Settings {
     }
 }
 
-fn invalid(property: &str, reason: impl Into<String>) -> SettingsError {
+pub(crate) fn invalid(property: &str, reason: impl Into<String>) -> SettingsError {
     let reason: String = reason.into();
     let mut line: String = reason.chars().take(LONGEST_REASON).collect();
     if line.len() < reason.len() {
@@ -117,6 +128,20 @@ impl Settings {
         }
     }
 
+    /// The listeners on which this node accepts other nodes; the first is the one that it announces.
+    pub(crate) fn controller_listeners(&self) -> impl Iterator<Item = &Endpoint> {
+        let first = self
+            .controller_listener
+            .iter()
+            .map(|(endpoint, _)| endpoint);
+        first.chain(&self.further_controller_listeners)
+    }
+
+    /// Whether a name is one of `controller.listener.names`, in either case.
+    pub(crate) fn is_controller_listener(&self, name: &str) -> bool {
+        controller_names(&self.file()).contains(&name.to_uppercase())
+    }
+
     fn remote_stores(&self) -> impl Iterator<Item = &RemoteStoreConfig> {
         self.remote.iter().chain(self.remote_others.values())
     }
@@ -130,8 +155,15 @@ impl Settings {
 
     /// The settings of `strandline dev`, whose cold tier may be the memory of the process.
     pub fn resolve_for_dev(properties: &Properties) -> Result<Self, SettingsError> {
-        properties.check_together()?;
-        let map = properties.to_map();
+        let resolved = properties.resolved()?;
+        resolved.check_together()?;
+        let mut map = resolved.to_map();
+        map.extend(
+            properties
+                .to_map()
+                .into_iter()
+                .filter(|(key, _)| keeps_reference(key)),
+        );
         let config = BrokerConfig {
             file: map.clone(),
             ..BrokerConfig::default()
@@ -147,17 +179,12 @@ impl Settings {
         let voters = voters(&text("controller.quorum.voters").unwrap_or_default())?;
         let roles = roles(text("process.roles").as_deref(), node_id, &voters)?;
         check_voters(roles, node_id, &voters)?;
-        let controllers = text("controller.listener.names").unwrap_or_default();
-        let is_controller = |e: &Endpoint| {
-            controllers
-                .split(',')
-                .any(|n| n.trim().eq_ignore_ascii_case(&e.name))
-        };
-        let all = endpoints(
-            "listeners",
-            &text("listeners").unwrap_or_else(|| "PLAINTEXT://:9092".into()),
-        )?;
-        let (controller, listeners): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controller);
+        let names = controller_names(&config);
+        let is_controller = |e: &Endpoint| names.contains(&e.name);
+        let all = all_listeners(&config)?;
+        let (mut controller, listeners): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(is_controller);
+        controller.sort_by_key(|e| names.iter().position(|name| *name == e.name));
         if roles.broker && listeners.is_empty() {
             return Err(invalid("listeners", "names no listener for clients"));
         }
@@ -168,18 +195,20 @@ impl Settings {
             None => (Vec::new(), listeners.clone()),
         };
         advertised_within(&advertised, &listeners)?;
-        let controller_listener =
-            controller_listener(roles, node_id, &voters, controller, &advertised_controllers)?;
-        let named = controllers
-            .split(',')
-            .map(str::trim)
-            .find(|n| !n.is_empty());
-        let controllers = named.unwrap_or("CONTROLLER").to_uppercase();
-        let protocols = protocols(
-            &text("listener.security.protocol.map").unwrap_or_default(),
-            &listeners,
-            &controllers,
+        let mut controller = controller.into_iter().filter(|_| roles.controller);
+        let controller_listener = controller_listener(
+            roles,
+            node_id,
+            &voters,
+            controller.next(),
+            &advertised_controllers,
         )?;
+        let further_controller_listeners = controller.collect();
+        let controllers = names
+            .first()
+            .map_or(DEFAULT_CONTROLLER, String::as_str)
+            .to_owned();
+        let protocols = listener_protocols(&config)?;
         let log_dirs = paths::log_dirs(&text("log.dirs").unwrap_or_default())?;
         let first = log_dirs.first().cloned().unwrap_or_default();
         let metadata_dir = text("metadata.log.dir")
@@ -246,6 +275,7 @@ impl Settings {
             roles,
             controllers,
             controller_listener,
+            further_controller_listeners,
             voters,
             controller_contacts,
             founds_quorum: founds,

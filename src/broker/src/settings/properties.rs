@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use strandline_metadata::config::{
-    BrokerConfig, broker_def, contradictions, nearest_broker_key, reason_without_effect,
-    reason_without_protection, without_listener,
-};
+use strandline_metadata::config::{BrokerConfig, broker_or_listener_def, contradictions};
 use strandline_types::parse_properties;
 
-use super::store::of_other_store;
+use super::environment::Environment;
+use super::review::KeyReview;
+use super::secrets::resolve_references;
 use super::{SettingsError, invalid};
 
 /// Where a property's value came from, least specific first.
@@ -36,30 +35,6 @@ impl fmt::Debug for Properties {
     }
 }
 
-/// Beginnings of keys that Kafka hands on to plug-ins and clients, or that are about one listener, and why they change
-/// nothing here.
-const HANDED_ON: &[(&str, &str)] = &[
-    ("rsm.config.", BUILT_IN),
-    ("rlmm.config.", BUILT_IN),
-    ("producer.", A_CLIENTS),
-    ("consumer.", A_CLIENTS),
-];
-const BUILT_IN: &str = "the cold tier is built in (strandline.remote.store.url)";
-const A_CLIENTS: &str = "a client's property";
-
-/// Whether a single listener can have a key.
-fn fits_one_listener(key: &str) -> bool {
-    let families = ["ssl.", "sasl.", "strandline.ssl."];
-    families.iter().any(|family| key.starts_with(family))
-        || matches!(
-            key,
-            "connections.max.reauth.ms"
-                | "connection.failed.authentication.delay.ms"
-                | "max.connections"
-                | "max.connection.creation.rate"
-        )
-}
-
 impl Properties {
     /// Reads a properties file, then the values from the environment and the command line, which take precedence.
     pub fn load(
@@ -79,64 +54,71 @@ impl Properties {
                 properties.set(key, value, PropertySource::File);
             }
         }
-        for (name, value) in environment {
-            if let Some(key) = key_of_variable(&name) {
-                // The image's own switches, such as KAFKA_HEAP_OPTS, are no properties.
-                if broker_def(&key).is_some() || key.contains('.') {
-                    properties.set(key, value, PropertySource::Environment);
-                }
-            }
+        let environment = Environment::new(environment);
+        for (key, value) in environment.properties() {
+            properties.set(key, value, PropertySource::Environment);
         }
         for (key, value) in overrides {
             properties.set(key.clone(), value.clone(), PropertySource::Override);
         }
-        properties.review()?;
+        for (key, value) in environment.bitnami_defaults(&properties.resolved()?) {
+            properties.set(key, value, PropertySource::Environment);
+        }
+        properties.warnings = environment.warnings();
+        properties.refuse_long_secrets()?;
+        let resolved = properties.resolved()?;
+        properties.warnings.extend(resolved.review()?);
+        resolved.check_together()?;
         Ok(properties)
     }
 
+    /// Sets a value. The listener and the mechanism in a key may have either case.
     pub fn set(&mut self, key: String, value: String, source: PropertySource) {
+        let key = if key.starts_with("listener.name.") {
+            key.to_lowercase()
+        } else {
+            key
+        };
         self.values.insert(key, (value.trim().to_owned(), source));
     }
 
-    /// Checks every value and collects warnings.
-    fn review(&mut self) -> Result<(), SettingsError> {
-        for (key, (value, _)) in &self.values {
-            if key == "zookeeper.connect" {
-                self.warnings.push(
-                    "zookeeper.connect: there is no ZooKeeper here; the metadata quorum is built in \
-                     (process.roles, controller.quorum.voters)"
-                        .into(),
-                );
-            } else if let Some((_, reason)) = HANDED_ON.iter().find(|(p, _)| key.starts_with(p)) {
-                self.warnings
-                    .push(format!("{key}: has no effect: {reason}"));
-            } else if let Some(own) = without_listener(key) {
-                if !fits_one_listener(own) {
-                    self.warnings.push(format!(
-                        "{key}: has no effect: only settings of TLS and SASL, max.connections and max.connection.creation.rate can be those of a single listener"
-                    ));
-                } else if let Some(def) = broker_def(own) {
-                    def.validate(value).map_err(|reason| invalid(key, reason))?;
-                }
-            } else if let Some((_, same)) = of_other_store(key) {
-                if let Some(def) = broker_def(&same) {
-                    def.validate(value).map_err(|reason| invalid(key, reason))?;
-                }
-            } else if let Some(def) = broker_def(key) {
-                def.validate(value).map_err(|reason| invalid(key, reason))?;
-                if let Some(reason) = reason_without_effect(key) {
-                    self.warnings
-                        .push(format!("{key}: has no effect: {reason}"));
-                }
-            } else if reason_without_protection(key, value).is_none() {
-                let hint = nearest_broker_key(key).map(|k| format!("; did you mean {k}?"));
-                self.warnings.push(format!(
-                    "{key}: unknown property, ignored{}",
-                    hint.unwrap_or_default()
-                ));
+    /// The properties with the value of every reference, secrets included.
+    pub fn resolved(&self) -> Result<Self, SettingsError> {
+        let mut resolved = self.clone();
+        let values = resolve_references(&self.to_map(), |_| true)?;
+        for (key, value) in values {
+            if let Some((known, _)) = resolved.values.get_mut(&key) {
+                *known = value;
             }
         }
-        self.check_together()
+        Ok(resolved)
+    }
+
+    fn refuse_long_secrets(&self) -> Result<(), SettingsError> {
+        self.values.iter().try_for_each(|(key, (value, _))| {
+            let def = broker_or_listener_def(key).filter(|def| def.is_sensitive());
+            def.map_or(Ok(()), |def| {
+                def.validate(value).map_err(|reason| invalid(key, reason))
+            })
+        })
+    }
+
+    /// Checks every key and value; returns the warnings.
+    fn review(&self) -> Result<Vec<String>, SettingsError> {
+        let config = self.to_config();
+        let review = KeyReview::new(&config)?;
+        let found = self
+            .values
+            .iter()
+            .map(|(key, (value, _))| review.of(key, value));
+        found.filter_map(Result::transpose).collect()
+    }
+
+    pub(super) fn to_config(&self) -> BrokerConfig {
+        BrokerConfig {
+            file: self.to_map(),
+            ..BrokerConfig::default()
+        }
     }
 
     /// Refuses values that contradict each other.
@@ -150,11 +132,7 @@ impl Properties {
             );
             return Err(invalid("broker.id", reason));
         }
-        let config = BrokerConfig {
-            file: self.to_map(),
-            ..BrokerConfig::default()
-        };
-        match contradictions(&config).into_iter().next() {
+        match contradictions(&self.to_config()).into_iter().next() {
             Some(wrong) => Err(invalid(
                 wrong.keys.first().map_or("", String::as_str),
                 wrong.reason,
@@ -175,15 +153,4 @@ impl Properties {
         }
         map
     }
-}
-
-/// `KAFKA_LOG_DIRS` → `log.dirs`, as the `apache/kafka` image maps: `___` is `-`, `__` is `_`, `_` is `.`.
-pub fn key_of_variable(name: &str) -> Option<String> {
-    let rest = name.strip_prefix("KAFKA_")?;
-    let key = rest
-        .to_lowercase()
-        .replace("___", "-")
-        .replace("__", "\u{1}")
-        .replace('_', ".");
-    Some(key.replace('\u{1}', "_"))
 }

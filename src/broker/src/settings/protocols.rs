@@ -2,18 +2,36 @@
 
 use std::collections::BTreeMap;
 
+use strandline_metadata::config::BrokerConfig;
 use strandline_security::SecurityProtocol;
 
+use super::endpoint::endpoints;
 use super::{Endpoint, SettingsError, invalid};
 
-/// The protocol of each listener, `controllers` among them. `controllers` is PLAINTEXT unless the map says otherwise; the name of any other
-/// that is not in the map has to be a protocol.
-pub(super) fn protocols(
-    map: &str,
-    listeners: &[Endpoint],
-    controllers: &str,
+const KEY: &str = "listener.security.protocol.map";
+/// The controllers' listener where `controller.listener.names` is not set.
+pub(super) const DEFAULT_CONTROLLER: &str = "CONTROLLER";
+
+/// `controller.listener.names` in upper case. Nodes connect to controllers with the settings of the first.
+pub(super) fn controller_names(config: &BrokerConfig) -> Vec<String> {
+    let names = config.get("controller.listener.names").unwrap_or_default();
+    let names = names
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
+    names.map(str::to_uppercase).collect()
+}
+
+/// `listeners`, with those of the controller.
+pub(super) fn all_listeners(config: &BrokerConfig) -> Result<Vec<Endpoint>, SettingsError> {
+    let text = config.get("listeners").filter(|text| !text.is_empty());
+    endpoints("listeners", text.as_deref().unwrap_or("PLAINTEXT://:9092"))
+}
+
+pub(super) fn protocol_map(
+    config: &BrokerConfig,
 ) -> Result<BTreeMap<String, SecurityProtocol>, SettingsError> {
-    const KEY: &str = "listener.security.protocol.map";
+    let map = config.get(KEY).unwrap_or_default();
     let mut named = BTreeMap::new();
     for entry in map.split(',').map(str::trim).filter(|e| !e.is_empty()) {
         let found = entry.split_once(':').and_then(|(name, protocol)| {
@@ -29,27 +47,43 @@ pub(super) fn protocols(
         })?;
         named.insert(name, protocol);
     }
+    Ok(named)
+}
+
+/// The protocol of each listener and of each of `controller.listener.names`. A name that is not in
+/// the map has to be a protocol, but for a controller listener, which then is PLAINTEXT.
+pub(super) fn listener_protocols(
+    config: &BrokerConfig,
+) -> Result<BTreeMap<String, SecurityProtocol>, SettingsError> {
+    let map = protocol_map(config)?;
+    let declared = |name: &str| {
+        map.get(name)
+            .copied()
+            .or_else(|| SecurityProtocol::from_name(name))
+    };
     let mut found = BTreeMap::new();
-    for listener in listeners {
-        let protocol = named.get(&listener.name).copied();
-        let protocol = protocol.or_else(|| SecurityProtocol::from_name(&listener.name));
-        let protocol = protocol.ok_or_else(|| {
-            let reason = format!(
-                "No security protocol defined for listener {}",
-                listener.name
-            );
-            invalid(KEY, reason)
-        })?;
-        found.insert(listener.name.clone(), protocol);
+    let mut controllers = controller_names(config);
+    let has_names = !controllers.is_empty();
+    if !has_names {
+        controllers.push(DEFAULT_CONTROLLER.to_owned());
     }
-    let protocol = named.get(controllers).copied().unwrap_or_default();
-    if protocol.has_sasl() {
-        let reason = format!(
-            "{controllers}: controllers know each other by their certificates: PLAINTEXT or SSL"
-        );
-        return Err(invalid(KEY, reason));
+    for name in controllers {
+        let protocol = declared(&name).unwrap_or_default();
+        found.insert(name, protocol);
     }
-    found.insert(controllers.to_owned(), protocol);
+    for Endpoint { name, .. } in all_listeners(config)? {
+        if has_names && found.contains_key(&name) {
+            continue;
+        }
+        let reason = || {
+            invalid(
+                KEY,
+                format!("No security protocol defined for listener {name}"),
+            )
+        };
+        let protocol = declared(&name).ok_or_else(reason)?;
+        found.insert(name, protocol);
+    }
     Ok(found)
 }
 

@@ -110,13 +110,13 @@ pub(super) fn controller_listener(
     roles: Roles,
     node_id: i32,
     voters: &BTreeMap<i32, String>,
-    named: Vec<Endpoint>,
+    first: Option<Endpoint>,
     advertised: &[Endpoint],
 ) -> Result<Option<(Endpoint, String)>, SettingsError> {
     if !roles.controller {
         return Ok(None);
     }
-    let Some(endpoint) = named.into_iter().next() else {
+    let Some(endpoint) = first else {
         return if voters.keys().any(|id| *id != node_id) {
             Err(invalid(
                 "controller.listener.names",

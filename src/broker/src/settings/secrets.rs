@@ -1,11 +1,16 @@
 //! Values that stand elsewhere are read where they are needed, and again when certificates are looked at, so a secret can be replaced
 //! without a restart. The configuration that tools see keeps the reference.
 
-use strandline_metadata::config::BrokerConfig;
+use std::collections::BTreeMap;
+
+use strandline_metadata::config::{
+    BrokerConfig, ConfigDef, broker_or_listener_def, without_listener,
+};
 use strandline_security::authority::Authority;
-use strandline_security::references::resolve;
+use strandline_security::references::Providers;
 
 use super::authority::{KEY, add_own_certificate, authorities_of};
+use super::store::of_other_store;
 use super::{Settings, SettingsError, invalid};
 
 /// A configuration in which every reference is replaced by its value, with the certificate of this process: never shown to anybody.
@@ -13,12 +18,67 @@ use super::{Settings, SettingsError, invalid};
 /// (CVE-2025-27817 was such a hole).
 pub(crate) fn with_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
     let mut config = config.clone();
-    let references = config.file.iter_mut();
-    for (key, value) in references.filter(|(_, value)| value.contains("${")) {
-        *value = resolve(value).map_err(|reason| invalid(key, reason))?;
-    }
+    let values = resolve_references(&config.file, keeps_reference)?;
+    config.file.extend(values);
     add_own_certificate(&mut config)?;
     Ok(config)
+}
+
+/// Whether the references of a key are resolved at each use. The references of other keys are resolved once, at the start.
+pub(super) fn keeps_reference(key: &str) -> bool {
+    let families = [
+        "ssl.",
+        "sasl.",
+        "strandline.ssl.",
+        "strandline.remote.store.",
+    ];
+    let own = without_listener(key).unwrap_or(key);
+    // The broker reads these two from the configuration that tools see.
+    let is_plain = matches!(
+        own,
+        "strandline.remote.store.adopt" | "strandline.remote.store.startup.timeout.ms"
+    );
+    !is_plain && families.iter().any(|family| own.starts_with(family))
+        || key.ends_with("sasl.jaas.config")
+        || broker_or_listener_def(key).is_some_and(ConfigDef::is_sensitive)
+}
+
+pub(super) fn providers(file: &BTreeMap<String, String>) -> Result<Providers, SettingsError> {
+    let read = Providers::from_properties(&|key| file.get(key).cloned());
+    read.map_err(|reason| invalid("config.providers", reason))
+}
+
+/// The validated values of the `wanted` keys that have references. Keys that nothing reads are left out.
+pub(super) fn resolve_references(
+    file: &BTreeMap<String, String>,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>, SettingsError> {
+    let providers = providers(file)?;
+    let mut values = BTreeMap::new();
+    for (key, text) in file {
+        let def = broker_or_listener_def(key);
+        let is_read =
+            def.is_some() || of_other_store(key).is_some() || key.ends_with("sasl.jaas.config");
+        if !text.contains("${") || !is_read || !wanted(key) {
+            continue;
+        }
+        let value = providers
+            .resolve(text)
+            .map_err(|reason| invalid(key, reason))?;
+        let is_secret = def.is_none_or(ConfigDef::is_sensitive);
+        let value = if is_secret {
+            value
+        } else {
+            value.trim().to_owned()
+        };
+        // A trust store behind a reference may exceed the length that clients can be told.
+        if let Some(def) = def.filter(|_| !is_secret) {
+            def.validate(&value)
+                .map_err(|reason| invalid(key, reason))?;
+        }
+        values.insert(key.clone(), value);
+    }
+    Ok(values)
 }
 
 /// The authorities of a cluster, the one that signs first; none where `strandline.authority.secret` is not set.
@@ -29,8 +89,6 @@ pub fn authorities(settings: &Settings) -> Result<Vec<Authority>, SettingsError>
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     #[test]

@@ -84,7 +84,7 @@ impl TierManager {
     ) -> (Event, UploadSlot) {
         let is_announcement = matches!(action, Action::Announce(_));
         if is_announcement {
-            slot = self.copies.clone().acquire_owned().await.ok();
+            slot = self.tier.copy_slots.take().await;
         }
         let result = self.act(partition, action).await;
         (Event::Done(task, result), slot.filter(|_| is_announcement))

@@ -2,6 +2,7 @@
 
 mod back_off;
 mod collecting;
+mod copy_slots;
 mod copying;
 mod executor;
 mod opening;
@@ -39,6 +40,7 @@ use strandline_types::{
 use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
+use self::copy_slots::CopySlots;
 use crate::background_threads::BackgroundThreads;
 use crate::clock::monotonic;
 use crate::log_limit::LogLimit;
@@ -52,6 +54,10 @@ pub use sweeping::{OrphanError, OrphanRequest, look_for_orphans};
 pub use takeover::take_over_partitions;
 pub use verify::{PartitionVerification, verify_tier};
 
+const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
+const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
+const COPIERS: &str = "remote.log.manager.copier.thread.pool.size";
+
 /// The cold tier of this broker.
 pub struct Tier {
     pub store: RemoteStore,
@@ -63,6 +69,8 @@ pub struct Tier {
     /// Reads by consumers that failed, and steps of copying and deleting.
     pub failed_reads: AtomicU64,
     pub failed_steps: AtomicU64,
+    read_throttle: Arc<Throttle>,
+    copy_slots: CopySlots,
     read_lines: Mutex<LogLimit<TopicIdPartition>>,
     /// Manifest pages that could not be read, until their leader has made them anew.
     lost_pages: Mutex<HashSet<RemoteLogSegmentId>>,
@@ -102,18 +110,12 @@ impl Tier {
             memory_bytes: config.number("strandline.remote.cache.memory.bytes").max(0) as u64,
             disk: (disk_bytes > 0).then(|| (cache_dir.to_path_buf(), disk_bytes)),
         };
-        let reads = Arc::new(Throttle::new(rate(
-            config,
-            "remote.log.manager.fetch.max.bytes.per.second",
-        )));
-        let copies = Arc::new(Throttle::new(rate(
-            config,
-            "remote.log.manager.copy.max.bytes.per.second",
-        )));
+        let reads = Arc::new(Throttle::new(rate(config, FETCH_RATE)));
+        let copies = Arc::new(Throttle::new(rate(config, COPY_RATE)));
         let cache = ChunkCache::open(
             store.clone(),
             cache,
-            reads,
+            reads.clone(),
             governor.clone(),
             threads.handle().clone(),
         )?;
@@ -140,9 +142,18 @@ impl Tier {
             governor,
             failed_reads: AtomicU64::new(0),
             failed_steps: AtomicU64::new(0),
+            read_throttle: reads,
+            copy_slots: CopySlots::new(config.number(COPIERS)),
             read_lines: Mutex::default(),
             lost_pages: Mutex::default(),
         })
+    }
+
+    /// Applies the dynamic limits.
+    pub fn follow(&self, config: &BrokerConfig) {
+        self.read_throttle.set_rate(rate(config, FETCH_RATE));
+        self.uploader.throttle.set_rate(rate(config, COPY_RATE));
+        self.copy_slots.resize(config.number(COPIERS));
     }
 
     /// Whether the prefix that segments are copied to is known to be this cluster's.

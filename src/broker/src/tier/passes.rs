@@ -9,7 +9,7 @@ use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_tiering::machine::{Step, is_urgent};
 use strandline_types::{MonotonicMs, TopicPartition};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +34,6 @@ const STOP_PATIENCE: Duration = Duration::from_secs(3);
 pub struct TierManager {
     pub(super) context: Arc<BrokerContext>,
     pub(super) tier: Arc<Tier>,
-    pub(super) copies: Arc<Semaphore>,
     state: Mutex<State>,
     wake: Arc<Notify>,
 }
@@ -62,14 +61,9 @@ enum Pass {
 
 impl TierManager {
     pub fn new(context: Arc<BrokerContext>, tier: Arc<Tier>) -> Self {
-        let copiers = context
-            .config()
-            .number("remote.log.manager.copier.thread.pool.size")
-            .max(1);
         Self {
             context,
             tier,
-            copies: Arc::new(Semaphore::new(copiers as usize)),
             state: Mutex::default(),
             wake: Arc::new(Notify::new()),
         }

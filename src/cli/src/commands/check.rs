@@ -3,28 +3,32 @@
 use std::path::Path;
 
 use strandline_broker::settings::{Properties, PropertySource, Settings};
-use strandline_broker::{check_founding, check_security, cluster_of};
-use strandline_metadata::config::{BrokerConfig, ConfigSource};
+use strandline_broker::{check_founding, check_security, cluster_of, security_warnings};
+use strandline_metadata::config::ConfigSource;
 use strandline_tiering::cache::DiskCache;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::RemoteStore;
 
-/// With `strict`, a property that has no effect is an error.
+/// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
     let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
-    print_values(&properties);
+    print_values(&properties, &settings);
     for directory in &settings.log_dirs {
         check_directory(directory)?;
     }
     check_founding(&settings)?;
     check_security(&settings).map_err(|e| e.to_string())?;
+    let security = security_warnings(&settings);
+    if let Some(error) = security.iter().find(|warning| warning.is_error) {
+        return Err(error.text.clone());
+    }
     match &settings.remote {
         None => println!("cold tier: off (remote.log.storage.system.enable)"),
         Some(remote) => {
-            if broker_config(&properties).number("strandline.remote.cache.bytes") > 0 {
+            if settings.file().number("strandline.remote.cache.bytes") > 0 {
                 DiskCache::check(&settings.cache_dir).map_err(|e| e.to_string())?;
             }
             let store = RemoteStore::connect(remote)
@@ -43,14 +47,25 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         }
     }
     // At the end, where they are seen: there are hundreds of values.
-    for warning in &properties.warnings {
+    for warning in properties
+        .warnings
+        .iter()
+        .chain(security.iter().map(|w| &w.text))
+    {
         println!("warning: {warning}");
     }
-    let count = properties.warnings.len();
-    match count {
-        0 => println!("ok"),
-        _ if strict => return Err(format!("{count} properties have no effect (--strict)")),
-        _ => println!("ok, but {count} properties have no effect"),
+    let counts = [
+        (properties.warnings.len(), "properties have no effect"),
+        (security.len(), "security warnings remain"),
+    ];
+    let found = counts.iter().filter(|(count, _)| *count > 0);
+    let found: Vec<String> = found
+        .map(|(count, kind)| format!("{count} {kind}"))
+        .collect();
+    match found.join(" and ") {
+        found if found.is_empty() => println!("ok"),
+        found if strict => return Err(format!("{found} (--strict)")),
+        found => println!("ok, but {found}"),
     }
     Ok(())
 }
@@ -78,15 +93,8 @@ async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), Str
     }
 }
 
-fn broker_config(properties: &Properties) -> BrokerConfig {
-    BrokerConfig {
-        file: properties.to_map(),
-        ..BrokerConfig::default()
-    }
-}
-
-fn print_values(properties: &Properties) {
-    for entry in broker_config(properties).describe_all() {
+fn print_values(properties: &Properties, settings: &Settings) {
+    for entry in settings.file().describe_all() {
         let source = match properties.values.get(&entry.def.name) {
             Some((_, PropertySource::File)) => "file",
             Some((_, PropertySource::Environment)) => "environment",
@@ -96,6 +104,14 @@ fn print_values(properties: &Properties) {
         };
         let value = match entry.value {
             Some(_) if entry.def.sensitive => "[hidden]".to_owned(),
+            // A stray backslash may have appended a line with passwords.
+            Some(value)
+                if ["password=", "jaas.config", "secret"]
+                    .iter()
+                    .any(|key| value.contains(key) && value.contains('=')) =>
+            {
+                "[hidden]".to_owned()
+            }
             Some(value) => value,
             None => "null".to_owned(),
         };

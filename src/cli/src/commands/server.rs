@@ -17,7 +17,8 @@ pub struct Threads {
 pub fn threads(config: &Path, overrides: &[String]) -> Result<Threads, String> {
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides);
-    let given = properties.map_err(|e| e.to_string())?.to_map();
+    let given = properties.and_then(|properties| properties.resolved());
+    let given = given.map_err(|e| e.to_string())?.to_map();
     let number = |key: &str| given.get(key)?.parse().ok().filter(|n| *n > 0);
     Ok(Threads {
         network: number("num.network.threads"),

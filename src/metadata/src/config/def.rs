@@ -294,10 +294,12 @@ impl ConfigDef {
     }
 }
 
-/// The beginning of a value, for an error.
+/// The beginning of a value, for an error. A stray backslash in a properties file appends the next
+/// line to a value, and that line may hold passwords.
 fn shortened(value: &str) -> &str {
     const SHOWN_BYTES: usize = 200;
     let end = value.floor_char_boundary(SHOWN_BYTES);
+    let end = value.find('=').map_or(end, |next_line| end.min(next_line));
     value.get(..end).unwrap_or(value)
 }
 

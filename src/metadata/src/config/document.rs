@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::contradictions::rules;
 use super::def::{ConfigDef, DynamicMode, broker_defs, topic_defs};
-use super::without_effect::reason_without_effect;
+use super::without_effect::{reason_without_dynamic_effect, reason_without_effect};
 
 /// The whole document.
 pub fn document() -> String {
@@ -14,7 +14,8 @@ pub fn document() -> String {
          and whether a key may be changed at run time are Kafka 4.3's; keys that begin with `strandline.` are ours.\n\n\
          Where a value comes from, the first that gives one: a topic's own setting, the broker's at run time, all brokers' at\n\
          run time (`kafka-configs`), `--override`, the environment (`KAFKA_LOG_DIRS` is `log.dirs`), the properties file, the\n\
-         default. A key that nobody knows is named at start, with the nearest that is known, and ignored.\n\n\
+         default. A key that nobody knows is named at start, with the nearest that is known, and ignored, unless it\n\
+         resembles a key that restricts access ([SECURITY.md](SECURITY.md#settings-fail-closed)).\n\n\
          *At run time*: **all** for one broker or all of them, **one** for one broker at a time, empty: only at start.\n\n\
          ## Brokers\n\n\
          | key | type | default | range | at run time |\n|---|---|---|---|---|\n",
@@ -23,6 +24,7 @@ pub fn document() -> String {
         broker_defs().partition(|def| reason_without_effect(&def.name).is_some());
     for def in with.iter().filter(|d| !d.internal) {
         let dynamic = match def.dynamic {
+            _ if reason_without_dynamic_effect(&def.name).is_some() => "reported, no effect",
             DynamicMode::ClusterWide => "all",
             DynamicMode::PerBroker => "one",
             DynamicMode::ReadOnly => "",

@@ -30,4 +30,4 @@ pub use topic::{
     CleanupPolicy, TIER_BY_DEFAULT, TIER_KEY, ThrottledReplicas, TopicConfig,
     validate_topic_configs,
 };
-pub use without_effect::reason_without_effect;
+pub use without_effect::{reason_without_dynamic_effect, reason_without_effect};

@@ -9,30 +9,57 @@ use super::layers::BrokerConfig;
 enum Asks {
     /// Any value but an empty one.
     Always,
-    /// Any value but this one, which asks for nothing.
-    Unless(&'static str),
+    /// Any value but these classes of Kafka, whose behaviour is built in.
+    Unless(&'static [&'static str]),
 }
 
 /// The key, when it asks for protection, and the part of security that is meant. A key of one listener
 /// (`listener.name.….`) means the same as the key without that beginning.
 const KEYS: &[(&str, Asks, &str)] = &[
-    ("authorizer.class.name", Asks::Unless(AUTHORIZER), CLASSES),
-    ("principal.builder.class", Asks::Unless(PRINCIPALS), CLASSES),
-    ("ssl.engine.factory.class", Asks::Always, CLASSES),
+    (
+        "authorizer.class.name",
+        Asks::Unless(&[AUTHORIZER]),
+        CLASSES,
+    ),
+    (
+        "principal.builder.class",
+        Asks::Unless(&[PRINCIPALS]),
+        CLASSES,
+    ),
+    ("ssl.engine.factory.class", Asks::Unless(&[ENGINE]), CLASSES),
     (
         "sasl.server.callback.handler.class",
-        Asks::Unless(TOKENS),
+        Asks::Unless(HANDLERS),
+        CLASSES,
+    ),
+    (
+        "sasl.oauthbearer.jwt.validator.class",
+        Asks::Unless(VALIDATORS),
         CLASSES,
     ),
     ("security.providers", Asks::Always, CLASSES),
+    ("create.topic.policy.class.name", Asks::Always, CLASSES),
+    ("alter.config.policy.class.name", Asks::Always, CLASSES),
 ];
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const PRINCIPALS: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+const ENGINE: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
 const CLASSES: &str = "no class in Java is loaded here";
 /// OAUTHBEARER needs no class here; Kafka's example has this one.
 const TOKENS: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+const HANDLERS: &[&str] = &[
+    TOKENS,
+    // The name of Kafka 3.
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+    "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+];
+const VALIDATORS: &[&str] = &[
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
 
 /// A key of one listener or of one of its mechanisms: `listener.name.internal.scram-sha-256.sasl.jaas.config`.
 fn base_key(key: &str) -> &str {
@@ -52,7 +79,12 @@ pub fn reason_without_protection(key: &str, value: &str) -> Option<String> {
     let value = value.trim();
     let asked = match asks {
         Asks::Always => !value.is_empty(),
-        Asks::Unless(nothing) => !value.is_empty() && !value.eq_ignore_ascii_case(nothing),
+        Asks::Unless(built_in) => {
+            !value.is_empty()
+                && !built_in
+                    .iter()
+                    .any(|class| value.eq_ignore_ascii_case(class))
+        }
     };
     asked.then(|| {
         format!(
@@ -80,7 +112,12 @@ pub(super) fn rule() -> String {
         .iter()
         .map(|(key, asks, _)| match asks {
             Asks::Always => format!("`{key}`"),
-            Asks::Unless(nothing) => format!("`{key}` other than `{nothing}`"),
+            Asks::Unless(built_in) => {
+                let names = built_in.iter().filter_map(|class| class.rsplit('.').next());
+                let mut names: Vec<&str> = names.collect();
+                names.dedup();
+                format!("`{key}` other than Kafka's `{}`", names.join("` or `"))
+            }
         })
         .collect();
     format!(

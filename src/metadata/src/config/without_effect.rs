@@ -27,7 +27,7 @@ const REASONS: &[(&str, &str)] = &[
         "sasl.oauthbearer.assertion.",
         "a client has an id and a secret, or a file",
     ),
-    ("sasl.oauthbearer.jwt.", PLUGINS),
+    ("sasl.oauthbearer.jwt.retriever.class", PLUGINS),
     (
         "sasl.oauthbearer.scope.claim.name",
         "the scope of a token is not looked at",
@@ -37,10 +37,6 @@ const REASONS: &[(&str, &str)] = &[
         "a token is fetched when four fifths of its time are over",
     ),
     ("sasl.client.callback.handler.class", PLUGINS),
-    (
-        "sasl.mechanism.controller.protocol",
-        "controllers know each other by their certificates",
-    ),
     ("ssl.keymanager.algorithm", JAVA_TLS),
     ("ssl.trustmanager.algorithm", JAVA_TLS),
     ("ssl.protocol", "ssl.enabled.protocols counts"),
@@ -124,9 +120,6 @@ const REASONS: &[(&str, &str)] = &[
         "throttles work by the second",
     ),
     ("client.quota.callback.class", PLUGINS),
-    ("alter.config.policy.class.name", PLUGINS),
-    ("create.topic.policy.class.name", PLUGINS),
-    ("config.providers", PLUGINS),
     ("kafka.metrics.", METRICS),
     ("metric.reporters", METRICS),
     ("metrics.", METRICS),
@@ -255,4 +248,12 @@ pub fn reason_without_effect(key: &str) -> Option<&'static str> {
     let mut all = REASONS.iter();
     all.find(|(named, _)| meant(named))
         .map(|(_, reason)| *reason)
+}
+
+/// Why a dynamic value of a key has no effect, although the properties file's value has one.
+pub fn reason_without_dynamic_effect(key: &str) -> Option<&'static str> {
+    let read_once = ["config.providers", "num.io.threads", "num.network.threads"];
+    read_once
+        .contains(&key)
+        .then_some("only the value in the properties file counts")
 }

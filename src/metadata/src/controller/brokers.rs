@@ -7,7 +7,7 @@ use strandline_types::{BrokerEpoch, BrokerId};
 use super::partitions::{change_partitions, check_broker_epoch};
 use super::{ControllerContext, Refusal};
 use crate::image::{BrokerImage, ClusterImage, PartitionImage};
-use crate::record::MetadataRecord;
+use crate::record::{Listener, MetadataRecord};
 
 /// The broker is gone or silent: other replicas take over its partitions.
 pub(super) fn fence(
@@ -28,6 +28,20 @@ pub(super) fn fence(
     let concerned = |p: &PartitionImage| p.isr.contains(&id) || p.leader == Some(id);
     records.extend(hand_over(image, context, id, concerned));
     Ok(records)
+}
+
+/// Replaces the advertised listeners of a registration.
+pub(super) fn update_listeners(
+    image: &ClusterImage,
+    id: BrokerId,
+    epoch: BrokerEpoch,
+    listeners: Vec<Listener>,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let broker = check_broker_epoch(image, id, epoch)?;
+    Ok(vec![MetadataRecord::Broker(BrokerImage {
+        listeners,
+        ..broker.clone()
+    })])
 }
 
 /// Takes a broker out of the ISR of these partitions, and elects other leaders for those that it led.

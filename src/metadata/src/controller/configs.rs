@@ -47,7 +47,11 @@ pub(super) fn alter_configs(
     changes: &[ConfigChange],
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let before = image.configs(resource);
-    check_dynamic(resource, changes.iter().map(|c| c.key.as_str()))?;
+    // A stored value can always be deleted, whichever release accepted it.
+    let is_removal =
+        |c: &ConfigChange| c.operation == ConfigOperation::Delete && before.contains_key(&c.key);
+    let others = changes.iter().filter(|change| !is_removal(change));
+    check_dynamic(resource, others.map(|c| c.key.as_str()))?;
     let mut after = before.clone();
     for change in changes {
         apply_change(&mut after, resource, change)?;

@@ -52,7 +52,7 @@ pub use topics::NewTopic;
 use crate::config::BrokerConfig;
 use crate::features::{self, FeatureUpdate};
 use crate::image::ClusterImage;
-use crate::record::{ConfigResource, MetadataRecord};
+use crate::record::{ConfigResource, Listener, MetadataRecord};
 use standing::{Standing, replicas_are};
 
 /// Producer ids are handed out in blocks of this many.
@@ -236,6 +236,16 @@ pub enum Command {
     /// A broker has found another history at the prefix of the store with this id. Level 3.
     #[n(42)]
     DisputePrefix(#[n(0)] Option<String>),
+    /// A broker has opened or closed listeners.
+    #[n(43)]
+    UpdateListeners {
+        #[n(0)]
+        id: BrokerId,
+        #[n(1)]
+        epoch: BrokerEpoch,
+        #[n(2)]
+        listeners: Vec<Listener>,
+    },
 }
 
 /// The records to commit, and the answer to the command's sender after the commit.
@@ -385,6 +395,11 @@ fn decide_at_any_level(
         Command::FenceBroker { id, epoch } => brokers::fence(image, context, id, epoch)?,
         Command::UnfenceBroker { id, epoch } => brokers::unfence(image, context, id, epoch)?,
         Command::ShutDownBroker { id, epoch } => brokers::shut_down(image, context, id, epoch)?,
+        Command::UpdateListeners {
+            id,
+            epoch,
+            listeners,
+        } => brokers::update_listeners(image, id, epoch, listeners)?,
         Command::UnregisterBroker(id) => brokers::unregister(image, id)?,
         Command::ReplicasFailed {
             id,

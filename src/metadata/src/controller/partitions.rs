@@ -14,7 +14,7 @@ use super::reassignment::forget_finished_assignments;
 use super::{Answer, ControllerContext, Decision, Refusal};
 use crate::config::topic_value;
 use crate::image::{BrokerImage, ClusterImage, PartitionImage, TopicImage};
-use crate::record::MetadataRecord;
+use crate::record::{ConfigResource, MetadataRecord};
 
 /// The part of a topic's configuration that decides about leaders.
 #[derive(Clone, Copy, Debug)]
@@ -36,9 +36,19 @@ impl TopicRules {
             unclean_election: text("unclean.leader.election.enable")
                 .trim()
                 .eq_ignore_ascii_case("true"),
-            flushed: number("flush.messages") == Some(1),
+            flushed: number("flush.messages") == Some(1)
+                && (overrides.contains_key("flush.messages") || !any_broker_defers_flushes(image)),
         }
     }
+}
+
+/// Whether a broker's own dynamic setting lets it acknowledge records that are not flushed.
+fn any_broker_defers_flushes(image: &ClusterImage) -> bool {
+    image.brokers.keys().any(|id| {
+        let own = image.configs(&ConfigResource::Broker(Some(*id)));
+        own.get("log.flush.interval.messages")
+            .is_some_and(|value| value.trim() != "1")
+    })
 }
 
 /// A partition on its way to its next state.

@@ -21,6 +21,8 @@ pub(crate) struct Rights {
     pub version: i16,
     pub image: Arc<ClusterImage>,
     pub audit: Arc<Audit>,
+    /// `auto.create.topics.enable`
+    pub auto_creates_topics: bool,
 }
 
 impl Rights {

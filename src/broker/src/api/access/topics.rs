@@ -21,13 +21,19 @@ use uuid::Uuid;
 use super::{Guarded, Rights, TOPIC, Verdict, take_refused};
 use crate::api::{operations, text};
 
-/// Lists of topics with partitions: the list, the name of a topic, the operation, and the refusal of one topic.
+/// Lists of topics with partitions: the list, the name of a topic, the operation, the refusal of one topic, and optionally a rule that grants all.
 macro_rules! topics {
-    ($($request:ident => $response:ident: $list:ident, $name:ident, $rule:expr, $refused:expr;)*) => {$(
+    ($($request:ident => $response:ident: $list:ident, $name:ident, $rule:expr, $refused:expr $(, $all:expr)?;)*) => {$(
         impl Guarded for m::$request {
             type Response = m::$response;
 
             fn guard(&mut self, rights: &Rights) -> Verdict<m::$response> {
+                $(
+                    let grants_all: fn(&Self, &Rights) -> bool = $all;
+                    if grants_all(self, rights) {
+                        return Verdict::Granted;
+                    }
+                )?
                 let rule: fn(&Rights, &str) -> bool = $rule;
                 let refused = take_refused(&mut self.$list, |topic| rule(rights, &topic.$name));
                 // To some requests, no topic means every topic.
@@ -44,6 +50,7 @@ macro_rules! topics {
 }
 
 topics! {
+    // Brokers ask how far a replica is cleaned, and where a leader's local log begins.
     ListOffsetsRequest => ListOffsetsResponse: topics, name,
         |rights, topic| rights.topic(Describe, topic),
         |topic| {
@@ -55,7 +62,8 @@ topics! {
             list_offsets::ListOffsetsTopicResponse::default()
                 .with_partitions(partitions.collect())
                 .with_name(topic.name)
-        };
+        },
+        |request, rights| request.replica_id.0 >= 0 && rights.sees(ClusterAction, Resource::CLUSTER);
     OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse: topics, topic,
         |rights, topic| {
             rights.sees(ClusterAction, Resource::CLUSTER) || rights.topic(Describe, topic)
@@ -211,7 +219,8 @@ impl Guarded for m::MetadataRequest {
         let Some(topics) = self.topics.as_mut().filter(|topics| !topics.is_empty()) else {
             return Verdict::Granted;
         };
-        let may_create = rights.version < 4 || self.allow_auto_topic_creation;
+        let may_create =
+            rights.auto_creates_topics && (rights.version < 4 || self.allow_auto_topic_creation);
         let creates_all = rights.sees(Create, Resource::CLUSTER);
         let refused = take_refused(topics, |topic| {
             let image = &rights.image;

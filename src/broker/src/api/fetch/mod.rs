@@ -67,6 +67,11 @@ async fn hold(call: &Call, request: &FetchRequest) -> Result<Option<Held>, Answe
 async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     let uses_topic_ids = call.version >= 13;
     let reader = Reader::of(call, &request);
+    if request.replica_id < 0
+        && let Some(bytes) = call.context.quotas.fetch_allowance(call.spender())
+    {
+        request.max_bytes = request.max_bytes.min(bytes as i32);
+    }
     let sessions = &call.context.fetch_sessions;
     let context = match sessions.begin(&request, uses_topic_ids, reader.interest()) {
         Ok(context) => context,

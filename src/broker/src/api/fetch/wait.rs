@@ -21,6 +21,7 @@ use crate::api::Call;
 use crate::clock::monotonic;
 use crate::fetch_session::FetchContext;
 use crate::partition::{Partition, ReplicaFetch, WaitingFollower};
+use crate::quotas::QuotaKind;
 
 /// How long the first records of an answer wait for memory. Clients wait longer for an answer.
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
@@ -87,6 +88,15 @@ pub(super) async fn collect(
         }
         if has_news || !may_wait || found >= min_bytes {
             let mut readings: Vec<Reading> = std::mem::take(&mut all).into_values().collect();
+            if !is_follower
+                && !call
+                    .context
+                    .quotas
+                    .debt(QuotaKind::Fetch, call.spender())
+                    .is_zero()
+            {
+                return readings;
+            }
             let for_memory = memory_deadline(reader, deadline, Instant::now());
             let mut room = Room::new(call, request, reader, for_memory);
             read_local(&mut readings, reader, &mut room).await;

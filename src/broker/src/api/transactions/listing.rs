@@ -95,7 +95,11 @@ async fn describe(
     let found = transactions.query(partition, move |c| c.state.describe(&asked));
     let found = found.await?.ok_or(ErrorCode::TransactionalIdNotFound)?;
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for tp in &found.partitions {
+    for tp in found
+        .partitions
+        .iter()
+        .filter(|tp| call.sees_topic(&tp.topic))
+    {
         let partitions = topics.entry(tp.topic.to_string()).or_default();
         partitions.push(tp.partition);
     }

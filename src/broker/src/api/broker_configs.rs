@@ -1,0 +1,136 @@
+//! Stores a change of brokers' dynamic settings. A change of security settings is validated by the
+//! broker that it concerns, and is in force when the response is sent.
+
+use std::collections::BTreeMap;
+
+use strandline_metadata::ConfigResource;
+use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation};
+use strandline_types::BrokerId;
+use strandline_wire::ErrorCode;
+
+use super::{Call, submit_error};
+use crate::security::{CHECKED, SecurityChange, apply_security};
+use crate::settings::SettingsError;
+
+type Failure = (ErrorCode, String);
+
+/// `command` alters or replaces the settings of the broker `id`, or those of all brokers.
+pub(super) async fn commit(
+    call: &Call,
+    id: Option<BrokerId>,
+    mut command: Command,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let context = &call.context;
+    let submit = async |command, validate_only| {
+        context
+            .submit(command, validate_only)
+            .await
+            .map_err(|e| submit_error(&e))
+    };
+    let _turn = context.dynamic_security.changing.lock().await;
+    let resource = ConfigResource::Broker(id);
+    let before = context.quorum.image().configs(&resource).clone();
+    let after = submit(command.clone(), true)
+        .await?
+        .image
+        .configs(&resource)
+        .clone();
+    let change = SecurityChange {
+        set: keys_set(&command, &before),
+        before,
+        after,
+    };
+    change.check_keys(context).map_err(rejected)?;
+    if let Command::ReplaceConfigs { configs, .. } = &mut command {
+        for (key, value) in change.internal_values() {
+            configs.entry(key).or_insert(value);
+        }
+    }
+    let is_own = id == Some(BrokerId(context.node_id()));
+    if !change.touches_security() || !is_own {
+        check_other_broker(call, id, &change)?;
+        return submit(command, validate_only).await.map(drop);
+    }
+    let (shared, validated) = (context.clone(), change.clone());
+    let validating = tokio::task::spawn_blocking(move || validated.validate(&shared));
+    let checked = validating
+        .await
+        .expect("validation does not panic")
+        .map_err(rejected)?;
+    submit(with_checked(command, checked), validate_only).await?;
+    if !validate_only {
+        change.accept(context);
+        context.wait_until_applied().await;
+        apply_security(context).await;
+    }
+    Ok(())
+}
+
+fn rejected(error: SettingsError) -> Failure {
+    (ErrorCode::InvalidRequest, error.to_string())
+}
+
+fn keys_set(command: &Command, before: &BTreeMap<String, String>) -> Vec<String> {
+    match command {
+        Command::AlterConfigs { changes, .. } => {
+            // Without its checksums a broker would ignore its dynamic listeners.
+            let set = changes
+                .iter()
+                .filter(|c| c.operation != ConfigOperation::Delete || c.key == CHECKED);
+            set.map(|change| change.key.clone()).collect()
+        }
+        Command::ReplaceConfigs { configs, .. } => {
+            let changed = configs
+                .iter()
+                .filter(|(key, value)| before.get(*key) != Some(value));
+            changed.map(|(key, _)| key.clone()).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Only a broker itself can read its files. While it is down, its security settings can still be deleted.
+fn check_other_broker(
+    call: &Call,
+    id: Option<BrokerId>,
+    change: &SecurityChange,
+) -> Result<(), Failure> {
+    let Some(id) = id.filter(|_| change.touches_security()) else {
+        return Ok(());
+    };
+    let is_live = call
+        .context
+        .quorum
+        .image()
+        .live_brokers()
+        .any(|broker| broker.id == id);
+    if is_live || !change.set.is_empty() {
+        let own = call.context.node_id();
+        let reason = format!(
+            "Unexpected broker id, expected {own}, but received {id}: only broker {id} can validate its security settings"
+        );
+        return Err((ErrorCode::InvalidRequest, reason));
+    }
+    Ok(())
+}
+
+fn with_checked(mut command: Command, checked: Option<String>) -> Command {
+    match &mut command {
+        Command::AlterConfigs { changes, .. } => changes.push(ConfigChange {
+            key: CHECKED.to_owned(),
+            operation: if checked.is_some() {
+                ConfigOperation::Set
+            } else {
+                ConfigOperation::Delete
+            },
+            value: checked,
+        }),
+        Command::ReplaceConfigs { configs, .. } => {
+            configs.remove(CHECKED);
+            configs.extend(checked.map(|list| (CHECKED.to_owned(), list)));
+        }
+        _ => {}
+    }
+    command
+}

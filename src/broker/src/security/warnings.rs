@@ -1,0 +1,157 @@
+//! Security settings with which a server starts, but not as its operator expects.
+
+use strandline_metadata::config::BrokerConfig;
+use strandline_security::SecurityProtocol;
+use strandline_security::jaas::JAAS_LOCATION;
+use strandline_security::tls::WeaknessKind;
+
+use super::has_authorizer;
+use super::listener::read;
+use crate::settings::{Settings, concerns, with_secrets};
+
+/// Keys that restrict only listeners with TLS or SASL.
+const NEED_A_PROTOCOL: [&str; 6] = [
+    "ssl.client.auth",
+    "strandline.ssl.crl.location",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "connections.max.reauth.ms",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecurityWarning {
+    pub text: String,
+    /// Other nodes will refuse this node's certificate, so `strandline check` fails.
+    pub is_error: bool,
+}
+
+/// Reads the files that the settings name.
+pub fn security_warnings(settings: &Settings) -> Vec<SecurityWarning> {
+    // `check_security` reports a reference that cannot be resolved.
+    let Ok(config) = with_secrets(&settings.file()) else {
+        return Vec::new();
+    };
+    let mut listeners: Vec<&str> = settings.listeners.iter().map(|e| e.name.as_str()).collect();
+    listeners.extend(settings.controller_listeners().map(|e| e.name.as_str()));
+    if !settings.roles.controller {
+        listeners.push(&settings.controllers);
+    }
+    let mut listeners: Vec<_> = listeners
+        .into_iter()
+        .map(|name| (name, settings.protocol(name)))
+        .collect();
+    listeners.push(("HTTP", settings.http_protocol));
+    let texts = open_controller_listeners(settings, &config, &listeners)
+        .chain(idle_keys(settings, &config, &listeners));
+    let mut found: Vec<_> = texts
+        .map(|text| SecurityWarning {
+            text,
+            is_error: false,
+        })
+        .collect();
+    for (name, _) in listeners.iter().filter(|(_, protocol)| protocol.has_tls()) {
+        for warning in weak_certificates(settings, &config, name) {
+            match found.iter_mut().find(|known| known.text == warning.text) {
+                Some(known) => known.is_error |= warning.is_error,
+                None => found.push(warning),
+            }
+        }
+    }
+    found
+}
+
+fn open_controller_listeners(
+    settings: &Settings,
+    config: &BrokerConfig,
+    listeners: &[(&str, SecurityProtocol)],
+) -> impl Iterator<Item = String> {
+    let open = listeners.iter().filter(|(name, protocol)| {
+        let is_controller = *name == settings.controllers || settings.is_controller_listener(name);
+        is_controller && *protocol == SecurityProtocol::Plaintext && has_authorizer(config)
+    });
+    open.map(|(name, _)| {
+        format!(
+            "listener.security.protocol.map: INSECURE: the controller listener {name} is PLAINTEXT, so anybody who reaches it can \
+             pose as a node and bypass the authorizer; see \"Securing the controllers\" in docs/SECURITY.md"
+        )
+    })
+}
+
+fn idle_keys(
+    settings: &Settings,
+    config: &BrokerConfig,
+    listeners: &[(&str, SecurityProtocol)],
+) -> Vec<String> {
+    let is_given = |key: &str| {
+        config
+            .file
+            .get(key)
+            .is_some_and(|value| !matches!(value.as_str(), "" | "none" | "0"))
+    };
+    let mut found = Vec::new();
+    let mut note = |key: &str, reason: &str| found.push(format!("{key}: has no effect: {reason}"));
+    for key in [
+        "super.users",
+        "allow.everyone.if.no.acl.found",
+        "strandline.http.readers",
+    ] {
+        if is_given(key) && !has_authorizer(config) {
+            note(
+                key,
+                "without authorizer.class.name every user may do everything",
+            );
+        }
+    }
+    // A controller may share its file with the brokers.
+    for key in NEED_A_PROTOCOL
+        .into_iter()
+        .filter(|key| settings.roles.broker && is_given(key))
+    {
+        if !listeners
+            .iter()
+            .any(|(_, protocol)| concerns(key, *protocol))
+        {
+            note(
+                key,
+                if key.contains("ssl.") {
+                    "no listener has TLS"
+                } else {
+                    "no listener has SASL"
+                },
+            );
+        }
+    }
+    if is_given("sasl.jaas.config") && is_given(JAAS_LOCATION) {
+        note(
+            "sasl.jaas.config",
+            "the sections of the JAAS file take precedence",
+        );
+    }
+    found
+}
+
+fn weak_certificates(
+    settings: &Settings,
+    config: &BrokerConfig,
+    listener: &str,
+) -> Vec<SecurityWarning> {
+    let is_between_nodes =
+        listener == settings.inter_broker_listener || settings.is_controller_listener(listener);
+    let algorithm = config.of_listener(listener, "ssl.endpoint.identification.algorithm");
+    let checks_host = algorithm.is_some_and(|name| !name.trim().is_empty());
+    let weaknesses = read(listener, config)
+        .map(|source| source.weaknesses())
+        .unwrap_or_default();
+    let warnings = weaknesses.into_iter().filter_map(|weakness| {
+        let is_error = match weakness.kind {
+            WeaknessKind::NoHostName if !checks_host => return None,
+            WeaknessKind::NoHostName => is_between_nodes,
+            WeaknessKind::Refused => true,
+            WeaknessKind::Partial => false,
+        };
+        let text = weakness.finding.to_string();
+        Some(SecurityWarning { text, is_error })
+    });
+    warnings.collect()
+}
