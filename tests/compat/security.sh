@@ -72,9 +72,9 @@ suite_security() {
     check "clients of Go are built" bash -c "cd '$HERE/newest/go' && go build -o '$CACHE/bin/' ./sarama ./franz"
     check "certificates" certificates
     check "a token" sign_token
-    local tls_port sasl_port admin=$WORK/admin.properties
-    PORT=$(free_port) tls_port=$(free_port) sasl_port=$(free_port)
-    start_broker "listeners=SASL_SSL://127.0.0.1:$PORT,SSL://127.0.0.1:$tls_port,SASL_PLAINTEXT://127.0.0.1:$sasl_port,CONTROLLER://127.0.0.1:0" \
+    local tls_port sasl_port controller_port admin=$WORK/admin.properties
+    PORT=$(free_port) tls_port=$(free_port) sasl_port=$(free_port) controller_port=$(free_port)
+    start_broker "listeners=SASL_SSL://127.0.0.1:$PORT,SSL://127.0.0.1:$tls_port,SASL_PLAINTEXT://127.0.0.1:$sasl_port,CONTROLLER://127.0.0.1:$controller_port" \
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" \
         "ssl.keystore.location=$WORK/broker.pem" "ssl.truststore.location=$WORK/ca.crt" "listener.name.ssl.ssl.client.auth=required" \
         'listener.name.ssl.ssl.principal.mapping.rules=RULE:^CN=(.*?),.*$/$1/L,DEFAULT' \
@@ -87,6 +87,8 @@ suite_security() {
         { tail "$WORK/broker.log"; return 1; }
     client_properties "$admin" SASL_SSL PLAIN admin
     local at=(--bootstrap-server "$BOOTSTRAP" --command-config "$admin") user
+    check "--bootstrap-controller gets a Kafka error" says 'UnsupportedEndpointTypeException: .*use --bootstrap-server' \
+        kafka $T.MetadataQuorumCommand --bootstrap-controller "127.0.0.1:$controller_port" describe --status
     check "configs: a user of SCRAM" expect 'Completed updating config for user bob' kafka kafka.admin.ConfigCommand "${at[@]}" --alter --entity-type users --entity-name bob \
         --add-config 'SCRAM-SHA-256=[password=bob-secret],SCRAM-SHA-512=[iterations=8192,password=bob-secret]'
     check "configs: the user is described" expect 'SCRAM-SHA-512=iterations=8192' kafka kafka.admin.ConfigCommand "${at[@]}" --describe --entity-type users --entity-name bob
@@ -187,11 +189,10 @@ with_store() {
 key_stores() {
     local store
     check "key stores of openssl and keytool" make_stores
-    for store in openssl.p12 keytool.PKCS12 encrypted.pem; do
+    for store in openssl.p12 keytool.PKCS12 keytool.JKS encrypted.pem; do
         check "a client with $store" expect '^java-bearer$' with_store $store store-secret kafka-topics --bootstrap-server "$1" --list --command-config
         check "a broker with $store and a wrong password" says 'ssl.keystore.location: .*password is wrong' with_store $store wrong check
     done
-    check "JKS is refused with the command that converts it" says 'keytool -importkeystore' with_store keytool.JKS store-secret check
     check "a key of another certificate" says 'the key does not belong to the certificate' with_store mixed.pem none check
     check "a key that asks for too much memory" says 'too much memory or time' with_store costly.pem store-secret check
 }

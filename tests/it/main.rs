@@ -20,6 +20,7 @@ mod directories;
 mod disconnects;
 mod disk_cache;
 mod dying_directories;
+mod dynamic_settings;
 mod fetch_rules;
 mod frozen_formats;
 mod hanging_transactions;

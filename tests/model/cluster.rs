@@ -18,6 +18,7 @@ use crate::client::DEADLINE;
 use crate::disk::Disk;
 use crate::options::Options;
 use crate::random::pick;
+use crate::security::Security;
 use crate::store::Store;
 use crate::violation::Rule;
 
@@ -75,6 +76,8 @@ struct Node {
 
 pub struct Cluster {
     pub store: Store,
+    /// With `--secured`.
+    pub security: Option<Security>,
     binary: PathBuf,
     directory: PathBuf,
     /// Node N listens on this address plus N.
@@ -94,6 +97,7 @@ impl Cluster {
         let [.., high, low] = std::process::id().to_be_bytes();
         let mut cluster = Self {
             store: Store::start()?,
+            security: None,
             binary: options.binary.clone(),
             directory: directory.to_owned(),
             network: Ipv4Addr::new(127, 64 + high % 128, low, job * 4),
@@ -112,6 +116,11 @@ impl Cluster {
                 disk: file_system.map(|f| Disk::new(f, &data)).transpose()?,
             });
         }
+        let hosts = cluster.nodes().into_iter().map(|id| cluster.host(id));
+        cluster.security = options
+            .secured
+            .then(|| Security::new(directory, hosts))
+            .transpose()?;
         let varied = VARIED_SETTINGS.iter();
         let varied: String = varied
             .map(|(k, v)| format!("{k}={}\n", pick(rng, v)))
@@ -253,13 +262,16 @@ impl Cluster {
         let voter = |id: NodeId| format!("{id}@{}:{CONTROLLER_PORT}", self.host(id));
         let voters: Vec<_> = self.nodes().into_iter().map(voter).collect();
         let log_dirs = self.log_dirs(id).map(|dir| dir.display().to_string());
+        let security = self.security.as_ref();
+        let listener = security.map_or("PLAINTEXT", |_| "SASL_SSL");
         [
+            security.map(|s| s.settings.clone()).unwrap_or_default(),
             format!("node.id={id}"),
             format!("controller.quorum.voters={}", voters.join(",")),
             format!(
-                "listeners=PLAINTEXT://{host}:{CLIENT_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}"
+                "listeners={listener}://{host}:{CLIENT_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}"
             ),
-            format!("advertised.listeners=PLAINTEXT://{host}:{CLIENT_PORT}"),
+            format!("advertised.listeners={listener}://{host}:{CLIENT_PORT}"),
             format!("strandline.http.listener={host}:{HTTP_PORT}"),
             format!("log.dirs={}", log_dirs.join(",")),
             format!(

@@ -16,6 +16,7 @@ mod run;
 #[allow(dead_code, reason = "the integration tests use the rest")]
 #[path = "../harness/s3/mod.rs"]
 mod s3;
+mod security;
 mod settings;
 mod store;
 mod violation;

@@ -38,6 +38,9 @@ pub struct Options {
     /// Put each node on a loop-mounted file system of one of these types, and cut its power. Needs root.
     #[arg(long, value_delimiter = ',')]
     pub power_loss: Vec<FileSystem>,
+    /// Use SASL_SSL on every listener, and give brokers and clients only the ACLs that they need.
+    #[arg(long)]
+    pub secured: bool,
     /// Leave these operations out.
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(OPERATIONS.iter().map(|o| o.name)))]
     pub without: Vec<String>,

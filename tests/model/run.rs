@@ -192,6 +192,9 @@ impl Run {
     fn drive(&self, options: &Options, rng: &mut StdRng) -> Result<()> {
         let mut setup = Worker::new(self, "setup".into(), rng.random());
         setup.start_nodes(&self.cluster.nodes())?;
+        if options.secured {
+            setup.client.create_acls()?;
+        }
         for topic in 0..TOPICS {
             setup.create_topic(topic)?;
         }

@@ -17,6 +17,7 @@ pub enum Rule {
     LeakedObject,
     TimestampLookup,
     CommittedOffset,
+    RevokedPassword,
     BrokerFailure,
     Liveness,
 }

@@ -13,12 +13,12 @@ const REVOKED: &str = "strandline.ssl.crl.location";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A key with its chain.
-struct Holder {
-    issuer: Issuer<'static, KeyPair>,
-    chain: String,
+pub(super) struct Holder {
+    pub issuer: Issuer<'static, KeyPair>,
+    pub chain: String,
 }
 
-fn leaf(serial: u64) -> CertificateParams {
+pub(super) fn leaf(serial: u64) -> CertificateParams {
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params
         .distinguished_name
@@ -34,7 +34,7 @@ fn authority(serial: u64) -> CertificateParams {
 }
 
 impl Holder {
-    fn root() -> Self {
+    pub fn root() -> Self {
         let (params, key) = (authority(1), KeyPair::generate().unwrap());
         let chain = params.self_signed(&key).unwrap().pem();
         Self {
@@ -43,7 +43,7 @@ impl Holder {
         }
     }
 
-    fn sign(&self, params: CertificateParams) -> Self {
+    pub fn sign(&self, params: CertificateParams) -> Self {
         let key = KeyPair::generate().unwrap();
         let chain = params.signed_by(&key, &self.issuer).unwrap().pem() + &self.chain;
         Self {
@@ -52,7 +52,7 @@ impl Holder {
         }
     }
 
-    fn revoke(&self, serials: &[u64]) -> String {
+    pub fn revoke(&self, serials: &[u64]) -> String {
         let now = SystemTime::now();
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: (*serial).into(),

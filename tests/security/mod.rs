@@ -3,6 +3,10 @@
 mod apis;
 mod audit;
 mod certificates;
+mod controllers;
+mod dynamic;
+mod key_stores;
+mod least_privilege;
 mod logins;
 mod matrix;
 mod pages;
@@ -12,6 +16,8 @@ mod quotas;
 mod rights;
 mod rotation;
 mod sessions;
+mod settings;
+mod stored_values;
 mod tls;
 mod tokens;
 
@@ -19,10 +25,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use kafka_protocol::messages as m;
 use strandline_client::{Client, ClientError, ClientOptions, Cluster, Connection};
 use strandline_security::ClientSecurity;
 use strandline_security::authority::{Authority, Issued};
 use strandline_tests::{TestBroker, eventually, logged};
+use strandline_wire::{ApiKey, text};
 use tempfile::TempDir;
 
 const AUTHORIZER: (&str, &str) = (
@@ -163,6 +171,42 @@ async fn alter_configs(broker: &TestBroker, arguments: &str) {
         administer(broker, "kafka-configs", &arguments).await,
         "{arguments}"
     );
+}
+
+/// Sets dynamic keys of a broker, or deletes those without a value; `""` names all brokers.
+async fn change(
+    connection: &mut Connection,
+    broker: &str,
+    changes: &[(&str, Option<&str>)],
+) -> Result<(), String> {
+    use kafka_protocol::messages::incremental_alter_configs_request as alter;
+    let configs = changes.iter().map(|(key, value)| {
+        alter::AlterableConfig::default()
+            .with_name(text(*key))
+            .with_config_operation(value.is_none().into())
+            .with_value(value.map(text))
+    });
+    let resource = alter::AlterConfigsResource::default()
+        .with_resource_type(4)
+        .with_resource_name(text(broker))
+        .with_configs(configs.collect());
+    let request = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let call = connection.call(ApiKey::IncrementalAlterConfigs, 1, &request);
+    let response: m::IncrementalAlterConfigsResponse = call.await.unwrap();
+    let result = &response.responses[0];
+    match result.error_code {
+        0 => Ok(()),
+        _ => Err(result
+            .error_message
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned()),
+    }
+}
+
+/// A file that `fixtures/make` has made.
+fn fixture(name: &str) -> String {
+    format!("{}/security/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Whether the broker answers a request that needs a login.

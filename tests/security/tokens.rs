@@ -20,18 +20,18 @@ fn encoded(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// Somebody who signs tokens, and publishes a key in a file.
-struct Issuer {
+pub(super) struct Issuer {
     key: EcdsaKeyPair,
     id: &'static str,
 }
 
 impl Issuer {
-    fn new(id: &'static str) -> Self {
+    pub fn new(id: &'static str) -> Self {
         let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         Self { key, id }
     }
 
-    fn publish(&self, path: &std::path::Path) {
+    pub fn publish(&self, path: &std::path::Path) {
         let (x, y) = self.key.public_key().as_ref()[1..].split_at(32);
         let (x, y) = (encoded(x), encoded(y));
         let key = json!({"kty": "EC", "crv": "P-256", "x": x, "y": y, "kid": self.id});
@@ -41,8 +41,11 @@ impl Issuer {
     /// A token of alice that ends in so many seconds.
     fn token(&self, seconds: u64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        self.sign(&json!({"sub": "alice", "aud": "kafka", "exp": now.as_secs() + seconds}))
+    }
+
+    pub fn sign(&self, claims: &Value) -> String {
         let header = json!({"alg": "ES256", "kid": self.id});
-        let claims: Value = json!({"sub": "alice", "aud": "kafka", "exp": now.as_secs() + seconds});
         let signed = format!(
             "{}.{}",
             encoded(header.to_string()),
@@ -180,7 +183,7 @@ async fn open(
     Connection::open_secured(&broker.address(), &security(&properties)).await
 }
 
-async fn create(
+pub(super) async fn create(
     connection: &mut Connection,
     owner: Option<&'static str>,
 ) -> m::CreateDelegationTokenResponse {
@@ -207,7 +210,7 @@ async fn renew(
     renewed.await.unwrap()
 }
 
-async fn described(connection: &mut Connection) -> Vec<String> {
+pub(super) async fn described(connection: &mut Connection) -> Vec<String> {
     let request = m::DescribeDelegationTokenRequest::default().with_owners(None);
     let answer = connection.call(ApiKey::DescribeDelegationToken, 3, &request);
     let answer: m::DescribeDelegationTokenResponse = answer.await.unwrap();

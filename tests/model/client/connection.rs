@@ -5,17 +5,25 @@ use std::net::{SocketAddr, TcpStream};
 
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{
+    RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
+use rustls::{ClientConnection, StreamOwned};
 use strandline_wire::text;
 
-use super::{DEADLINE, Unavailable};
+use super::{DEADLINE, Unavailable, check};
+use crate::cluster::{Cluster, NodeId};
+use crate::security::User;
 use crate::violation::Rule;
 
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
+trait Stream: Read + Write + Send {}
+impl<T: Read + Write + Send> Stream for T {}
+
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     address: SocketAddr,
     correlation_id: i32,
 }
@@ -33,17 +41,35 @@ fn failure(address: SocketAddr, error: &io::Error) -> anyhow::Error {
 }
 
 impl Connection {
-    pub fn open(address: SocketAddr) -> Result<Self> {
+    /// `user` counts only in a secured cluster.
+    pub fn open(cluster: &Cluster, node: NodeId, user: User) -> Result<Self> {
+        let address = cluster.address(node);
         let stream = TcpStream::connect_timeout(&address, DEADLINE);
         let stream = stream.map_err(|error| failure(address, &error))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.set_write_timeout(Some(DEADLINE))?;
-        Ok(Self {
+        let over = |stream| Self {
             stream,
             address,
             correlation_id: 0,
-        })
+        };
+        let Some(security) = &cluster.security else {
+            return Ok(over(Box::new(stream)));
+        };
+        let tls = ClientConnection::new(security.client.clone(), address.ip().into())?;
+        let mut connection = over(Box::new(StreamOwned::new(tls, stream)));
+        connection.send(
+            1,
+            &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")),
+        )?;
+        check(connection.receive::<SaslHandshakeRequest>(1)?.error_code)?;
+        connection.send(
+            1,
+            &SaslAuthenticateRequest::default().with_auth_bytes(user.credentials().into()),
+        )?;
+        check(connection.receive::<SaslAuthenticateRequest>(1)?.error_code)?;
+        Ok(connection)
     }
 
     pub fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<()> {
@@ -59,7 +85,10 @@ impl Connection {
         request.encode(&mut frame, version)?;
         let length = frame.len() as i32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        let written = self.stream.write_all(&frame);
+        let written = self
+            .stream
+            .write_all(&frame)
+            .and_then(|()| self.stream.flush());
         written.map_err(|error| failure(self.address, &error))
     }
 

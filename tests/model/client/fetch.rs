@@ -15,6 +15,7 @@ use strandline_wire::batch::{
 use super::connection::Connection;
 use super::{Client, ID_HEADER, check, only, topic_name};
 use crate::model::{Content, Fetched, FetchedRecord, Isolation, Payload, RecordId, TopicId};
+use crate::security::User;
 use crate::violation::Rule;
 
 const FETCH_VERSION: i16 = 12;
@@ -55,7 +56,7 @@ impl Client<'_> {
     pub fn begin_fetch(&mut self, plan: FetchPlan) -> Result<PendingFetch> {
         self.retry(&format!("{plan:?}"), |client| {
             let (leader, leader_epoch) = client.leader(plan.topic)?;
-            let mut connection = Connection::open(client.run.cluster.address(leader))?;
+            let mut connection = Connection::open(&client.run.cluster, leader, User::Application)?;
             connection.send(FETCH_VERSION, &request(plan, leader_epoch))?;
             Ok(PendingFetch { plan, connection })
         })

@@ -7,6 +7,7 @@ mod connection;
 mod coordinators;
 mod fetch;
 mod produce;
+mod security;
 mod tier;
 
 use std::collections::HashMap;
@@ -26,6 +27,7 @@ pub use self::produce::{Batch, ID_HEADER};
 use crate::cluster::NodeId;
 use crate::model::TopicId;
 use crate::run::Run;
+use crate::security::User;
 use crate::violation::Rule;
 
 /// The time within which a cluster whose nodes all run must make progress.
@@ -106,7 +108,7 @@ pub struct PartitionState {
 
 pub struct Client<'a> {
     run: &'a Run,
-    connections: HashMap<NodeId, Connection>,
+    connections: HashMap<(NodeId, User), Connection>,
     coordinators: HashMap<(i8, String), NodeId>,
     /// The last attempt failed, so the leader may have changed.
     metadata_is_stale: bool,
@@ -200,13 +202,14 @@ impl<'a> Client<'a> {
     }
 
     fn call<R: Request>(&mut self, node: NodeId, version: i16, request: &R) -> Result<R::Response> {
-        let mut connection = match self.connections.remove(&node) {
+        let user = User::of_request(R::KEY);
+        let mut connection = match self.connections.remove(&(node, user)) {
             Some(connection) => connection,
-            None => Connection::open(self.run.cluster.address(node))?,
+            None => Connection::open(&self.run.cluster, node, user)?,
         };
         connection.send(version, request)?;
         let response = connection.receive::<R>(version)?;
-        self.connections.insert(node, connection);
+        self.connections.insert((node, user), connection);
         Ok(response)
     }
 }

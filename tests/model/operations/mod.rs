@@ -7,6 +7,7 @@ mod admin;
 mod faults;
 mod power;
 mod reads;
+mod security;
 mod store;
 mod tiering;
 mod transactions;
@@ -38,9 +39,10 @@ pub enum Role {
     Admin,
     Faults,
     Store,
+    Users,
 }
 
-use Role::{Admin, Faults, Producer, Reader, SlowReader, Store, Transactor};
+use Role::{Admin, Faults, Producer, Reader, SlowReader, Store, Transactor, Users};
 
 impl Role {
     /// The number of workers of each role. Topic settings, processes and the store have one each, so their changes have an order.
@@ -52,6 +54,7 @@ impl Role {
         (Admin, 1),
         (Faults, 1),
         (Store, 1),
+        (Users, 1),
     ];
 
     /// The longest pause before an operation.
@@ -59,7 +62,7 @@ impl Role {
         match self {
             Producer | Transactor | Reader => 25,
             SlowReader => 100,
-            Admin => 500,
+            Admin | Users => 500,
             Faults => 1_500,
             Store => 3_000,
         }
@@ -128,6 +131,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),
+    operation!(Users, 1, rotate_password, |options| options.secured),
 ];
 
 fn cuts_power(options: &Options) -> bool {

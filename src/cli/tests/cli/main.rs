@@ -6,5 +6,6 @@ mod dev;
 mod founder;
 mod guide;
 mod mistakes;
+mod secured;
 mod storage;
 mod surface;
