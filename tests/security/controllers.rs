@@ -265,11 +265,11 @@ async fn a_revoked_controller_loses_the_connections_of_both_directions() {
     for id in cluster.ids() {
         let own = root.sign(leaf(10 + id as u64));
         let key = own.issuer.key().serialize_pem();
-        // Node 3 does not learn of its revocation.
-        let crl = if id == 3 {
-            ""
-        } else {
+        // Node 2 gets the list dynamically, and node 3 does not learn of its revocation.
+        let crl = if id == 1 {
             crl.path().to_str().unwrap()
+        } else {
+            ""
         };
         let own = [
             ("ssl.keystore.key", &*key),
@@ -279,6 +279,15 @@ async fn a_revoked_controller_loses_the_connections_of_both_directions() {
         cluster.set_properties(id, &own);
     }
     cluster.resume_together(&[1, 2, 3]).await;
+    for (path, is_usable) in [(Some("/none.crl"), false), (crl.path().to_str(), true)] {
+        let changed = change(
+            &mut cluster.connection(2).await,
+            "2",
+            &[("strandline.ssl.crl.location", path)],
+        )
+        .await;
+        assert_eq!(changed.is_ok(), is_usable, "{changed:?}");
+    }
     std::fs::write(crl.path(), root.revoke(&[13])).unwrap();
     eventually("node 3 has no connection", || async {
         let missing = [1, 2, 3].map(|id| cluster.quorum(id).missing_voters().len());

@@ -7,7 +7,7 @@ use strandline_security::ClientSecurity;
 use strandline_security::references::has_reference;
 
 use super::dynamic::is_security_key;
-use super::{ListenerSecurity, inter_broker_security};
+use super::{ListenerSecurity, controllers, inter_broker_security};
 use crate::settings::{Settings, SettingsError, invalid, with_secrets};
 
 pub(crate) struct SecurityPlan {
@@ -25,6 +25,7 @@ impl SecurityPlan {
     /// Resolves references, validates, and reads every file. An error names the property at fault.
     pub fn build(settings: &Settings, config: &BrokerConfig) -> Result<Self, SettingsError> {
         let config = resolved(config)?;
+        controllers::check_dynamic(settings, &config)?;
         let settings = settings.with_listeners(&config)?;
         let secure =
             |name: &str, protocol| ListenerSecurity::new(name, protocol, &config).map(Arc::new);

@@ -50,11 +50,7 @@ impl ControllerGuard {
         first_records: &[MetadataRecord],
     ) -> Result<Self, SettingsError> {
         let config = listener_config(settings, None)?;
-        let listeners = settings.controller_listeners().map(|endpoint| {
-            ListenerSecurity::new(&endpoint.name, settings.protocol(&endpoint.name), &config)
-                .map(Arc::new)
-        });
-        let listeners = listeners.collect::<Result<_, _>>()?;
+        let listeners = secure_listeners(settings, &config)?;
         let client = Arc::new(ArcSwap::new(controller_client_security(settings, &config)?));
         let first_users = FirstUsers::new(client.clone(), first_records);
         Ok(Self {
@@ -87,8 +83,32 @@ impl ControllerGuard {
     }
 }
 
+/// Fails if the controller connections cannot use a dynamic revocation list.
+pub(super) fn check_dynamic(
+    settings: &Settings,
+    stored: &BrokerConfig,
+) -> Result<(), SettingsError> {
+    if stored.dynamic.contains_key(CRL) {
+        let config = listener_config(settings, Some(stored))?;
+        secure_listeners(settings, &config)?;
+        controller_client_security(settings, &config)?;
+    }
+    Ok(())
+}
+
+fn secure_listeners(
+    settings: &Settings,
+    config: &BrokerConfig,
+) -> Result<Vec<Arc<ListenerSecurity>>, SettingsError> {
+    let listeners = settings.controller_listeners().map(|endpoint| {
+        ListenerSecurity::new(&endpoint.name, settings.protocol(&endpoint.name), config)
+            .map(Arc::new)
+    });
+    listeners.collect()
+}
+
 /// The file with its secrets. An SSL controller listener always requires a certificate.
-pub(super) fn listener_config(
+fn listener_config(
     settings: &Settings,
     stored: Option<&BrokerConfig>,
 ) -> Result<BrokerConfig, SettingsError> {
