@@ -207,3 +207,42 @@ async fn a_key_store_is_replaced_by_a_link_or_by_a_setting_and_connections_stay(
     expect_shown(&third).await;
     assert!(is_answered(&mut old).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trusted_certificate_that_is_no_ca_admits_only_itself() {
+    use rcgen::KeyUsagePurpose::{DigitalSignature, KeyEncipherment};
+    let (root, other) = (Holder::root(), Holder::root());
+    let with = |mut params: CertificateParams, is_ca, usage| {
+        (params.is_ca, params.key_usages) = (is_ca, usage);
+        params
+    };
+    let ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let trusted = [
+        other.sign(leaf(3)),
+        other.sign(with(leaf(4), IsCa::ExplicitNoCa, vec![])),
+        other.sign(with(leaf(5), ca, vec![DigitalSignature])),
+    ];
+    let leaves = trusted
+        .iter()
+        .map(|holder| holder.chain.replace(&other.chain, ""));
+    let leaves: String = leaves.collect();
+    let own = root.sign(leaf(2));
+    let broker = TestBroker::start(&[
+        ("listeners", "SSL://127.0.0.1:0"),
+        ("ssl.client.auth", "required"),
+        ("ssl.truststore.certificates", &(leaves + &root.chain)),
+        ("ssl.keystore.key", &own.issuer.key().serialize_pem()),
+        ("ssl.keystore.certificate.chain", &own.chain),
+    ])
+    .await;
+    let admits =
+        async |holder: &Holder| is_admitted(&broker.address(), &holder.client(&root, "")).await;
+    for (index, holder) in trusted.iter().enumerate() {
+        assert!(admits(holder).await, "{index}");
+        assert!(!admits(&holder.sign(leaf(9))).await, "{index}");
+    }
+    for (usage, is_good) in [(DigitalSignature, true), (KeyEncipherment, false)] {
+        let holder = root.sign(with(leaf(6), IsCa::ExplicitNoCa, vec![usage]));
+        assert_eq!(admits(&holder).await, is_good);
+    }
+}

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
+use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
 use super::version1::as_version3;
 
@@ -34,6 +34,25 @@ impl Pinned {
             _ => Err(CertificateError::Expired.into()),
         }
     }
+}
+
+/// Whether a certificate of a trust store may issue others. The library takes every entry for a CA,
+/// so the owner of a trusted client certificate could issue one for any name. As in Java, version 1
+/// cannot say, and counts as a CA.
+pub(super) fn may_issue(certificate: &[u8]) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+        let signs = parsed.key_usage();
+        let signs = signs.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+        parsed.version() != X509Version::V3 || parsed.is_ca() && signs
+    })
+}
+
+/// The library does not read the key usage of an end entity.
+fn may_sign(certificate: &[u8]) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+        let usage = parsed.key_usage();
+        usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()))
+    })
 }
 
 /// How a client checks its server.
@@ -137,6 +156,10 @@ impl ClientCertVerifier for ClientCheck {
     ) -> Result<ClientCertVerified, Error> {
         let library = &self.library;
         let found = library.verify_client_cert(&as_version3(end_entity), intermediates, now);
+        let found = found.and_then(|verified| {
+            let verified = may_sign(end_entity).then_some(verified);
+            verified.ok_or(CertificateError::InvalidPurpose.into())
+        });
         found.or_else(|verdict| {
             self.pinned.or(verdict, end_entity, now)?;
             Ok(ClientCertVerified::assertion())

@@ -11,7 +11,7 @@ use rustls::server::VerifierBuilderError;
 use strandline_types::Secret;
 
 use super::TlsError;
-use super::pinned::Pinned;
+use super::pinned::{Pinned, may_issue};
 use super::stores::{self, Identity};
 use crate::files::read_limited;
 
@@ -167,6 +167,12 @@ impl TlsSource {
                 certificates.len()
             );
             return Err(TlsError::new(property, reason));
+        }
+        // Without its key an entry verifies no signature. Its name still tells clients what to send.
+        for (root, certificate) in roots.roots.iter_mut().zip(&certificates) {
+            if !may_issue(certificate) {
+                root.subject_public_key_info = Vec::new().into();
+            }
         }
         Ok(Some(Trusted {
             roots: Arc::new(roots),
