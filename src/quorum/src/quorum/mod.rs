@@ -6,14 +6,14 @@ mod submit;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex as StdMutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::ControllerContext;
 use strandline_types::BrokerId;
 use thiserror::Error;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use self::start::start;
@@ -44,13 +44,17 @@ pub enum QuorumError {
 /// listeners for clients delays no heartbeat.
 pub struct Quorum {
     node: Arc<Node>,
-    threads: StdMutex<Option<Runtime>>,
+    handle: Handle,
+    _threads: Threads,
 }
 
-impl Drop for Quorum {
+/// Ends its runtime without waiting, so that an async task may drop it, also in a cancelled start.
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
     fn drop(&mut self) {
-        if let Some(threads) = self.threads.lock().expect("no holder panics").take() {
-            threads.shutdown_background();
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
         }
     }
 }
@@ -82,17 +86,13 @@ impl Quorum {
             .build()
             .map_err(&io)?;
         let alone = options.voters.len() <= 1 && options.founds && !options.remembers;
-        let opening = threads.spawn(start(options, guard, further_listeners));
-        let node = match opening.await.expect("opening the quorum does not panic") {
-            Ok(node) => node,
-            Err(error) => {
-                threads.shutdown_background();
-                return Err(error);
-            }
-        };
+        let handle = threads.handle().clone();
+        let threads = Threads(Some(threads));
+        let opening = handle.spawn(start(options, guard, further_listeners));
         let quorum = Self {
-            node,
-            threads: StdMutex::new(Some(threads)),
+            node: opening.await.expect("opening the quorum does not panic")?,
+            handle,
+            _threads: threads,
         };
         if alone {
             quorum.wait_until_leading().await?;
@@ -154,10 +154,8 @@ impl Quorum {
     }
 
     /// The threads of the quorum, for work that must not wait behind clients.
-    pub fn threads(&self) -> tokio::runtime::Handle {
-        let threads = self.threads.lock().expect("no holder panics");
-        let threads = threads.as_ref().expect("taken only when dropped");
-        threads.handle().clone()
+    pub fn threads(&self) -> Handle {
+        self.handle.clone()
     }
 
     /// Whether this process is the active controller.
