@@ -135,7 +135,11 @@ async fn a_setting_without_a_row_is_reported() {
             .or(reason_without_dynamic_effect(key))
             .is_some()
         {
-            reported.push((key, def.default.as_deref().unwrap_or("1")));
+            let value = def
+                .default
+                .as_deref()
+                .filter(|_| !key.ends_with("store.type"));
+            reported.push((key, value.unwrap_or("1")));
         } else {
             assert!(
                 is_security || tested.iter().any(|(named, _)| *named == key),

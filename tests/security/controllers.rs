@@ -187,13 +187,27 @@ async fn a_quorum_with_scram_over_tls_forms_renews_its_sessions_and_survives_a_f
 /// The steps of "Securing the controllers" in docs/SECURITY.md, from a cluster that release 6b1f8dc allowed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plaintext_quorum_keeps_its_nodes_refuses_others_and_is_secured_by_rolling_restarts() {
+    secure_by_rolling_restarts("SSL").await;
+    secure_by_rolling_restarts("SASL_SSL").await;
+}
+
+async fn secure_by_rolling_restarts(protocol: &str) {
     let files = Certificates::new();
     let mut cluster = TestCluster::prepare(
         3,
         &[
             (
                 MAP,
-                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SSL",
+                &format!("PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:{protocol}"),
+            ),
+            ("sasl.mechanism.controller.protocol", "SCRAM-SHA-512"),
+            (
+                "listener.name.secure.sasl.enabled.mechanisms",
+                "SCRAM-SHA-512",
+            ),
+            (
+                "listener.name.secure.sasl.jaas.config",
+                &login("M", "node", "secret"),
             ),
             ("sasl.enabled.mechanisms", "PLAIN"),
             ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
@@ -202,7 +216,7 @@ async fn a_plaintext_quorum_keeps_its_nodes_refuses_others_and_is_secured_by_rol
             ("ssl.truststore.location", &files.trusted()),
             ANY_HOST,
             AUTHORIZER,
-            ("super.users", "User:admin;User:CN=broker"),
+            ("super.users", "User:admin;User:CN=broker;User:node"),
         ],
     );
     cluster.resume_together(&[1, 2, 3]).await;

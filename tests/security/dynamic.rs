@@ -180,6 +180,11 @@ async fn a_change_that_cannot_take_effect_is_rejected_and_not_stored() {
             r#"M required user_carol="hunter2";"#,
             "needs username",
         ),
+        (
+            JAAS,
+            &WITHOUT_BOB.replace("user_admin", "user_x"),
+            "would refuse",
+        ),
         ("sasl.jaas.config", USERS, "takes precedence"),
         (
             "listener.name.sasl.sasl.enabled.mechanisms",

@@ -169,6 +169,12 @@ fn a_setting_without_a_row_is_rejected_or_reported() {
             }
         } else if reason_without_effect(key).is_some() {
             let value = def.default.as_deref().unwrap_or("1");
+            let value = if key.ends_with("store.type") {
+                assert!(load(key, "PEM").unwrap().is_empty(), "{key}");
+                "BCFKS"
+            } else {
+                value
+            };
             for key in [key, &format!("listener.name.plaintext.{key}")] {
                 assert!(
                     load(key, value).unwrap()[0].contains("has no effect"),

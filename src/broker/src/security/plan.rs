@@ -5,6 +5,7 @@ use std::sync::Arc;
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::ClientSecurity;
 use strandline_security::references::has_reference;
+use strandline_security::sasl::Mechanism;
 
 use super::dynamic::is_security_key;
 use super::{ListenerSecurity, controllers, inter_broker_security};
@@ -70,6 +71,15 @@ impl SecurityPlan {
                 "{mechanism} must be in sasl.enabled.mechanisms of the inter-broker listener {name}"
             );
             return Some(invalid(key, reason));
+        }
+        if let Some(login) = self.inter_broker.password_login()
+            && mechanism.trim() == Mechanism::Plain.name()
+            && !listener.sasl().accepts_plain(&login.user, &login.password)
+        {
+            let reason = format!(
+                "the inter-broker listener {name} would refuse the brokers' own username and password: add them as user_NAME"
+            );
+            return Some(invalid("sasl.jaas.config", reason));
         }
         let (server, client) = (listener.tls()?, self.inter_broker.tls()?);
         (!client.trusts(&server)).then(|| {

@@ -28,6 +28,8 @@ pub(crate) struct SaslSettings {
     pub mechanisms: Vec<Mechanism>,
     /// Users of PLAIN, from the options `user_NAME="password"`.
     plain: BTreeMap<String, Secret>,
+    /// The options `username` and `password` of each SCRAM mechanism's login module.
+    own_logins: BTreeMap<Mechanism, (Secret, Secret)>,
     /// `connections.max.reauth.ms`: how long a login counts. Without an entry, as long as the connection.
     pub lifetimes: BTreeMap<Mechanism, Duration>,
     /// `connection.failed.authentication.delay.ms`: how long a client that was refused waits for the answer.
@@ -108,7 +110,16 @@ impl SaslSettings {
             Some((*mechanism, Duration::from_millis(ms)))
         });
         let lifetimes = lifetimes.collect();
+        let scram = mechanisms
+            .iter()
+            .filter(|m| matches!(m, Mechanism::Scram(_)));
+        let own_logins = scram.filter_map(|mechanism| {
+            let module = login_module(config, listener, *mechanism).ok()??;
+            let option = |name| module.option(name).cloned();
+            Some((*mechanism, (option("username")?, option("password")?)))
+        });
         Ok(Self {
+            own_logins: own_logins.collect(),
             mechanisms,
             plain,
             lifetimes,
@@ -122,6 +133,16 @@ impl SaslSettings {
 
     pub fn has_plain_user(&self, user: &str) -> bool {
         self.plain.contains_key(user)
+    }
+
+    pub fn accepts_plain(&self, user: &str, password: &Secret) -> bool {
+        self.plain.get(user) == Some(password)
+    }
+
+    /// The password of `user`, if nodes connect to this listener as that user.
+    pub fn own_password(&self, user: &str, mechanism: ScramMechanism) -> Option<&Secret> {
+        let (name, password) = self.own_logins.get(&Mechanism::Scram(mechanism))?;
+        (name.expose() == user).then_some(password)
     }
 }
 
@@ -141,6 +162,13 @@ impl TokenSettings {
                 "missing: unsigned tokens are not supported, and signed ones need the keys of their issuer";
             (KEYS, reason.to_owned())
         })?;
+        if let Some(option) = module.and_then(unsupported_check) {
+            let reason = format!(
+                "the option {option} is not supported, and ignoring it would admit more tokens; use sasl.oauthbearer.expected.issuer \
+                 and sasl.oauthbearer.expected.audience"
+            );
+            return Err(("oauthbearer.sasl.jaas.config", reason));
+        }
         let audiences = text("sasl.oauthbearer.expected.audience").unwrap_or_default();
         let audiences = audiences
             .split(',')
@@ -166,6 +194,21 @@ impl TokenSettings {
             ),
         })
     }
+}
+
+/// An option with which Strimzi's handler or Kafka's unsecured one rejects tokens.
+fn unsupported_check(module: &JaasConfig) -> Option<String> {
+    let prefixes = [
+        "oauth.valid.",
+        "oauth.check.",
+        "oauth.custom.claim.check",
+        "unsecuredValidatorRequiredScope",
+    ];
+    prefixes.into_iter().find_map(|prefix| {
+        let mut options = module.options_with(prefix);
+        let (rest, _) = options.find(|(_, value)| !matches!(value.expose(), "" | "false"))?;
+        Some(format!("{prefix}{rest}"))
+    })
 }
 
 /// Everybody who can log in at a listener.

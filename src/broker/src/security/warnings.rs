@@ -7,6 +7,7 @@ use strandline_security::tls::WeaknessKind;
 
 use super::has_authorizer;
 use super::listener::read;
+use super::plan::SecurityPlan;
 use crate::settings::{Settings, concerns, with_secrets};
 
 /// Keys that restrict only listeners with TLS or SASL.
@@ -43,7 +44,9 @@ pub fn security_warnings(settings: &Settings) -> Vec<SecurityWarning> {
         .collect();
     listeners.push(("HTTP", settings.http_protocol));
     let texts = open_controller_listeners(settings, &config, &listeners)
-        .chain(idle_keys(settings, &config, &listeners));
+        .chain(idle_keys(settings, &config, &listeners))
+        .chain(certificates_beside_sasl(&config, &listeners))
+        .chain(inter_broker_fault(settings));
     let mut found: Vec<_> = texts
         .map(|text| SecurityWarning {
             text,
@@ -74,6 +77,36 @@ fn open_controller_listeners(
         format!(
             "listener.security.protocol.map: INSECURE: the controller listener {name} is PLAINTEXT, so anybody who reaches it can \
              pose as a node and bypass the authorizer; see \"Securing the controllers\" in docs/SECURITY.md"
+        )
+    })
+}
+
+fn inter_broker_fault(settings: &Settings) -> Option<String> {
+    let plan = SecurityPlan::build(settings, &settings.file()).ok()?;
+    let fault = plan
+        .inter_broker_fault()
+        .filter(|_| settings.roles.broker)?;
+    Some(fault.to_string())
+}
+
+/// Kafka applies `ssl.client.auth` without a prefix only to SSL listeners.
+fn certificates_beside_sasl(
+    config: &BrokerConfig,
+    listeners: &[(&str, SecurityProtocol)],
+) -> impl Iterator<Item = String> {
+    const KEY: &str = "ssl.client.auth";
+    let is_required = config
+        .get(KEY)
+        .is_some_and(|value| value.eq_ignore_ascii_case("required"));
+    let affected = listeners.iter().filter(move |(name, protocol)| {
+        is_required
+            && *protocol == SecurityProtocol::SaslSsl
+            && config.of_listener_alone(name, KEY).is_none()
+    });
+    affected.map(|(name, _)| {
+        format!(
+            "{KEY}: unlike in Kafka, the SASL_SSL listener {name} requires a certificate too; set listener.name.{}.{KEY} to none or required",
+            name.to_lowercase()
         )
     })
 }

@@ -83,7 +83,20 @@ fn restriction(key: &str, value: &str) -> Option<&'static str> {
     // Without a listener, a prefix may address a plug-in, as in `confluent.metrics.reporter.`.
     let is_of_listener = key.starts_with("listener");
     let mut all = RESTRICTING.into_iter();
-    all.find(|known| nearest == Some(known) || is_of_listener && key.ends_with(known))
+    all.find(|known| {
+        nearest == Some(known)
+            || own.starts_with(known)
+            || known
+                .rsplit_once('.')
+                .is_some_and(|(start, _)| start == own)
+            || is_of_listener && key.ends_with(known)
+    })
+}
+
+/// Kafka needs the type of a store that is not JKS. Here each of these is read without it.
+fn is_known_store_type(key: &str, value: &str) -> bool {
+    matches!(key, "ssl.keystore.type" | "ssl.truststore.type")
+        && ["JKS", "PKCS12", "PEM"].contains(&&*value.to_uppercase())
 }
 
 pub(crate) struct KeyReview<'a> {
@@ -129,6 +142,9 @@ impl<'a> KeyReview<'a> {
         // A reference may stand for a secret that is longer than any other value.
         if let Some(def) = def.filter(|def| !def.is_sensitive()) {
             def.validate(value).map_err(|reason| invalid(key, reason))?;
+        }
+        if is_known_store_type(own.unwrap_or(key), value) {
+            return Ok(None);
         }
         let reason = match (def, own) {
             (Some(_), Some(own)) => self.of_listener_key(key, own, value)?,
@@ -177,6 +193,11 @@ impl<'a> KeyReview<'a> {
                 format!("{own} belongs to a listener, not to a mechanism"),
                 restricts,
             )
+        } else if has_mechanism
+            && own.starts_with("sasl.oauthbearer.")
+            && key != format!("listener.name.{listener}.oauthbearer.{own}")
+        {
+            (format!("{own} belongs to OAUTHBEARER"), restricts)
         } else if let Some(reason) = reason_without_effect(own) {
             (reason.to_owned(), false)
         } else if let Some((_, protocol)) = protocol {

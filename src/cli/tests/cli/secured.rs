@@ -280,6 +280,8 @@ fn named_providers_work_in_every_property() {
 fn check_finds_whatever_would_be_refused_or_left_open() {
     let tls = "listeners=SSL://$A\nssl.truststore.location=$FIXTURES/ca.pem\nssl.keystore.location=$FIXTURES";
     let sasl = "listeners=SASL_PLAINTEXT://$A\nsasl.enabled.mechanisms=";
+    let tokens = format!("{sasl}OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:///keys\n");
+    let plain = "sasl.mechanism.inter.broker.protocol=PLAIN\nsasl.jaas.config=M required username=a password=a user_a=";
     let remedy = "openssl req -x509";
     for (properties, parts) in [
         (format!("{tls}/rsa1024.pem"), ["1024 bits", remedy]),
@@ -296,6 +298,24 @@ fn check_finds_whatever_would_be_refused_or_left_open() {
         (
             format!("{tls}/broker.pem\nssl.clientauth=required"),
             ["did you mean ssl.client.auth", "open to more"],
+        ),
+        (
+            "authorizer.class=A".to_owned(),
+            ["did you mean authorizer.class.name", "open to more"],
+        ),
+        (
+            "ssl.client.authentication=required".to_owned(),
+            ["did you mean ssl.client.auth", "open to more"],
+        ),
+        (
+            format!("{tokens}sasl.jaas.config=M required oauth.valid.issuer.uri=\"i\";"),
+            ["oauth.valid.issuer.uri", "more tokens"],
+        ),
+        (
+            format!(
+                "{tokens}listener.name.sasl_plaintext.plain.sasl.oauthbearer.expected.issuer=i"
+            ),
+            ["belongs to OAUTHBEARER", "open to more"],
         ),
         (
             format!("{sasl}GSSAPI"),
@@ -330,6 +350,14 @@ fn check_finds_whatever_would_be_refused_or_left_open() {
         (
             format!("{tls}/broker.pem\nssl.enabled.protocols=TLSv1.2,TLSv1.1,TLSv1"),
             "left out: TLSv1.1, TLSv1",
+        ),
+        (format!("{sasl}PLAIN\n{plain}b;"), "would refuse"),
+        (
+            format!(
+                "{}/broker.pem\nssl.client.auth=required\nsasl.enabled.mechanisms=PLAIN\n{plain}a;",
+                tls.replace("=SSL", "=SASL_SSL")
+            ),
+            "unlike in Kafka",
         ),
         ("ssl.client.auth=required".to_owned(), "no listener has TLS"),
         (

@@ -1,16 +1,15 @@
 //! The users of a controller listener. SCRAM credentials are in the metadata, which a controller
-//! has only after the quorum has formed, so two more sources count.
+//! has only after the quorum has formed, so two more sources count: the formatted users, and the
+//! user of the listener's own login module.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use strandline_metadata::{ClusterImage, MetadataRecord};
 use strandline_quorum::CurrentImage;
+use strandline_security::Secret;
 use strandline_security::sasl::scram::{credential, salted_password};
 use strandline_security::sasl::{Credentials, DelegatedLogin};
 use strandline_security::token::{Bearer, TokenError};
-use strandline_security::{ClientSecurity, Secret};
 use strandline_types::scram::{ScramCredential, ScramMechanism};
 
 use crate::security::Users;
@@ -19,21 +18,18 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 
 /// The SCRAM users that need no metadata.
 pub(super) struct FirstUsers {
-    /// A controller accepts the user and password with which it connects to the others.
-    client: Arc<ArcSwap<ClientSecurity>>,
     /// The users of `kafka-storage format --add-scram`, until the first broker has registered.
     pub formatted: ClusterImage,
     salt: [u8; 24],
 }
 
 impl FirstUsers {
-    pub fn new(client: Arc<ArcSwap<ClientSecurity>>, first_records: &[MetadataRecord]) -> Self {
+    pub fn new(first_records: &[MetadataRecord]) -> Self {
         let mut formatted = ClusterImage::default();
         first_records
             .iter()
             .for_each(|record| formatted.apply(record.clone()));
         Self {
-            client,
             formatted,
             salt: rand::random(),
         }
@@ -54,13 +50,6 @@ impl FirstUsers {
         };
         image.security.scram_credential(user, mechanism).cloned()
     }
-
-    /// The password of `user`, if this node connects as that user.
-    pub fn own_password(&self, user: &str) -> Option<Secret> {
-        let client = self.client.load();
-        let login = client.password_login().filter(|login| login.user == user)?;
-        Some(login.password.clone())
-    }
 }
 
 pub(super) struct ControllerUsers<'a> {
@@ -77,7 +66,8 @@ impl Credentials for ControllerUsers<'_> {
 
     fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         self.first.stored(self.image, user, mechanism).or_else(|| {
-            let (password, salt) = (self.first.own_password(user)?, self.first.salt);
+            let password = self.listener.settings.own_password(user, mechanism)?;
+            let salt = self.first.salt;
             let salted = salted_password(mechanism, password.expose(), &salt, ITERATIONS);
             Some(credential(
                 mechanism,

@@ -52,7 +52,7 @@ impl ControllerGuard {
         let config = listener_config(settings, None)?;
         let listeners = secure_listeners(settings, &config)?;
         let client = Arc::new(ArcSwap::new(controller_client_security(settings, &config)?));
-        let first_users = FirstUsers::new(client.clone(), first_records);
+        let first_users = FirstUsers::new(first_records);
         Ok(Self {
             listeners,
             client,

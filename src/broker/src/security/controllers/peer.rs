@@ -76,7 +76,7 @@ impl AcceptedNode {
             Some(Mechanism::Scram(hash)) => {
                 image.is_none()
                     || first.stored(image, user, hash).is_some()
-                    || first.own_password(user).is_some()
+                    || self.listener.sasl().own_password(user, hash).is_some()
             }
             Some(Mechanism::Bearer) | None => true,
         };
