@@ -74,7 +74,7 @@ async fn a_broker_of_the_cluster_with_another_prefix_is_refused() {
     let refused = Server::start(broker.settings()).await;
     let refused = refused.err().expect("another store").to_string();
     assert!(
-        refused.contains("the cluster's cold tier is store"),
+        refused.contains("the cluster's remote store is"),
         "{refused}"
     );
     broker.set_property("strandline.remote.store.url", &before);

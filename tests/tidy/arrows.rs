@@ -11,14 +11,24 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("replication", &["types"]),
     ("coordinator", &["types", "wire"]),
     ("metadata", &["types"]),
-    ("log", &["types", "wire"]),
+    ("platform", &[]),
+    ("log", &["types", "wire", "platform"]),
     ("tiering", &["types", "metadata"]),
     ("security", &["types"]),
     ("quorum", &["types", "metadata", "security"]),
     ("client", &["types", "wire", "security"]),
     (
         "tools",
-        &["types", "wire", "client", "log", "metadata", "security"],
+        &[
+            "types",
+            "wire",
+            "client",
+            "log",
+            "metadata",
+            "security",
+            "coordinator",
+            "tiering",
+        ],
     ),
     (
         "broker",
@@ -33,12 +43,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "security",
             "tiering",
             "client",
+            "platform",
         ],
     ),
     (
         "cli",
         &[
             "types", "wire", "broker", "client", "metadata", "security", "tiering", "tools",
+            "platform",
         ],
     ),
 ];

@@ -1,5 +1,5 @@
 //! No sentence of a comment or a document begins with "what", "who", "it", "that" or "those": the reader would have to
-//! guess the noun. `docs/STATUS.md` and the decisions in `docs/adr` are history and stay as they were written.
+//! guess the noun.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -53,7 +53,6 @@ fn texts() -> BTreeMap<String, String> {
     read(&root.join("tests"), "rs", &root, &mut found);
     assert!(found.len() > 200, "the files were not found");
     read(&root.join("docs"), "md", &root, &mut found);
-    found.retain(|path, _| path != "docs/STATUS.md" && !path.starts_with("docs/adr/"));
     found
 }
 

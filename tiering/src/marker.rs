@@ -40,7 +40,7 @@ pub enum MarkerError {
         key: String,
         source: object_store::Error,
     },
-    #[error("{key} is no marker of a cold tier: {reason}")]
+    #[error("{key} is not a valid store marker: {reason}")]
     Damaged { key: String, reason: String },
 }
 

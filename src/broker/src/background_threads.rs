@@ -23,8 +23,8 @@ impl BackgroundThreads {
             .max_blocking_threads(blocking.max(1))
             .enable_all()
             .on_thread_start(|| {
-                // Linux applies this to the calling thread. Without it the work is merely less polite.
-                if let Err(error) = rustix::process::setpriority_process(None, NICE) {
+                // Without it the work is merely less polite.
+                if let Err(error) = strandline_platform::set_thread_nice(NICE) {
                     tracing::debug!(%error, "the priority of a thread could not be lowered");
                 }
             })

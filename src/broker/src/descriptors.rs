@@ -13,7 +13,8 @@ pub fn raise() {
     if limits.current == limits.maximum {
         return;
     }
-    limits.current = limits.maximum;
+    // macOS reports no hard limit, and refuses more than its OPEN_MAX.
+    limits.current = limits.maximum.or(limits.current.max(Some(10_240)));
     if let Err(error) = setrlimit(Resource::Nofile, limits) {
         tracing::warn!(%error, "the limit of open files (RLIMIT_NOFILE) could not be raised");
     }

@@ -42,7 +42,7 @@ pub(crate) fn page(home: &Home) -> String {
         ("/metrics", "metrics for Prometheus"),
     ];
     if home.has_cold_tier {
-        pages.push(("/tier/status", "the cold tier of each partition"));
+        pages.push(("/tier/status", "the remote segments of each partition"));
         pages.push((
             "/tier/orphans",
             "objects in the bucket that nothing refers to",

@@ -13,7 +13,8 @@ use tracing_subscriber::{EnvFilter, fmt, reload};
 
 // openraft logs every attempt to reach a member that is down as an error; the quorum logs the events that matter.
 // The object store's client logs each attempt; its callers log the calls that fail in the end.
-const DEFAULT_LEVELS: &str = "info,openraft=off,object_store=warn";
+pub const DEFAULT_LEVELS: &str = "info,openraft=off,object_store=warn";
+pub const QUIET_LEVELS: &str = "warn,openraft=off";
 
 /// Parts of this program that a level can be given to.
 const PARTS: &[&str] = &[
@@ -26,14 +27,14 @@ const PARTS: &[&str] = &[
     "tokio",
 ];
 
-pub fn start(json: bool) {
+pub fn start(json: bool, default: &str) {
     let wanted = std::env::var("STRANDLINE_LOG").unwrap_or_default();
     let levels = match mistake(&wanted) {
         None if !wanted.is_empty() => wanted,
-        None => DEFAULT_LEVELS.to_owned(),
+        None => default.to_owned(),
         Some(mistake) => {
-            eprintln!("strandline: {mistake}; {DEFAULT_LEVELS} is used");
-            DEFAULT_LEVELS.to_owned()
+            eprintln!("strandline: {mistake}; {default} is used");
+            default.to_owned()
         }
     };
     let (filter, handle) = reload::Layer::new(EnvFilter::new(&levels));

@@ -6,6 +6,7 @@ mod logging;
 mod service_manager;
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,8 +16,11 @@ use commands::dev::Protection;
 use http_get::Pages;
 use strandline_tools::migrate_groups::{self, MigrateGroups};
 
-/// A Kafka-compatible broker with a cold tier in S3-compatible storage.
+/// A Kafka-compatible broker with built-in tiered storage.
 #[derive(Parser)]
+#[command(
+    after_help = "Kafka's tools are commands too: strandline kafka-topics --help. `strandline tools list` names them."
+)]
 #[command(name = "strandline", version = concat!(env!("CARGO_PKG_VERSION"), env!("STRANDLINE_OF_COMMIT")), about)]
 struct Arguments {
     /// Log as JSON, one object a line.
@@ -28,7 +32,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// One broker with nothing to configure; the cold tier is a local directory.
+    /// One broker with nothing to configure; the remote store is a local directory.
     Dev {
         /// Address for Kafka clients.
         #[arg(long, default_value = "127.0.0.1:9092")]
@@ -39,7 +43,8 @@ enum Command {
         /// Where everything is kept.
         #[arg(long, default_value = ".strandline")]
         data: PathBuf,
-        /// The cold tier: s3://bucket/prefix, file:///dir or memory://. Default: a directory in the data.
+        /// The remote store: s3://bucket/prefix, file:///dir or memory://. Default: a directory below --data. S3 takes its endpoint
+        /// and credentials from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
         #[arg(long)]
         remote: Option<String>,
         /// TLS, a user with a password, and access control: all of it made for this start.
@@ -50,7 +55,7 @@ enum Command {
     Server {
         /// The properties file.
         config: PathBuf,
-        /// A property that beats file and environment.
+        /// A property that overrides the file and the environment.
         #[arg(long = "override", value_name = "KEY=VALUE")]
         overrides: Vec<String>,
     },
@@ -58,14 +63,14 @@ enum Command {
     Check {
         /// The properties file.
         config: PathBuf,
-        /// Exit with an error if a property has no effect.
+        /// Exit with an error if there is a warning.
         #[arg(long)]
         strict: bool,
-        /// A property that beats file and environment.
+        /// A property that overrides the file and the environment.
         #[arg(long = "override", value_name = "KEY=VALUE")]
         overrides: Vec<String>,
     },
-    /// Prints the certificate of a cluster's own authority (strandline.authority.secret), or makes one for a client.
+    /// Prints the certificate of a cluster's own CA (strandline.authority.secret), or makes one for a client.
     Authority {
         /// The properties file of any process.
         config: PathBuf,
@@ -84,7 +89,7 @@ enum Command {
         #[arg(long, default_value_t = 64 << 20)]
         bytes: u64,
     },
-    /// The cold tier.
+    /// Tiered storage: status, orphans, speed of the store.
     Tier {
         #[command(subcommand)]
         command: TierCommand,
@@ -135,7 +140,7 @@ enum UpgradeCommand {
 
 #[derive(Subcommand)]
 enum MigrateCommand {
-    /// Looks up, record by record, where each group of a mirrored cluster stands, and commits that here.
+    /// Looks up, record by record, the committed offsets of a mirrored cluster, and commits them in the target cluster.
     Groups(MigrateGroups),
 }
 
@@ -180,11 +185,11 @@ enum TierCommand {
         #[command(flatten)]
         pages: Pages,
     },
-    /// Measures how fast the bucket of a properties file answers: parallel ranged GETs of the segments that are in it.
+    /// Measures how fast the bucket of a properties file responds: parallel ranged GETs of the segments that are in it.
     Measure {
         /// The properties file.
         config: PathBuf,
-        /// A property that beats file and environment.
+        /// A property that overrides the file and the environment.
         #[arg(long = "override", value_name = "KEY=VALUE")]
         overrides: Vec<String>,
         /// GETs at the same time.
@@ -200,17 +205,16 @@ enum TierCommand {
 const THREADS_TO_END: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
+    end_quietly_without_reader();
     if let Some((tool, arguments)) = kafka_tool(std::env::args_os().collect()) {
         return run_tool(tool, arguments);
     }
     let arguments = Arguments::parse();
-    logging::start(arguments.log_json);
-    if !matches!(
-        arguments.command,
-        Command::Dev { .. } | Command::Server { .. }
-    ) {
-        end_quietly_without_reader();
-    }
+    let levels = match arguments.command {
+        Command::Dev { .. } => logging::QUIET_LEVELS,
+        _ => logging::DEFAULT_LEVELS,
+    };
+    logging::start(arguments.log_json, levels);
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .expect("no other provider was installed before");
@@ -249,7 +253,6 @@ fn kafka_tool(mut words: Vec<OsString>) -> Option<(&'static str, Vec<OsString>)>
 }
 
 fn run_tool(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
-    end_quietly_without_reader();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -272,8 +275,12 @@ fn end_quietly_without_reader() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let told = panic.payload_as_str().unwrap_or_default();
-        if told.starts_with("failed printing to stdout") {
-            std::process::exit(KILLED_BY_SIGPIPE);
+        if told.starts_with("failed printing to std") {
+            if told.contains("Broken pipe") {
+                std::process::exit(KILLED_BY_SIGPIPE);
+            }
+            let _ = writeln!(std::io::stderr(), "strandline: {told}");
+            std::process::exit(1);
         }
         report(panic);
     }));

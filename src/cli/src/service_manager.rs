@@ -1,6 +1,5 @@
 //! Notifies systemd of the process's state (`Type=notify`, sd_notify(3)).
 
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// `READY=1` or `STOPPING=1`. Without a service manager nothing happens; a failed notification is logged.
@@ -9,7 +8,7 @@ pub fn tell(state: &str) {
         return;
     };
     let sent = match address.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name),
+        Some(name) => strandline_platform::abstract_socket(name),
         None => SocketAddr::from_pathname(&address),
     }
     .and_then(|to| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &to));

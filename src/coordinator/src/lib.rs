@@ -32,7 +32,9 @@ pub use config::GroupConfig;
 pub use coordinator::GroupCoordinator;
 pub use memory::GroupMemory;
 pub use outcome::{Outcome, PendingAppend, Token};
-pub use record::{CoordinatorRecord, OffsetAndMetadata, RecordDecodeError};
+pub use record::{
+    CoordinatorRecord, GroupRecord, MemberRecord, OffsetAndMetadata, RecordDecodeError,
+};
 pub use reply::{
     CommitPartition, DescribedGroup, DescribedMember, JoinRequest, JoinedMember, LeaveMember,
     ListedGroup, MemberIdentity, Reply, SyncRequest,

@@ -35,7 +35,7 @@ impl FileSystem {
 
     /// Makes everything durable that was written to the file system.
     pub fn sync(&self) -> Result<(), LogError> {
-        let sync = |handle: &File| Ok(rustix::fs::syncfs(handle)?);
+        let sync = |handle: &File| strandline_platform::sync_tree(handle, &self.directory);
         let synced = match &self.watching {
             Some(handle) => sync(handle),
             None => File::open(&self.directory).and_then(|handle| sync(&handle)),

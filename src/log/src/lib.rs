@@ -73,7 +73,7 @@ pub use producer_state::{
 };
 pub use read::LogSlice;
 pub use relocation::Relocation;
-pub use segment::{SealedSegment, Segment, is_cached};
+pub use segment::{SealedSegment, Segment, SegmentFileKind, is_cached};
 pub use stale_checkpoints::remove_stale_checkpoints;
 pub use time_search::FoundTimestamp;
 pub use transaction_index::{

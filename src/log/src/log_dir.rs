@@ -204,7 +204,7 @@ impl LogDir {
 
     /// Makes everything that was created in this directory durable.
     pub fn sync(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(File::open(&self.path)?)?)
+        strandline_platform::sync_tree(&File::open(&self.path)?, &self.path)
     }
 
     /// Makes the names of partition directories that were created, renamed or removed durable.

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use rustix::fs::{Advice, Mode, OFlags, fadvise, syncfs};
+use strandline_platform::{open_direct, sync_tree};
 use tracing::warn;
 
 /// Direct reads are aligned to this, in the file and in memory.
@@ -21,15 +21,14 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// Flushes all that an earlier process left in the file system of `directory`.
 pub(crate) fn flush_leftovers(directory: &Path) -> io::Result<()> {
     let handle = File::open(directory)?;
-    past_earlier_error(directory, || Ok(syncfs(&handle)?))
+    past_earlier_error(directory, || sync_tree(&handle, directory))
 }
 
 /// Makes the bytes that `file` shows from `position` on durable. Compares them with a direct read, and writes only those
 /// that differ: with a large `flush.messages` these may be many segments.
 pub(crate) fn make_durable(file: &File, path: &Path, position: u64) -> io::Result<()> {
     past_earlier_error(path, || file.sync_data())?;
-    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
-    let direct = rustix::fs::open(path, flags, Mode::empty()).map(File::from);
+    let direct = open_direct(path);
     let (modified, mut is_written) = (file.metadata()?.modified()?, false);
     for chunk in whole_pages(file, position..u64::MAX)? {
         let cached = read(file, &chunk)?;
@@ -62,7 +61,7 @@ pub(crate) fn redirty(file: &File, bytes: Range<u64>) -> io::Result<u64> {
 
 /// Drops the clean pages of `file`.
 pub(crate) fn evict(file: &File) -> io::Result<()> {
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+    strandline_platform::evict(file, 0, None)
 }
 
 /// The whole pages that hold `bytes`, as far as the file goes, in chunks.
@@ -95,7 +94,7 @@ fn is_on_disk(direct: &File, position: u64, cached: &[u8]) -> bool {
 fn write_again(file: &File, position: u64, bytes: &[u8]) -> io::Result<()> {
     // New pages make the file system look their blocks up again: those of a failed write may still count as unwritten.
     let length = NonZeroU64::new((bytes.len() as u64).next_multiple_of(PAGE_BYTES));
-    fadvise(file, position, length, Advice::DontNeed)?;
+    strandline_platform::evict(file, position, length)?;
     file.write_all_at(bytes, position)
 }
 

@@ -72,12 +72,7 @@ const PROBE_BYTES: usize = 128 << 10;
 
 /// Whether bytes of a file are in the page cache, looked at in steps of [`PROBE_BYTES`].
 pub fn is_cached(file: impl AsFd, position: u64, length: u64) -> bool {
-    let is_there = |at| {
-        let mut byte = [0];
-        let mut buffers = [io::IoSliceMut::new(&mut byte)];
-        let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        rustix::io::preadv2(&file, &mut buffers, at, flags) == Ok(1)
-    };
+    let is_there = |at| matches!(strandline_platform::read_cached(&file, &mut [0], at), Ok(1));
     let end = position.saturating_add(length);
     (position..end).step_by(PROBE_BYTES).all(is_there)
         && (length == 0 || is_there(end.saturating_sub(1)))
@@ -88,6 +83,27 @@ pub(crate) const TRANSACTION_INDEX: &str = "txnindex";
 /// The extensions of a segment's files.
 pub(crate) const EXTENSIONS: [&str; 5] =
     ["log", "index", TIME_INDEX, TRANSACTION_INDEX, "snapshot"];
+
+/// A file of a segment, for tools.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SegmentFileKind {
+    Log,
+    OffsetIndex,
+    TimeIndex,
+    TransactionIndex,
+}
+
+impl SegmentFileKind {
+    pub fn of(file_name: &str) -> Option<Self> {
+        match file_name.rsplit_once('.')?.1 {
+            "log" => Some(Self::Log),
+            "index" => Some(Self::OffsetIndex),
+            TIME_INDEX => Some(Self::TimeIndex),
+            TRANSACTION_INDEX => Some(Self::TransactionIndex),
+            _ => None,
+        }
+    }
+}
 
 /// `00000000000000000042.<extension>` in `directory`.
 pub(crate) fn file_name(directory: &Path, base_offset: Offset, extension: &str) -> PathBuf {
@@ -273,14 +289,7 @@ impl Segment {
     /// Like [`Segment::read_at`], but fails with `WouldBlock` where the bytes are not in the page cache.
     /// Returns how many bytes were read, which may be fewer than asked for.
     pub fn read_at_cached(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let mut buffers = [io::IoSliceMut::new(buffer)];
-        rustix::io::preadv2(
-            self.file()?,
-            &mut buffers,
-            position,
-            rustix::io::ReadWriteFlags::NOWAIT,
-        )
-        .map_err(Into::into)
+        strandline_platform::read_cached(self.file()?, buffer, position)
     }
 
     /// The batch header at `position`; `None` at or past `limit`.

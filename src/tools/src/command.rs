@@ -15,6 +15,7 @@ use strandline_security::ClientSecurity;
 use strandline_security::jaas::{JAAS_LOCATION, location_in_java_options};
 
 use crate::properties::Properties;
+use crate::text_input::read_text;
 
 /// Replaces `--bootstrap-server` where the option is not given.
 const BOOTSTRAP_VARIABLE: &str = "STRANDLINE_BOOTSTRAP_SERVER";
@@ -195,8 +196,13 @@ pub fn partition_name(topic: &str, partition: i32) -> String {
 
 /// A JSON file of a kind.
 pub fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
-    let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let text = read_text(path)?;
     serde_json::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))
+}
+
+/// The version of a JSON file that names none.
+pub(crate) fn first_version() -> i32 {
+    1
 }
 
 /// Fails, in these words, unless exactly one of the choices was made.

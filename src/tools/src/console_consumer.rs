@@ -12,6 +12,7 @@ use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use crate::command::{
     Connect, Failure, Outcome, POLL, included_topics, interrupted, options, parse, told,
 };
+use crate::internal_records::{InternalRecord, RecordKind};
 use crate::properties::Properties;
 use crate::time::log_stamp;
 
@@ -32,7 +33,7 @@ pub(crate) struct Options {
     /// A number, earliest or latest.
     #[arg(long)]
     offset: Option<String>,
-    /// Begin with the oldest record where the group has no position.
+    /// Begin with the oldest record where the group has no committed offset.
     #[arg(long)]
     from_beginning: bool,
     /// End after so many records.
@@ -111,7 +112,7 @@ impl Formatter {
             headers: properties.is_true("print.headers"),
             epoch: properties.is_true("print.epoch"),
             delivery: properties.is_true("print.delivery"),
-            value: properties.get("print.value").is_none_or(|v| v == "true"),
+            value: properties.get("print.value").is_none() || properties.is_true("print.value"),
             key_separator: bytes("key.separator", "\t"),
             line_separator: bytes("line.separator", "\n"),
             headers_separator: bytes("headers.separator", ","),
@@ -270,12 +271,12 @@ fn check_usage(given: &Options) -> Result<(), Failure> {
     if given.from_beginning && given.offset.is_some() {
         return usage("Options from-beginning and offset cannot be specified together.");
     }
-    if given
-        .formatter
-        .as_deref()
-        .is_some_and(|f| !f.ends_with("DefaultMessageFormatter"))
-    {
-        return usage("--formatter: only the default one is built in");
+    if given.formatter.as_deref().is_some_and(|f| {
+        !f.ends_with("DefaultMessageFormatter") && RecordKind::of_formatter(f).is_none()
+    }) {
+        return usage(
+            "--formatter: the built-in ones are DefaultMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter and TransactionLogMessageFormatter",
+        );
     }
     Ok(())
 }
@@ -322,7 +323,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let bootstrap = connect.address()?;
     let properties = settings(&given)?;
     let mut printing = match &given.formatter_config {
-        Some(path) => Properties::load(path)?,
+        Some(path) => Properties::load_verbatim(path)?,
         None => Properties::default(),
     };
     if !given.property.is_empty() {
@@ -363,9 +364,13 @@ async fn consume(mut consumer: Consumer, given: &Options, formatter: &Formatter)
     let mut result = Ok(());
     let mut heard = Instant::now();
     let mut out = Vec::new();
+    let kind = given
+        .formatter
+        .as_deref()
+        .and_then(RecordKind::of_formatter);
     let interrupted = interrupted();
     tokio::pin!(interrupted);
-    'reading: while given.max_messages.is_none_or(|max| count < max) {
+    'reading: while result.is_ok() && given.max_messages.is_none_or(|max| count < max) {
         let polled = tokio::select! {
             () = &mut interrupted => break,
             polled = consumer.poll(POLL) => polled,
@@ -396,12 +401,26 @@ async fn consume(mut consumer: Consumer, given: &Options, formatter: &Formatter)
         heard = Instant::now();
         out.clear();
         for one in &records {
-            if given.max_messages.is_some_and(|max| count >= max) {
+            if result.is_err() || given.max_messages.is_some_and(|max| count >= max) {
                 // A record that is not printed is not consumed.
                 consumer.consumed_until(&one.topic, one.partition, one.record.offset);
                 continue;
             }
-            formatter.write(one, &mut out);
+            match kind.map(|kind| InternalRecord::formatted(kind, &one.record)) {
+                None => formatter.write(one, &mut out),
+                Some(Ok(line)) => {
+                    out.extend(line.into_iter().flat_map(|line| (line + "\n").into_bytes()));
+                }
+                Some(Err(reason)) => {
+                    let (topic, partition, offset) = (&one.topic, one.partition, one.record.offset);
+                    eprintln!("{topic}-{partition}, offset {offset}: {reason}");
+                    if !given.skip_message_on_error {
+                        consumer.consumed_until(topic, partition, offset);
+                        result = Err(Failure::default());
+                        continue;
+                    }
+                }
+            }
             count += 1;
         }
         let mut stdout = std::io::stdout().lock();

@@ -1,7 +1,7 @@
 //! `kafka-console-producer`
 
 use std::ffi::OsString;
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::command::{Failure, Outcome, interrupted, options, parse, told};
 use crate::properties::Properties;
+use crate::text_input::Lines;
 use crate::time::{log_stamp, now_ms};
 
 #[derive(clap::Parser)]
@@ -39,7 +40,7 @@ pub(crate) struct Options {
     /// Pause before another attempt, in milliseconds.
     #[arg(long)]
     retry_backoff_ms: Option<u64>,
-    /// How long records wait for company in a batch, in milliseconds.
+    /// How long a batch waits for more records (linger.ms), in milliseconds.
     #[arg(long)]
     timeout: Option<u64>,
     /// When a record counts as written: 0, 1 or all.
@@ -285,7 +286,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let bootstrap = connect.address()?;
     let properties = settings(&given)?;
     let mut reading = match &given.reader_config {
-        Some(path) => Properties::load(path)?,
+        Some(path) => Properties::load_verbatim(path)?,
         None => Properties::default(),
     };
     if !given.property.is_empty() {
@@ -318,9 +319,9 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             next = lines.recv() => next,
         };
         let Some(line) = next else { break };
-        let line = line.map_err(|e| Failure::stderr(format!("standard input: {e}")))?;
         number += 1;
-        let record = match reader.parse(&line, number) {
+        let line = line.map_err(|e| format!("standard input, line {number}: {e}"));
+        let record = match line.and_then(|line| reader.parse(&line, number)) {
             Ok(record) => record,
             Err(reason) => {
                 producer.flush().await;
@@ -354,7 +355,7 @@ fn stdin_lines() -> mpsc::Receiver<std::io::Result<String>> {
     const AHEAD: usize = 1024;
     let (sender, lines) = mpsc::channel(AHEAD);
     std::thread::spawn(move || {
-        for line in std::io::stdin().lock().lines() {
+        for line in Lines::new(std::io::stdin().lock()) {
             if sender.blocking_send(line).is_err() {
                 return;
             }

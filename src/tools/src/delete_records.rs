@@ -25,13 +25,9 @@ pub(crate) struct Options {
 
 #[derive(Deserialize)]
 struct Plan {
-    #[serde(default = "first")]
+    #[serde(default = "crate::command::first_version")]
     version: i32,
     partitions: Vec<PlannedPartition>,
-}
-
-fn first() -> i32 {
-    1
 }
 
 #[derive(Deserialize)]

@@ -16,13 +16,16 @@ mod consumer_groups;
 mod consumer_perf;
 mod delegation_tokens;
 mod delete_records;
+mod dump_log;
 mod features;
 mod get_offsets;
 mod group_options;
+mod internal_records;
 mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
 pub mod migrate_groups;
+mod offsets_file;
 mod producer_perf;
 mod properties;
 mod purpose;
@@ -33,6 +36,7 @@ mod reset_offsets;
 mod scram;
 mod storage;
 mod table;
+mod text_input;
 mod time;
 mod topics;
 mod transactions;
@@ -44,7 +48,7 @@ use std::process::ExitCode;
 pub use command::{Failure, Outcome, client_options};
 
 /// Every tool, by the name that Kafka's script has without its `.sh`.
-pub const TOOLS: [&str; 21] = [
+pub const TOOLS: [&str; 22] = [
     "kafka-acls",
     "kafka-broker-api-versions",
     "kafka-cluster",
@@ -55,6 +59,7 @@ pub const TOOLS: [&str; 21] = [
     "kafka-consumer-perf-test",
     "kafka-delegation-tokens",
     "kafka-delete-records",
+    "kafka-dump-log",
     "kafka-features",
     "kafka-get-offsets",
     "kafka-leader-election",
@@ -89,6 +94,7 @@ pub fn command_of(tool: &'static str) -> clap::Command {
         "kafka-consumer-perf-test" => described::<consumer_perf::Options>(tool),
         "kafka-delegation-tokens" => described::<delegation_tokens::Options>(tool),
         "kafka-delete-records" => described::<delete_records::Options>(tool),
+        "kafka-dump-log" => described::<dump_log::Options>(tool),
         "kafka-features" => described::<features::Options>(tool),
         "kafka-get-offsets" => described::<get_offsets::Options>(tool),
         "kafka-leader-election" => described::<leader_election::Options>(tool),
@@ -116,6 +122,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
         "kafka-consumer-perf-test" => consumer_perf::run(tool, arguments).await,
         "kafka-delegation-tokens" => delegation_tokens::run(tool, arguments).await,
         "kafka-delete-records" => delete_records::run(tool, arguments).await,
+        "kafka-dump-log" => dump_log::run(tool, arguments).await,
         "kafka-features" => features::run(tool, arguments).await,
         "kafka-get-offsets" => get_offsets::run(tool, arguments).await,
         "kafka-leader-election" => leader_election::run(tool, arguments).await,

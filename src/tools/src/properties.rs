@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use strandline_security::references::Providers;
-use strandline_types::parse_properties;
+use strandline_types::{parse_properties, property_warning};
 
 use crate::command::Failure;
 
@@ -13,14 +13,24 @@ use crate::command::Failure;
 pub struct Properties(BTreeMap<String, String>);
 
 impl Properties {
+    /// Settings of a client or a node: values are trimmed, and doubtful ones are reported.
     pub fn load(path: &Path) -> Result<Self, Failure> {
+        let mut properties = Self::load_verbatim(path)?;
+        for (key, value) in &mut properties.0 {
+            if let Some(warning) = property_warning(key, value) {
+                eprintln!("WARN {}: {warning}", path.display());
+            }
+            *value = value.trim().to_owned();
+        }
+        Ok(properties)
+    }
+
+    /// Settings of a reader or a formatter, in which white space is a value.
+    pub fn load_verbatim(path: &Path) -> Result<Self, Failure> {
         let failed = |e: String| Failure::stderr(format!("{}: {e}", path.display()));
         let bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
         let pairs = parse_properties(&bytes).map_err(|e| failed(e.to_string()))?;
-        let trimmed = pairs
-            .into_iter()
-            .map(|(key, value)| (key, value.trim().to_owned()));
-        Ok(Self(trimmed.collect()))
+        Ok(Self(pairs.into_iter().collect()))
     }
 
     /// With the values of references such as `${file:/run/secrets/password}`.
@@ -43,7 +53,7 @@ impl Properties {
         self.resolved_where(places_node).map_err(Failure::stderr)
     }
 
-    fn resolved_where(&self, wanted: impl Fn(&str) -> bool) -> Result<Self, String> {
+    pub fn resolved_where(&self, wanted: impl Fn(&str) -> bool) -> Result<Self, String> {
         let providers = Providers::from_properties(&|key| self.0.get(key).cloned())?;
         let mut resolved = self.clone();
         for (key, value) in resolved.0.iter_mut().filter(|(key, _)| wanted(key)) {

@@ -3,22 +3,21 @@
 /// The purpose of a tool of [`TOOLS`](super::TOOLS).
 pub(crate) fn purpose(tool: &str) -> &'static str {
     match tool {
-        "kafka-acls" => "Shows and changes who may do what with topics, groups and the cluster.",
+        "kafka-acls" => "Lists, adds and removes ACLs.",
         "kafka-broker-api-versions" => "Shows the versions of every API that each broker knows.",
-        "kafka-cluster" => {
-            "Shows the cluster's id and its endpoints, and forgets brokers that are gone."
-        }
+        "kafka-cluster" => "Shows the cluster's id and its endpoints, and unregisters brokers.",
         "kafka-configs" => {
             "Shows and changes settings of topics, brokers, loggers, groups and quotas of clients."
         }
         "kafka-console-consumer" => "Prints the records of a topic.",
         "kafka-console-producer" => "Writes each line of standard input to a topic as a record.",
         "kafka-consumer-groups" => {
-            "Lists, describes and deletes consumer groups, and sets their positions."
+            "Lists, describes and deletes consumer groups, and resets their offsets."
         }
         "kafka-consumer-perf-test" => "Measures how fast the records of a topic are read.",
-        "kafka-delegation-tokens" => "Makes, renews, ends and shows delegation tokens.",
+        "kafka-delegation-tokens" => "Creates, renews, expires and describes delegation tokens.",
         "kafka-delete-records" => "Deletes the records of partitions below given offsets.",
+        "kafka-dump-log" => "Prints the batches, records and indexes of local and remote segments.",
         "kafka-features" => "Shows and changes the levels of the cluster's features.",
         "kafka-get-offsets" => {
             "Prints the offsets of partitions: the end, the start, or at a time."

@@ -12,11 +12,9 @@ use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use crate::command::{Failure, Outcome, told};
 use crate::consumer_groups::{group_names, named_partitions, state_with_members};
 use crate::group_options::Options;
+use crate::offsets_file::{self, Plan};
 use crate::table;
 use crate::time::{now_ms, parse_date_time, parse_duration};
-
-/// New offsets by group.
-type Plan = BTreeMap<String, BTreeMap<Key, i64>>;
 
 /// Where to.
 enum Target {
@@ -55,19 +53,9 @@ fn target(options: &Options) -> Result<Target, Failure> {
         targets.push(Target::Time(now_ms() - back.as_millis() as i64));
     }
     if let Some(path) = &options.from_file {
-        let csv = std::fs::read_to_string(path)
-            .map_err(|e| usage(&format!("{}: {e}", path.display())))?;
-        let plan = parse_file(
-            &csv,
-            options.group.first().filter(|_| options.group.len() == 1),
-        );
-        let plan = plan.map_err(|line| {
-            usage(&format!(
-                "{}: not topic,partition,offset, nor group,topic,partition,offset: {line}",
-                path.display()
-            ))
-        })?;
-        targets.push(Target::File(plan));
+        let group = options.group.first().filter(|_| options.group.len() == 1);
+        let plan = offsets_file::read(path, group.map(String::as_str));
+        targets.push(Target::File(plan.map_err(Failure::stderr)?));
     }
     let target = targets.pop().filter(|_| targets.is_empty());
     target.ok_or_else(|| {
@@ -75,44 +63,6 @@ fn target(options: &Options) -> Result<Target, Failure> {
             "Option \"reset-offsets\" needs exactly one of --to-offset, --shift-by, --to-datetime, --by-duration, --to-earliest, --to-latest, --to-current, --from-file",
         )
     })
-}
-
-/// The lines of an export; `Err` is the first that is none.
-fn parse_file(csv: &str, group: Option<&String>) -> Result<Plan, String> {
-    let mut plan = Plan::new();
-    let mut reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .from_reader(csv.as_bytes());
-    for record in reader.records() {
-        let record = record.map_err(|error| error.to_string())?;
-        let line = record.iter().collect::<Vec<_>>().join(",");
-        if line.trim().is_empty() {
-            continue;
-        }
-        // White space may be a part of a group's name, which is the first of four fields.
-        let is_group = |index: usize| index == 0 && record.len() == 4;
-        let fields = record.iter().enumerate();
-        let fields = fields.map(|(index, f)| {
-            if is_group(index) {
-                f
-            } else {
-                f.trim().trim_matches('"')
-            }
-        });
-        let fields: Vec<&str> = fields.collect();
-        let (group, topic, partition, offset) = match (fields.as_slice(), group) {
-            ([topic, partition, offset], Some(group)) => (group.as_str(), topic, partition, offset),
-            ([group, topic, partition, offset], _) => (*group, topic, partition, offset),
-            _ => return Err(line),
-        };
-        let (Ok(partition), Ok(offset)) = (partition.parse(), offset.parse()) else {
-            return Err(line);
-        };
-        let of_group = plan.entry(group.to_owned()).or_default();
-        of_group.insert((Arc::from(*topic), partition), offset);
-    }
-    Ok(plan)
 }
 
 pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
@@ -136,6 +86,18 @@ pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
         );
     }
     let groups = group_names(cluster, options).await?;
+    if let Target::File(rows) = &target {
+        for other in rows.keys().filter(|group| !groups.contains(group)) {
+            eprintln!(
+                "WARN The rows of the group '{other}' are ignored, because --group does not name it."
+            );
+        }
+        if !groups.iter().any(|group| rows.contains_key(group)) {
+            return Err(Failure::stderr(
+                "The file has no offsets of the given groups.",
+            ));
+        }
+    }
     let mut plan = Plan::new();
     for group in &groups {
         match plan_group(cluster, options, group, &target).await {
@@ -330,21 +292,5 @@ fn print(plan: &Plan) {
             ];
             println!("{}", table::line(&row, &widths));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_export_is_read_back() {
-        let group = "g".to_owned();
-        let plan = parse_file("orders,0,2\norders,1,4\n\n", Some(&group)).unwrap();
-        assert_eq!(plan["g"][&(Arc::from("orders"), 1)], 4);
-        let plan = parse_file("g1,orders,0,2\ng2,orders,0,3\n", None).unwrap();
-        assert_eq!(plan["g2"][&(Arc::from("orders"), 0)], 3);
-        assert!(parse_file("orders,0", Some(&group)).is_err());
-        assert!(parse_file("orders,x,1", Some(&group)).is_err());
     }
 }

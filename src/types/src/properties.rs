@@ -43,7 +43,42 @@ pub fn parse_properties(bytes: &[u8]) -> Result<Vec<(String, String)>, Propertie
     Ok(pairs)
 }
 
+/// The warning about a value that Java's syntax reads otherwise than its author probably meant.
+/// The text never shows the value, which may be a secret.
+pub fn property_warning(key: &str, value: &str) -> Option<String> {
+    let value = value.trim();
+    let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
+    let latin: Option<Vec<u8>> = value.chars().map(|c| u8::try_from(c).ok()).collect();
+    let reason = if is_quoted('"') || is_quoted('\'') {
+        "the quotes are a part of the value; a properties file has no quoting"
+    } else if (value.contains(" #") || value.contains("\t#")) && !key.ends_with("jaas.config") {
+        "the text from # on is a part of the value; a comment needs a line of its own"
+    } else if !value.is_ascii() && latin.is_some_and(|bytes| str::from_utf8(&bytes).is_ok()) {
+        "the value looks like UTF-8, but the file is read as ISO-8859-1; write \\uXXXX escapes"
+    } else {
+        return None;
+    };
+    Some(format!("{key}: {reason}"))
+}
+
+/// Whether a file begins with a byte order mark of UTF-16, or with ASCII characters in it.
+pub fn is_utf16(bytes: &[u8]) -> bool {
+    matches!(
+        bytes,
+        [0xff, 0xfe, ..]
+            | [0xfe, 0xff, ..]
+            | [1..=0xff, 0, 1..=0xff, 0, ..]
+            | [0, 1..=0xff, 0, 1..=0xff, ..]
+    )
+}
+
 fn decode(bytes: &[u8]) -> Result<String, String> {
+    if is_utf16(bytes) {
+        return Err(
+            "the file is in UTF-16; save it as ISO-8859-1, or as UTF-8 with a byte order mark"
+                .into(),
+        );
+    }
     match bytes.strip_prefix(b"\xef\xbb\xbf") {
         None => Ok(bytes.iter().map(|byte| char::from(*byte)).collect()),
         Some(marked) => match std::str::from_utf8(marked) {
@@ -60,7 +95,7 @@ fn is_blank(character: char) -> bool {
 fn check_text(line: &str) -> Result<(), String> {
     match line.chars().find(|c| c.is_ascii_control() && !is_blank(*c)) {
         Some(c) => Err(format!(
-            "this file is no text: it has a byte {:#04x}",
+            "not a text file: it has the byte {:#04x}",
             c as u32
         )),
         None => Ok(()),

@@ -17,7 +17,7 @@ pub enum Conflict {
     #[error("it belongs to cluster {found}, not to {known}")]
     OtherCluster { found: String, known: String },
     #[error(
-        "it is store {found}, and the cluster's cold tier is store {known}: another broker is configured with another place"
+        "it is store {found}, and the cluster's remote store is {known}: another broker is configured with another place"
     )]
     OtherStore { found: Uuid, known: Uuid },
     #[error(
@@ -37,7 +37,7 @@ pub enum Conflict {
     )]
     UnknownSegments,
     #[error(
-        "it has no marker, and the cluster's cold tier is store {known}: another broker is configured with another place"
+        "it has no marker, and the cluster's remote store is {known}: another broker is configured with another place"
     )]
     NoMarker { known: Uuid },
 }

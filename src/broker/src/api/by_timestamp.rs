@@ -106,7 +106,7 @@ async fn segments_of(
     let segments = tier.segments_of(entry).await;
     segments.map_err(|error| {
         if let Some(unsaid) = tier.read_failed(entry.partition) {
-            tracing::warn!(page = %entry.id, %error, unsaid, "a look-up by time failed in the cold tier");
+            tracing::warn!(page = %entry.id, %error, unsaid, "a look-up by time failed in remote storage");
         }
         remote_error(&error)
     })
@@ -219,7 +219,7 @@ impl<'a> ColdSegment<'a> {
         let batch = self.tier.find_timestamp(self.segment, at, from).await;
         batch.map_err(|error| {
             if let Some(unsaid) = self.tier.read_failed(self.segment.partition) {
-                tracing::warn!(segment = %self.segment.id, %error, unsaid, "a look-up by time failed in the cold tier");
+                tracing::warn!(segment = %self.segment.id, %error, unsaid, "a look-up by time failed in remote storage");
             }
             remote_error(&error)
         })

@@ -124,7 +124,13 @@ async fn watch_brokers(
             Verdict::Unfence => Command::UnfenceBroker { id, epoch },
             Verdict::Leave => continue,
         };
-        tracing::info!(broker = %id, ?command, ?signs, "fencing or unfencing a broker");
+        if broker.fenced {
+            tracing::info!(broker = %id, "unfencing a broker");
+        } else {
+            let silent_ms = signs.map(|signs| signs.silence.as_millis() as u64);
+            tracing::info!(broker = %id, silent_ms, "fencing a broker");
+        }
+        tracing::debug!(broker = %id, ?signs, "the state of the failure detector");
         let decided = quorum.decide_in_office(term, command).await;
         // The decision took its time, in which others may have spoken.
         presences = quorum.presences();

@@ -100,10 +100,9 @@ async fn write_all(
 }
 
 fn send(socket: impl AsFd, range: &FileRange, most: usize) -> io::Result<usize> {
-    let mut position = range.position;
-    match rustix::fs::sendfile(socket, &range.file, Some(&mut position), most) {
+    match strandline_platform::send_file(socket, &range.file, range.position, most) {
         Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-        sent => Ok(sent?),
+        sent => sent,
     }
 }
 

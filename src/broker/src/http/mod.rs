@@ -255,7 +255,7 @@ async fn delete_orphans(State(pages): State<Arc<Pages>>, RawQuery(query): RawQue
 async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
     let broker = pages.broker.get();
     let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
-        let reason = "this broker has no cold tier (remote.log.storage.system.enable)";
+        let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
         return (StatusCode::NOT_FOUND, Json(json!({"reason": reason}))).into_response();
     };
     let (status, reason) = match look_for_orphans(broker, tier, request).await {

@@ -44,7 +44,7 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
     page.family(
         "strandline_remote_copy_lag_bytes",
         "gauge",
-        "Sealed bytes that are not in the cold tier yet.",
+        "Sealed bytes that are not in remote storage yet.",
     );
     for (topic, sums) in &topics {
         page.sample(
@@ -56,7 +56,7 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
     page.family(
         "strandline_remote_copy_lag_seconds",
         "gauge",
-        "Age of the oldest sealed segment that is not in the cold tier yet.",
+        "Age of the oldest sealed segment that is not in remote storage yet.",
     );
     for (topic, sums) in &topics {
         page.sample(
@@ -68,7 +68,7 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
     page.family(
         "strandline_remote_log_size_bytes",
         "gauge",
-        "Readable bytes in the cold tier, of the partitions that this broker leads.",
+        "Readable bytes in remote storage, of the partitions that this broker leads.",
     );
     for (topic, sums) in &topics {
         page.sample(

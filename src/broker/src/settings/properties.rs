@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::Path;
 
 use strandline_metadata::config::{BrokerConfig, broker_or_listener_def, contradictions};
-use strandline_types::parse_properties;
+use strandline_types::{parse_properties, property_warning};
 
 use super::environment::Environment;
 use super::review::KeyReview;
@@ -65,9 +65,17 @@ impl Properties {
             properties.set(key, value, PropertySource::Environment);
         }
         properties.warnings = environment.warnings();
+        for (key, (value, source)) in &properties.values {
+            if *source == PropertySource::File {
+                properties.warnings.extend(property_warning(key, value));
+            }
+        }
         properties.refuse_long_secrets()?;
         let resolved = properties.resolved()?;
         properties.warnings.extend(resolved.review()?);
+        properties
+            .warnings
+            .extend(resolved.unreplicated_internal_topics());
         resolved.check_together()?;
         Ok(properties)
     }
@@ -112,6 +120,35 @@ impl Properties {
             .iter()
             .map(|(key, (value, _))| review.of(key, value));
         found.filter_map(Result::transpose).collect()
+    }
+
+    /// A file that was written for one node keeps its replication factors when it becomes a cluster's.
+    fn unreplicated_internal_topics(&self) -> Vec<String> {
+        let config = self.to_config();
+        let text = |key: &str| config.get(key).unwrap_or_default();
+        let quorum = [
+            "controller.quorum.voters",
+            "controller.quorum.bootstrap.servers",
+        ];
+        let is_cluster = quorum
+            .iter()
+            .any(|key| text(key).trim_end_matches(',').contains(','));
+        if !is_cluster || text("process.roles") == "controller" {
+            return Vec::new();
+        }
+        let topics = [
+            ("offsets.topic.replication.factor", "committed offsets"),
+            (
+                "transaction.state.log.replication.factor",
+                "transaction states",
+            ),
+        ];
+        let single = topics
+            .into_iter()
+            .filter(|(key, _)| config.number(key) == 1);
+        single
+            .map(|(key, content)| format!("{key}: 1 in a cluster of several nodes: the loss of one broker loses {content}; use 3"))
+            .collect()
     }
 
     pub(super) fn to_config(&self) -> BrokerConfig {

@@ -20,7 +20,7 @@ const HANDED_ON: &[(&str, &str)] = &[
     ("producer.", A_CLIENTS),
     ("consumer.", A_CLIENTS),
 ];
-const BUILT_IN: &str = "the cold tier is built in (strandline.remote.store.url)";
+const BUILT_IN: &str = "tiered storage is built in (strandline.remote.store.url)";
 const A_CLIENTS: &str = "a client's property";
 
 /// Keys whose absence admits more clients.

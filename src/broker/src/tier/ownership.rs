@@ -126,7 +126,7 @@ pub(super) async fn check(
             Effect::WriteMarker(_) | Effect::WriteGeneration(_) if writes >= MAX_WRITES => break,
             Effect::WriteMarker(marker) => {
                 write_marker(store, &marker).await?;
-                tracing::info!(place, store_id = %marker.store_id, "the prefix is marked as this cluster's cold tier");
+                tracing::info!(place, store_id = %marker.store_id, "the prefix is marked as this cluster's remote store");
                 tokio::time::sleep(SETTLE).await;
                 Event::Written
             }

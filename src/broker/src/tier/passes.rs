@@ -258,7 +258,7 @@ impl TierManager {
         let (tp, step) = key;
         if let Some(unsaid) = unsaid {
             let step = step.name();
-            tracing::warn!(partition = %tp, step, %error, delay_ms, unsaid, "a step of a partition's cold tier failed; the step is tried again");
+            tracing::warn!(partition = %tp, step, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");
         }
         self.tier
             .status

@@ -58,7 +58,7 @@ async fn take_over(context: &Arc<BrokerContext>, partition: &Arc<Partition>) {
         match step(context, partition).await {
             Ok(()) => {}
             Err(error) => {
-                tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its log and its cold tier are not one log");
+                tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
                 tokio::time::sleep(wait).await;
                 wait = wait.saturating_mul(2).min(most);
             }
@@ -126,7 +126,7 @@ async fn step(context: &Arc<BrokerContext>, partition: &Arc<Partition>) -> Resul
                 TierAction::Truncate(cut),
             )
             .await?;
-            tracing::warn!(partition = %name, from, resumes_at, "the cold tier held another history than the leader's log; its segments end where the two diverge");
+            tracing::warn!(partition = %name, from, resumes_at, "the remote segments diverge from the leader's log and are truncated at the divergence");
         }
         Takeover::Restart {
             offset,
@@ -134,8 +134,9 @@ async fn step(context: &Arc<BrokerContext>, partition: &Arc<Partition>) -> Resul
         } => {
             let (lineage, producers) = if offset > log_start_offset {
                 let tier = context.tier.as_ref();
-                let tier =
-                    tier.ok_or("this broker has no cold tier (remote.log.storage.system.enable)")?;
+                let tier = tier.ok_or(
+                    "tiered storage is disabled on this broker (remote.log.storage.system.enable)",
+                )?;
                 state_at(tier, &log, offset).await?
             } else {
                 RemoteState::default()
@@ -150,7 +151,7 @@ async fn step(context: &Arc<BrokerContext>, partition: &Arc<Partition>) -> Resul
             let manager = context.partitions.clone();
             let written = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
             written.map_err(|e| e.to_string())?;
-            tracing::warn!(partition = %name, ended, end_offset = offset, "the log ended below its cold tier and continues behind it");
+            tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
         }
     }
     Ok(())

@@ -26,7 +26,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         return Err(error.text.clone());
     }
     match &settings.remote {
-        None => println!("cold tier: off (remote.log.storage.system.enable)"),
+        None => println!("tiered storage: off (remote.log.storage.system.enable)"),
         Some(remote) => {
             if settings.file().number("strandline.remote.cache.bytes") > 0 {
                 DiskCache::check(&settings.cache_dir).map_err(|e| e.to_string())?;
@@ -39,7 +39,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
             for (_, store) in store.all() {
                 store.prepare().await.map_err(|e| e.to_string())?;
                 println!(
-                    "cold tier: {} answers put, get, ranged get, list and delete",
+                    "tiered storage: {} answers put, get, ranged get, list and delete",
                     store.place()
                 );
                 check_owner(store, &settings).await?;
@@ -54,18 +54,15 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
     {
         println!("warning: {warning}");
     }
-    let counts = [
-        (properties.warnings.len(), "properties have no effect"),
-        (security.len(), "security warnings remain"),
-    ];
-    let found = counts.iter().filter(|(count, _)| *count > 0);
-    let found: Vec<String> = found
-        .map(|(count, kind)| format!("{count} {kind}"))
-        .collect();
-    match found.join(" and ") {
-        found if found.is_empty() => println!("ok"),
-        found if strict => return Err(format!("{found} (--strict)")),
-        found => println!("ok, but {found}"),
+    let found = match properties.warnings.len() + security.len() {
+        0 => None,
+        1 => Some("1 warning".to_owned()),
+        count => Some(format!("{count} warnings")),
+    };
+    match found {
+        None => println!("ok"),
+        Some(found) if strict => return Err(format!("{found} (--strict)")),
+        Some(found) => println!("ok, but {found}"),
     }
     Ok(())
 }
@@ -74,7 +71,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
 async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), String> {
     let marker = read_marker(store).await.map_err(|e| e.to_string())?;
     let Some(marker) = marker else {
-        println!("cold tier: no cluster has marked the prefix as its own yet");
+        println!("tiered storage: no cluster has marked the prefix as its own yet");
         return Ok(());
     };
     match cluster_of(settings) {
@@ -85,7 +82,7 @@ async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), Str
         )),
         _ => {
             println!(
-                "cold tier: the prefix belongs to cluster {} (store {})",
+                "tiered storage: the prefix belongs to cluster {} (store {})",
                 marker.cluster_id, marker.store_id
             );
             Ok(())
@@ -122,7 +119,8 @@ fn print_values(properties: &Properties, settings: &Settings) {
 /// A directory that can be written, or could be made.
 fn check_directory(directory: &Path) -> Result<(), String> {
     let failed = |e: std::io::Error| format!("log.dirs: {}: {e}", directory.display());
-    let existing = directory
+    let absolute = std::path::absolute(directory).map_err(failed)?;
+    let existing = absolute
         .ancestors()
         .find(|d| d.exists())
         .unwrap_or(Path::new("/"));

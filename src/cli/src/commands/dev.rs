@@ -1,5 +1,6 @@
 //! `strandline dev`: a broker for one developer, with short intervals so that the cold tier is seen at work.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -98,11 +99,28 @@ pub async fn run(
     let config = secured
         .as_ref()
         .map(|secured| secured.client_config.as_path());
-    println!(
-        "{}",
-        welcome(&binary, address, &http, &data, &remote, config)
+    let welcome = welcome(
+        shortest_name(&binary),
+        address,
+        &http,
+        &data,
+        &remote,
+        config,
     );
+    // The broker runs on when nobody reads its output.
+    let _ = writeln!(std::io::stdout(), "{welcome}");
     super::serve(broker).await
+}
+
+/// The bare name if the PATH leads to this binary.
+fn shortest_name(binary: &Path) -> &Path {
+    let name = Path::new("strandline");
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut candidates = std::env::split_paths(&path).map(|directory| directory.join(name));
+    match candidates.find_map(|candidate| candidate.canonicalize().ok()) {
+        Some(found) if found == binary => name,
+        _ => binary,
+    }
 }
 
 /// The next steps. The lines can be pasted into a shell in any directory.
@@ -120,7 +138,7 @@ fn welcome(
     });
     format!(
         "strandline is ready: Kafka clients on {address}, {http}/, data in {}\n\
-         The cold tier is {remote}; new topics use it.\n\n\
+         New topics use tiered storage in {remote}.\n\n\
          Try, in another terminal:\n\
          \x20 {binary} kafka-topics --bootstrap-server {address}{config} --create --topic first\n\
          \x20 {binary} kafka-console-producer --bootstrap-server {address}{config} --topic first\n\

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use strandline_broker::Server;
 use strandline_broker::settings::{Properties, Settings};
 
@@ -41,18 +41,19 @@ pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
     // At the end of the start, where they are seen.
     super::tell_oddities(&properties);
     let broker = started.map_err(|e| e.to_string())?;
-    tracing::info!(node_id, listeners = ?broker.addresses(), http = ?broker.http_address(), "started");
+    let http = broker
+        .http_address()
+        .map_or("none".to_owned(), |address| address.to_string());
+    tracing::info!(node_id, listeners = ?broker.addresses(), %http, "started");
     super::serve(broker).await
 }
 
 /// The memory of a server holds keys and passwords. The limit alone would stop neither a `core_pattern` with a pipe nor a debugger.
 fn forbid_core_dumps() -> std::io::Result<()> {
-    // Before Linux 6.4, the first call reads /proc/self/auxv, which only root may open afterwards.
-    let _ = rustix::param::page_size();
     let nothing = Rlimit {
         current: Some(0),
         maximum: Some(0),
     };
     setrlimit(Resource::Core, nothing)?;
-    Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+    strandline_platform::forbid_memory_access()
 }

@@ -24,7 +24,7 @@ pub async fn run(
     let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
     let remote = settings
         .remote
-        .ok_or("no cold tier is configured (remote.log.storage.system.enable)")?;
+        .ok_or("tiered storage is disabled (remote.log.storage.system.enable)")?;
     let values = BrokerConfig {
         file: properties.to_map(),
         ..BrokerConfig::default()

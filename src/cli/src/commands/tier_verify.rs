@@ -26,7 +26,7 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
     }
     match all.iter().map(|partition| partition.faults).sum() {
         0_u64 => Ok(()),
-        faults => Err(format!("{faults} faults in the cold tier")),
+        faults => Err(format!("{faults} faults in remote storage")),
     }
 }
 

@@ -11,7 +11,7 @@ use strandline_wire::compression::Compression;
 use strandline_wire::special_timestamp::EARLIEST;
 
 /// Killed when the test ends, however it does.
-struct Dev {
+pub struct Dev {
     child: Child,
     /// Stays open: a process that cannot print ends.
     told: BufReader<ChildStdout>,
@@ -25,7 +25,7 @@ impl Drop for Dev {
 }
 
 /// Starts it on ports that are free; returns the address for clients.
-fn start(data: &std::path::Path) -> (Dev, String) {
+pub fn start(data: &std::path::Path) -> (Dev, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_strandline"))
         .args([
             "dev",

@@ -3,8 +3,10 @@
 mod check;
 mod clouds;
 mod dev;
+mod dump_log;
 mod founder;
 mod guide;
+mod inputs;
 mod mistakes;
 mod secured;
 mod storage;

@@ -172,7 +172,7 @@ fn a_property_without_effect_is_a_warning_at_the_end_and_strict_fails_on_it() {
         "log.cleaner.io.buffer.size: has no effect: the log cleaner reads",
         "log.retention.huors: unknown property, ignored; did you mean log.retention.hours?",
         "listener.name.plaintext.num.io.threads: has no effect: only settings of TLS and SASL",
-        "3 properties have no effect",
+        "ok, but 3 warnings",
     ] {
         assert!(
             last.iter().any(|line| line.contains(part)),
@@ -180,10 +180,7 @@ fn a_property_without_effect_is_a_warning_at_the_end_and_strict_fails_on_it() {
         );
     }
     let told = refused(&["check", "--strict", &file]);
-    assert!(
-        told.contains("3 properties have no effect (--strict)"),
-        "{told}"
-    );
+    assert!(told.contains("3 warnings (--strict)"), "{told}");
     let well = properties(directory.path(), "");
     let output = strandline(&["check", "--strict", &well]).output().unwrap();
     assert!(output.status.success());

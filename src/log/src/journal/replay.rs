@@ -46,7 +46,7 @@ pub(crate) fn replay(directory: &Path) -> io::Result<u64> {
         // Compaction may have split the segment under the same name.
         missing += restore(&journal, file, ranges, file.end_offset)?;
     }
-    rustix::fs::syncfs(file_system)?;
+    strandline_platform::sync_tree(&file_system, directory)?;
     remove(directory, journal.file_names())?;
     Ok(missing)
 }

@@ -93,10 +93,10 @@ pub(super) fn rules() -> Vec<String> {
         "`broker.id` that is not `node.id`",
         "`controller.quorum.voters` without the own `node.id` for a controller, or with it for a mere broker",
         "a store in `memory://` but for `strandline dev`, and one in a relative directory that does not exist",
-        "no cold tier (`remote.log.storage.system.enable`) where topics have one",
+        "tiered storage turned off (`remote.log.storage.system.enable`) while topics use it",
         "of groups: a session's or heartbeat's default outside of its minimum and maximum, or a heartbeat that is not below \
          the session",
-        "with a cold tier: `log.local.retention.*` above `log.retention.*`, `log.remote.copy.lag.*` above the local retention",
+        "with tiered storage: `log.local.retention.*` above `log.retention.*`, `log.remote.copy.lag.*` above the local retention",
         "`max.connections.per.ip=0` without `max.connections.per.ip.overrides`",
         "`log.dirs` one of which lies within another; `strandline.remote.cache.dir` or a store in a local directory that \
          overlaps a log directory or the metadata",

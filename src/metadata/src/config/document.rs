@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use super::contradictions::rules;
 use super::def::{ConfigDef, DynamicMode, broker_defs, topic_defs};
+use super::documentation::documentation;
 use super::without_effect::{reason_without_dynamic_effect, reason_without_effect};
 
 /// The whole document.
@@ -11,7 +12,8 @@ pub fn document() -> String {
     let mut page = String::from(
         "# Configuration\n\n\
          Made from the code by `UPDATE_DOCS=1 cargo test -p strandline-metadata`; do not edit. Names, types, defaults, ranges\n\
-         and whether a key may be changed at run time are Kafka 4.3's; keys that begin with `strandline.` are ours.\n\n\
+         and whether a key may be changed at run time are Kafka 4.3's, except that every append is flushed by default\n\
+         ([DIFFERENCES.md](DIFFERENCES.md)). [Strandline's own settings](#strandlines-own-settings) are described below.\n\n\
          Where a value comes from, the first that gives one: a topic's own setting, the broker's at run time, all brokers' at\n\
          run time (`kafka-configs`), `--override`, the environment (`KAFKA_LOG_DIRS` is `log.dirs`), the properties file, the\n\
          default. A key that nobody knows is named at start, with the nearest that is known, and ignored, unless it\n\
@@ -31,12 +33,20 @@ pub fn document() -> String {
         };
         let _ = writeln!(page, "| {} | {dynamic} |", cells(def));
     }
+    page.push_str("\n### Strandline's own settings\n\n| key | description |\n|---|---|\n");
+    for def in with.iter().filter(|def| is_own(&def.name)) {
+        let text = documentation(&def.name).unwrap_or_default();
+        let _ = writeln!(page, "| `{}` | {} |", def.name, text.replace('|', "\\|"));
+    }
     page.push_str("\n## Topics\n\nAll may be changed at run time.\n\n| key | type | default | range | broker's key |\n|---|---|---|---|---|\n");
     for def in topic_defs().filter(|d| !d.internal) {
         let synonyms: Vec<String> = def
             .broker_synonyms
             .iter()
-            .map(|s| format!("`{s}`"))
+            .map(|s| match reason_without_effect(s) {
+                Some(_) => format!("`{s}` ([no effect](#without-effect))"),
+                None => format!("`{s}`"),
+            })
             .collect();
         let _ = writeln!(page, "| {} | {} |", cells(def), synonyms.join(", "));
     }
@@ -56,6 +66,10 @@ pub fn document() -> String {
          there yet.\n",
     );
     page
+}
+
+fn is_own(key: &str) -> bool {
+    key.starts_with("strandline.") || key == "log.remote.storage.enable"
 }
 
 fn cells(def: &ConfigDef) -> String {

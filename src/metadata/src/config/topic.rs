@@ -78,7 +78,7 @@ pub struct TopicConfig {
     pub remote_storage_enable: bool,
     pub remote_log_copy_disable: bool,
     pub remote_log_delete_on_disable: bool,
-    /// Resolved: −2 has become the total retention.
+    /// Resolved: −2, and an inherited value above the total retention, have become the total retention.
     pub local_retention_ms: i64,
     pub local_retention_bytes: i64,
     pub remote_copy_lag_ms: i64,
@@ -107,8 +107,18 @@ impl TopicConfig {
         let has = |name: &str| policy.split(',').any(|p| p.trim() == name);
         let retention_ms = number("retention.ms");
         let retention_bytes = number("retention.bytes");
-        let local_retention_ms = or(number("local.retention.ms"), retention_ms);
-        let local_retention_bytes = or(number("local.retention.bytes"), retention_bytes);
+        // A broker's default yields to the topic's broader limit. The topic's own value is validated.
+        let within = |key: &str, limit: i64| {
+            let value = or(number(key), limit);
+            let exceeds = limit >= 0 && (value > limit || value == -1 && key.starts_with("local."));
+            if exceeds && !overrides.contains_key(key) {
+                limit
+            } else {
+                value
+            }
+        };
+        let local_retention_ms = within("local.retention.ms", retention_ms);
+        let local_retention_bytes = within("local.retention.bytes", retention_bytes);
         let internal_segment = overrides
             .get("internal.segment.bytes")
             .and_then(|v| v.parse().ok());
@@ -144,8 +154,8 @@ impl TopicConfig {
             remote_log_delete_on_disable: boolean("remote.log.delete.on.disable"),
             local_retention_ms,
             local_retention_bytes,
-            remote_copy_lag_ms: or(number("remote.copy.lag.ms"), local_retention_ms),
-            remote_copy_lag_bytes: or(number("remote.copy.lag.bytes"), local_retention_bytes),
+            remote_copy_lag_ms: within("remote.copy.lag.ms", local_retention_ms),
+            remote_copy_lag_bytes: within("remote.copy.lag.bytes", local_retention_bytes),
             leader_replication_throttled_replicas: replicas(
                 "leader.replication.throttled.replicas",
             ),
@@ -367,6 +377,47 @@ mod tests {
             Ok(())
         );
         assert_eq!(check(&[off], None), Ok(()));
+    }
+
+    #[test]
+    fn an_inherited_local_retention_is_capped_by_the_topics_retention() {
+        let map = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
+            pairs
+                .iter()
+                .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
+                .collect()
+        };
+        let broker = BrokerConfig {
+            file: map(&[
+                ("log.local.retention.ms", "5000"),
+                ("log.remote.copy.lag.ms", "3000"),
+                ("log.local.retention.bytes", "-1"),
+            ]),
+            ..BrokerConfig::default()
+        };
+        for (retention, expected) in [
+            ("1000", (1000, 1000, 1000)),
+            ("9000", (5000, 3000, 9000)),
+            ("-1", (5000, 3000, -1)),
+        ] {
+            let topic = map(&[
+                ON,
+                ("retention.ms", retention),
+                ("retention.bytes", retention),
+            ]);
+            assert_eq!(validate_topic_configs(&topic, None, &broker, true), Ok(()));
+            let c = TopicConfig::resolve(&topic, &broker);
+            assert_eq!(
+                (
+                    c.local_retention_ms,
+                    c.remote_copy_lag_ms,
+                    c.local_retention_bytes
+                ),
+                expected
+            );
+        }
+        let own = map(&[ON, ("retention.ms", "1000"), ("local.retention.ms", "5000")]);
+        assert!(validate_topic_configs(&own, None, &broker, true).is_err());
     }
 
     #[test]

@@ -195,7 +195,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "follower.fetch.last.tiered.offset.enable",
-        "an empty replica always begins behind what is in the cold tier",
+        "an empty replica always starts after the last remote segment",
     ),
     (
         "remote.list.offsets.request.timeout.ms",
@@ -224,7 +224,7 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.metadata.", BUILT_IN),
     ("remote.log.storage.manager.", BUILT_IN),
 ];
-const BUILT_IN: &str = "the cold tier is built in (strandline.remote.*)";
+const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
 const SHARE_GROUPS: &str = "share groups are not there yet";
 const STREAMS_GROUPS: &str = "streams groups are not there yet";
 const CONSUMER_GROUPS: &str = "groups of the newer protocol (KIP-848) are not there yet";
@@ -234,7 +234,7 @@ const LEVELS: &str = "where a topic recompresses, its codec's usual level is tak
 const PLUGINS: &str = "there are no plug-ins in Java here";
 const METRICS: &str = "metrics are served for Prometheus (strandline.http.listener)";
 const RAFT: &str = "the quorum's Raft has times and sizes of its own";
-const COLD_THREADS: &str = "the cold tier has threads of its own, as many as processors";
+const COLD_THREADS: &str = "tiered storage has its own threads, one for each CPU";
 
 /// Why a broker's key has no effect; `None` where it has one.
 pub fn reason_without_effect(key: &str) -> Option<&'static str> {

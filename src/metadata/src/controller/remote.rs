@@ -253,7 +253,7 @@ fn check_copier(image: &ClusterImage, segment: &RemoteLogSegmentMetadata) -> Res
     let highest = log.map_or(-1, |log| log.highest_remote_offset());
     if segment.last_offset() <= highest {
         return fenced(format!(
-            "offsets up to {} of {tp} are in the cold tier already (up to {highest})",
+            "offsets up to {} of {tp} are in remote storage already (up to {highest})",
             segment.last_offset()
         ));
     }
@@ -261,7 +261,7 @@ fn check_copier(image: &ClusterImage, segment: &RemoteLogSegmentMetadata) -> Res
     let finishes = segment.state == RemoteLogSegmentState::CopySegmentFinished;
     if finishes && highest >= 0 && segment.base_offset > highest + 1 {
         return fenced(format!(
-            "offsets {} to {} of {tp} would be missing in the cold tier",
+            "offsets {} to {} of {tp} would be missing in remote storage",
             highest + 1,
             segment.base_offset - 1
         ));

@@ -36,7 +36,7 @@ pub(super) fn add_page(
     }
     let changed = || {
         Refusal::Fenced(format!(
-            "the cold tier of {tp} is not what page {} says",
+            "the remote segments of {tp} do not match page {}",
             page.id
         ))
     };

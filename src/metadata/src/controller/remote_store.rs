@@ -135,7 +135,7 @@ pub(super) fn note_remote_store(
         (Some(_), RemoteStoreStep::Claim { .. }) => return Ok(Vec::new()),
         (Some(known), RemoteStoreStep::Confirm { id, .. }) if known.id() != id => {
             return Err(Refusal::Fenced(format!(
-                "the cluster's cold tier is store {}, not {id}",
+                "the cluster's remote store is {}, not {id}",
                 known.id()
             )));
         }

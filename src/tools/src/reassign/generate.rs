@@ -15,6 +15,7 @@ use crate::replica_moves::joined;
 
 #[derive(Deserialize)]
 struct TopicsToMove {
+    #[serde(default = "crate::command::first_version")]
     version: i32,
     topics: Vec<TopicToMove>,
 }

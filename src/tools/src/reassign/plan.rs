@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error;
 use crate::command::{Failure, partition_name};
+use crate::text_input::read_text;
 
 pub(super) const ANY: &str = "any";
 pub(super) const PROPOSED: &str = "Proposed partition reassignment configuration";
@@ -17,6 +18,7 @@ pub(super) type Current = BTreeMap<Key, Vec<i32>>;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Plan {
+    #[serde(default = "crate::command::first_version")]
     pub version: i32,
     pub partitions: Vec<PlannedPartition>,
 }
@@ -41,8 +43,7 @@ pub(super) fn names<'a>(keys: impl Iterator<Item = &'a Key>) -> String {
 
 /// A plan from its file; of the output of `--generate`, the proposed plan.
 pub(super) fn read_plan(path: &Path) -> Result<Vec<PlannedPartition>, Failure> {
-    let given =
-        std::fs::read_to_string(path).map_err(|e| error(format!("{}: {e}", path.display())))?;
+    let given = read_text(path).map_err(error)?;
     let json = match given.split_once(PROPOSED) {
         Some((_, proposed)) => {
             eprintln!(

@@ -77,7 +77,7 @@ impl Fetcher {
         begun
             .map_err(|e| e.to_string())?
             .map_err(|e| e.to_string())?;
-        tracing::info!(partition = %partition.topic_partition, start, log_start, "the log begins again where the leader's log begins");
+        tracing::info!(partition = %partition.topic_partition, start, log_start, "truncated the whole log; replication restarts at the leader's local log start offset");
         Ok(())
     }
 
@@ -115,11 +115,9 @@ impl Fetcher {
         partition: &Arc<Partition>,
         offset: Offset,
     ) -> Result<(Vec<EpochStart>, strandline_log::ProducerState), String> {
-        let tier = self
-            .context
-            .tier
-            .clone()
-            .ok_or("this broker has no cold tier (remote.log.storage.system.enable)")?;
+        let tier = self.context.tier.clone().ok_or(
+            "tiered storage is disabled on this broker (remote.log.storage.system.enable)",
+        )?;
         let image = self.context.quorum.image();
         let log = image.remote_log(partition.id()).cloned();
         state_at(&tier, &log.unwrap_or_default(), offset).await

@@ -1,0 +1,25 @@
+//! The system calls that only Linux has, and their replacements on other Unix systems such as macOS.
+//!
+//! `linux.rs` and `portable.rs` have the same functions. The portable ones are as durable, and
+//! slower. Flushes of single files are not here: on macOS, `File::sync_data` and `File::sync_all`
+//! use `F_FULLFSYNC`.
+
+#[cfg(all(target_os = "linux", any(test, not(feature = "portable"))))]
+mod linux;
+#[cfg(any(test, feature = "portable", not(target_os = "linux")))]
+mod portable;
+#[cfg(test)]
+mod tests;
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub use linux::*;
+#[cfg(any(feature = "portable", not(target_os = "linux")))]
+pub use portable::*;
+
+/// The resources that this process has used.
+#[derive(Clone, Copy, Debug)]
+pub struct ProcessUsage {
+    /// User and system time.
+    pub cpu_seconds: f64,
+    pub resident_bytes: f64,
+}

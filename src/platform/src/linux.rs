@@ -1,0 +1,95 @@
+//! The calls of Linux.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::AsFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
+use std::path::Path;
+
+use rustix::fs::{Advice, Mode, OFlags};
+use rustix::io::ReadWriteFlags;
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+
+use crate::ProcessUsage;
+
+/// Makes everything below a directory durable, and reports the write-back errors since `handle`,
+/// which is that directory, was opened.
+pub fn sync_tree(handle: &File, _directory: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(handle)?)
+}
+
+/// Opens a file for reads that bypass the page cache. The reads must be aligned to pages.
+pub fn open_direct(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Drops clean pages from the page cache: without a length, up to the end of the file.
+pub fn evict(file: &File, position: u64, length: Option<NonZeroU64>) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(
+        file,
+        position,
+        length,
+        Advice::DontNeed,
+    )?)
+}
+
+/// Reads without waiting for the disk: `WouldBlock` if the bytes are not in the page cache.
+pub fn read_cached(file: impl AsFd, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let buffers = &mut [IoSliceMut::new(buffer)];
+    Ok(rustix::io::preadv2(
+        file,
+        buffers,
+        position,
+        ReadWriteFlags::NOWAIT,
+    )?)
+}
+
+/// Sends up to `length` bytes of a file. Returns how many; 0 at the end of the file.
+pub fn send_file(
+    socket: impl AsFd,
+    file: impl AsFd,
+    mut position: u64,
+    length: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(
+        socket,
+        file,
+        Some(&mut position),
+        length,
+    )?)
+}
+
+/// Sets the nice value of the calling thread.
+pub fn set_thread_nice(nice: i32) -> io::Result<()> {
+    Ok(rustix::process::setpriority_process(None, nice)?)
+}
+
+/// Keeps debuggers and a `core_pattern` with a pipe from the memory of this process.
+pub fn forbid_memory_access() -> io::Result<()> {
+    // Before Linux 6.4, the first call reads /proc/self/auxv, which only root may open afterwards.
+    let _ = rustix::param::page_size();
+    Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+}
+
+/// The address of a Unix socket in the abstract namespace.
+pub fn abstract_socket(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}
+
+pub fn process_usage() -> Option<ProcessUsage> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The name in parentheses may hold spaces. The field after it is the third.
+    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
+    Some(ProcessUsage {
+        cpu_seconds: (field(14)? + field(15)?) / rustix::param::clock_ticks_per_second() as f64,
+        resident_bytes: field(24)? * rustix::param::page_size() as f64,
+    })
+}
+
+pub fn open_file_descriptors() -> Option<usize> {
+    Some(std::fs::read_dir("/proc/self/fd").ok()?.count())
+}

@@ -1,0 +1,77 @@
+//! Both paths against the same expectations.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixStream;
+
+macro_rules! expectations {
+    ($name:ident, $path:ident) => {
+        #[test]
+        fn $name() {
+            use crate::$path::*;
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("file");
+            fs::write(&path, b"0123456789").unwrap();
+            let file = File::open(&path).unwrap();
+            let (sender, mut receiver) = UnixStream::pair().unwrap();
+            assert_eq!(send_file(&sender, &file, 2, 3).unwrap(), 3);
+            assert_eq!(send_file(&sender, &file, 8, 100).unwrap(), 2);
+            assert_eq!(send_file(&sender, &file, 10, 100).unwrap(), 0);
+            let mut bytes = [0; 5];
+            receiver.read_exact(&mut bytes).unwrap();
+            assert_eq!(&bytes, b"23489");
+            sync_tree(&File::open(directory.path()).unwrap(), directory.path()).unwrap();
+            evict(&file, 0, None).unwrap();
+            match read_cached(&file, &mut bytes, 5) {
+                Ok(read) => assert_eq!(&bytes[..read], b"56789"),
+                Err(e) => assert!(matches!(
+                    e.kind(),
+                    ErrorKind::WouldBlock | ErrorKind::Unsupported
+                )),
+            }
+            assert!(open_direct(&directory.path().join("missing")).is_err());
+            assert!(open_file_descriptors().unwrap() >= 3);
+            let is_linux = stringify!($path) == "linux";
+            assert_eq!(
+                process_usage().is_some_and(|u| u.resident_bytes > 0.0),
+                is_linux
+            );
+            assert_eq!(abstract_socket("name").is_ok(), is_linux);
+            assert_eq!(set_thread_nice(19).is_ok(), is_linux);
+            forbid_memory_access().unwrap();
+        }
+    };
+}
+
+#[cfg(target_os = "linux")]
+expectations!(the_calls_of_linux_work, linux);
+expectations!(the_portable_calls_work, portable);
+
+#[test]
+fn the_portable_flush_visits_every_file_before_its_directory_and_reports_errors() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    fs::create_dir(root.join("t-0")).unwrap();
+    fs::write(root.join("t-0/0.log"), b"").unwrap();
+    symlink("/dev/null", root.join("device")).unwrap();
+    symlink("missing", root.join("dangling")).unwrap();
+    let mut seen = Vec::new();
+    crate::portable::visit(root, 4, &mut |path| {
+        seen.push(path.to_owned());
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(
+        seen,
+        [root.join("t-0/0.log"), root.join("t-0"), root.to_owned()]
+    );
+    let failed = crate::portable::visit(root, 4, &mut |path| {
+        if path.ends_with("0.log") {
+            Err(ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
+        }
+    });
+    assert_eq!(failed.unwrap_err().kind(), ErrorKind::StorageFull);
+}

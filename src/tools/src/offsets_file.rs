@@ -1,0 +1,90 @@
+//! The CSV file of `kafka-consumer-groups --reset-offsets --from-file`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use strandline_client::Key;
+
+use crate::text_input::{line_at, read_text};
+
+/// New offsets by group.
+pub type Plan = BTreeMap<String, BTreeMap<Key, i64>>;
+
+/// Rows without a group belong to `group`. An error names the file and the line.
+pub fn read(path: &Path, group: Option<&str>) -> Result<Plan, String> {
+    parse(&read_text(path)?, group).map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+fn parse(text: &str, group: Option<&str>) -> Result<Plan, String> {
+    let mut plan = Plan::new();
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    for record in reader.records() {
+        let record = record.map_err(|error| error.to_string())?;
+        let mut fields: Vec<&str> = record.iter().collect();
+        while fields.pop_if(|field| field.trim().is_empty()).is_some() {}
+        if fields.is_empty() {
+            continue;
+        }
+        let (group, key, offset) = row(&fields, group).map_err(|reason| {
+            // A record's position is the end of the record before it.
+            let start = record.position().map_or(0, |at| at.byte() as usize);
+            let blank = text
+                .bytes()
+                .skip(start)
+                .take_while(|b| matches!(b, b'\r' | b'\n'));
+            format!(
+                "line {}: {reason}",
+                line_at(text.as_bytes(), start + blank.count())
+            )
+        })?;
+        plan.entry(group.to_owned())
+            .or_default()
+            .insert(key, offset);
+    }
+    if plan.is_empty() {
+        return Err("the file has no offsets".into());
+    }
+    Ok(plan)
+}
+
+fn row<'a>(fields: &[&'a str], group: Option<&'a str>) -> Result<(&'a str, Key, i64), String> {
+    // White space may be a part of a group's name, so only the other fields are trimmed.
+    let ((&[topic, partition, offset], Some(group)) | (&[group, topic, partition, offset], _)) =
+        (fields, group)
+    else {
+        let expected = "topic,partition,offset (with one --group) or group,topic,partition,offset";
+        return Err(format!("{} fields; expected {expected}", fields.len()));
+    };
+    let [topic, partition, offset] =
+        [topic, partition, offset].map(|field| field.trim().trim_matches('"'));
+    let partition = partition
+        .parse()
+        .map_err(|_| format!("the partition {partition:?} is not a number"))?;
+    let offset = offset
+        .parse()
+        .map_err(|_| format!("the offset {offset:?} is not a number"))?;
+    Ok((group, (Arc::from(topic), partition), offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_export_is_read_back_and_an_error_names_its_line() {
+        let plan = parse("orders,0,2\norders,1,4,\n\n", Some("g")).unwrap();
+        assert_eq!(plan["g"][&(Arc::from("orders"), 1)], 4);
+        let plan = parse("g1,orders,0,2\n\"g,2\",orders,0,3\n", None).unwrap();
+        assert_eq!(plan["g,2"][&(Arc::from("orders"), 0)], 3);
+        for end in ["\n", "\r\n", "\r"] {
+            for bad in ["orders,0", "orders,x,1", "t,0,\"1,500\""] {
+                let error = parse(&["t,0,1", "", bad].join(end), Some("g")).unwrap_err();
+                assert!(error.starts_with("line 3: "), "{end:?} {error}");
+            }
+        }
+    }
+}
