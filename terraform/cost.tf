@@ -7,7 +7,7 @@ locals {
   gb_read_cold  = local.gb_in * var.expected_load.share_of_reads_cold
   several_zones = var.number_of_availability_zones > 1 && local.brokers > 1
 
-  # Measured: PUT-class requests per GB offloaded and GETs per GB read from the cold tier (docs/COST.md).
+  # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/COST.md).
   puts_per_gb = 43
   gets_per_gb = 239
 

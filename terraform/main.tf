@@ -65,6 +65,8 @@ module "brokers" {
   bucket_arn                      = module.bucket.bucket_arn
   bucket_kms_key_arn              = var.bucket_kms_key_arn
   bucket_prefix                   = coalesce(var.bucket_prefix, var.name)
+  network_dependencies            = flatten(module.network[*].route_ids)
+  package_file                    = var.package_file
   package_url                     = var.package_url
   package_sha256                  = var.package_sha256
   configuration_server_properties = var.configuration_server_properties

@@ -9,7 +9,7 @@ output "metrics_endpoints" {
 }
 
 output "bucket_name" {
-  description = "Bucket of the cold tier."
+  description = "Bucket for tiered storage."
   value       = module.bucket.bucket_name
 }
 

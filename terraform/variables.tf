@@ -122,14 +122,22 @@ variable "ebs_kms_key_arn" {
   default     = null
 }
 
-variable "package_url" {
-  description = "Where an instance gets the .deb of config/linux/package: an https:// address that the subnets reach."
+variable "package_file" {
+  description = "The .deb of config/linux/package on this machine; it is delivered through the bucket."
   type        = string
+  default     = null
+}
+
+variable "package_url" {
+  description = "Instead of package_file: an https:// address of the .deb that the subnets reach."
+  type        = string
+  default     = null
 }
 
 variable "package_sha256" {
-  description = "Its checksum, from SHA256SUMS."
+  description = "The checksum of the .deb at package_url, from SHA256SUMS."
   type        = string
+  default     = null
 }
 
 variable "configuration_server_properties" {
@@ -206,7 +214,7 @@ variable "bucket_versioning_enabled" {
 # --- Cost
 
 variable "expected_load" {
-  description = "For estimated_monthly_cost: MB/s written by producers as compressed by them, days of retention, and the share of it that is read from the cold tier."
+  description = "For estimated_monthly_cost: MB/s written by producers as compressed by them, days of retention, and the share of it that is read from remote storage."
   type = object({
     produced_mb_per_second = optional(number, 5)
     retention_days         = optional(number, 30)

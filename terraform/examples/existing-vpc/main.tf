@@ -35,14 +35,22 @@ variable "bucket_name" {
   type        = string
 }
 
-variable "package_url" {
-  description = "https:// address of the .deb."
+variable "package_file" {
+  description = "The .deb of config/linux/package on this machine; it is delivered through the bucket."
   type        = string
+  default     = null
+}
+
+variable "package_url" {
+  description = "Instead of package_file: an https:// address of the .deb that the subnets reach."
+  type        = string
+  default     = null
 }
 
 variable "package_sha256" {
-  description = "Its checksum."
+  description = "The checksum of the .deb at package_url, from SHA256SUMS."
   type        = string
+  default     = null
 }
 
 module "credentials" {
@@ -60,6 +68,7 @@ module "strandline" {
   subnet_ids                 = var.subnet_ids
   secret_arns                = module.credentials.arns
   bucket_name                = var.bucket_name
+  package_file               = var.package_file
   package_url                = var.package_url
   package_sha256             = var.package_sha256
   allowed_security_group_ids = var.client_security_group_ids

@@ -52,14 +52,22 @@ variable "bucket_name" {
   type        = string
 }
 
-variable "package_url" {
-  description = "https:// address of the .deb."
+variable "package_file" {
+  description = "The .deb of config/linux/package on this machine; it is delivered through the bucket."
   type        = string
+  default     = null
+}
+
+variable "package_url" {
+  description = "Instead of package_file: an https:// address of the .deb that the subnets reach."
+  type        = string
+  default     = null
 }
 
 variable "package_sha256" {
-  description = "Its checksum."
+  description = "The checksum of the .deb at package_url, from SHA256SUMS."
   type        = string
+  default     = null
 }
 
 variable "ami_id" {
@@ -95,6 +103,7 @@ module "strandline" {
   ami_id                       = var.ami_id
   bucket_name                  = var.bucket_name
   bucket_force_destroy         = true
+  package_file                 = var.package_file
   package_url                  = var.package_url
   package_sha256               = var.package_sha256
   allowed_cidr_blocks          = ["10.0.0.0/16"]
@@ -107,7 +116,7 @@ output "bootstrap_brokers" {
 }
 
 output "bucket_name" {
-  description = "Bucket of the cold tier."
+  description = "Bucket for tiered storage."
   value       = module.strandline.bucket_name
 }
 

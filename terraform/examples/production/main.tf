@@ -15,14 +15,22 @@ provider "aws" {
   region = "eu-west-1"
 }
 
-variable "package_url" {
-  description = "https:// address of the .deb."
+variable "package_file" {
+  description = "The .deb of config/linux/package on this machine; it is delivered through the bucket."
   type        = string
+  default     = null
+}
+
+variable "package_url" {
+  description = "Instead of package_file: an https:// address of the .deb that the subnets reach."
+  type        = string
+  default     = null
 }
 
 variable "package_sha256" {
-  description = "Its checksum."
+  description = "The checksum of the .deb at package_url, from SHA256SUMS."
   type        = string
+  default     = null
 }
 
 variable "kms_key_arn" {
@@ -60,6 +68,7 @@ module "strandline" {
   secrets_kms_key_arn           = var.kms_key_arn
   bucket_name                   = "example-orders-strandline"
   bucket_kms_key_arn            = var.kms_key_arn
+  package_file                  = var.package_file
   package_url                   = var.package_url
   package_sha256                = var.package_sha256
   allowed_security_group_ids    = var.client_security_group_ids

@@ -9,7 +9,7 @@ data "aws_iam_policy_document" "assume" {
   }
 }
 
-# This bucket's prefix and nothing else, action by action.
+# This bucket's prefix and the package, and nothing else, action by action.
 data "aws_iam_policy_document" "bucket" {
   statement {
     sid = "Objects"
@@ -39,6 +39,16 @@ data "aws_iam_policy_document" "bucket" {
     sid       = "Bucket"
     actions   = ["s3:GetBucketLocation", "s3:ListBucketMultipartUploads"]
     resources = [var.bucket_arn]
+  }
+
+  dynamic "statement" {
+    for_each = var.package_file == null ? [] : [local.package_prefix]
+
+    content {
+      sid       = "Package"
+      actions   = ["s3:GetObject"]
+      resources = ["${var.bucket_arn}/${statement.value}/*"]
+    }
   }
 
   dynamic "statement" {

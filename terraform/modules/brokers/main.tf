@@ -45,15 +45,6 @@ locals {
     ])
   }
 
-  user_data = {
-    for id, broker in local.brokers : id => templatefile("${path.module}/user-data.yml.tftpl", {
-      server_properties = local.server_properties[id]
-      volume_id         = local.volume_ids[id]
-      package_url       = var.package_url
-      package_sha256    = var.package_sha256
-    })
-  }
-
   volume_ids = merge(
     { for id, volume in aws_ebs_volume.protected : id => volume.id },
     { for id, volume in aws_ebs_volume.disposable : id => volume.id },
@@ -143,6 +134,16 @@ resource "aws_instance" "broker" {
     volume_size = 16
     encrypted   = true
   }
+
+  # The boot retries anyway; with this order its first attempt usually succeeds.
+  depends_on = [
+    terraform_data.network,
+    aws_iam_role_policy.bucket,
+    aws_iam_role_policy.secrets,
+    aws_iam_role_policy_attachment.ssm,
+    aws_vpc_security_group_egress_rule.https,
+    aws_s3_object.package,
+  ]
 
   lifecycle {
     # A new configuration or image must not replace every broker in one apply: they are replaced one by one, by

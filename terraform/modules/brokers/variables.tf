@@ -124,7 +124,7 @@ variable "secrets_kms_key_arn" {
 }
 
 variable "bucket_name" {
-  description = "Bucket of the cold tier."
+  description = "Bucket for tiered storage."
   type        = string
 }
 
@@ -149,24 +149,48 @@ variable "bucket_prefix" {
   }
 }
 
-variable "package_url" {
-  description = "Where an instance gets the .deb of config/linux/package: an https:// address that the subnets reach."
+variable "package_file" {
+  description = "The .deb of config/linux/package on this machine; it is delivered through the bucket."
   type        = string
+  default     = null
 
   validation {
-    condition     = startswith(var.package_url, "https://")
+    condition     = (var.package_file == null) != (var.package_url == null)
+    error_message = "Set either package_file or package_url."
+  }
+
+  validation {
+    condition     = var.package_file == null ? true : fileexists(var.package_file)
+    error_message = "package_file does not exist; config/linux/package builds it."
+  }
+}
+
+variable "package_url" {
+  description = "Instead of package_file: an https:// address of the .deb that the subnets reach."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.package_url == null ? true : startswith(var.package_url, "https://")
     error_message = "package_url must begin with https://."
   }
 }
 
 variable "package_sha256" {
-  description = "Its checksum, from SHA256SUMS."
+  description = "The checksum of the .deb at package_url, from SHA256SUMS."
   type        = string
+  default     = null
 
   validation {
-    condition     = can(regex("^[0-9a-f]{64}$", var.package_sha256))
-    error_message = "package_sha256 must be the 64 hexadecimal digits that SHA256SUMS has for the .deb."
+    condition     = var.package_url == null ? var.package_sha256 == null : can(regex("^[0-9a-f]{64}$", var.package_sha256))
+    error_message = "package_sha256 belongs to package_url, and must be the 64 hexadecimal digits that SHA256SUMS has for the .deb."
   }
+}
+
+variable "network_dependencies" {
+  description = "Ids of routes and endpoints that must exist before an instance starts."
+  type        = list(string)
+  default     = []
 }
 
 variable "configuration_server_properties" {

@@ -12,3 +12,14 @@ output "vpc_cidr" {
   description = "Addresses of the VPC."
   value       = aws_vpc.this.cidr_block
 }
+
+output "route_ids" {
+  description = "Ids of the routes and the endpoint by which the private subnets reach S3 and the internet."
+  value = concat(
+    [for association in aws_route_table_association.private : association.id],
+    aws_route_table_association.public[*].id,
+    aws_route.out[*].id,
+    aws_route.nat[*].id,
+    [aws_vpc_endpoint.s3.id],
+  )
+}

@@ -149,3 +149,38 @@ run "a_package_without_a_checksum_is_refused" {
 
   expect_failures = [var.package_sha256]
 }
+
+run "a_local_package_goes_through_the_bucket" {
+  command = apply
+
+  variables {
+    protect_data_volumes = false
+    package_file         = "versions.tf"
+    package_url          = null
+    package_sha256       = null
+  }
+
+  assert {
+    condition     = local.boot_variables["1"].PACKAGE_URL == "s3://test-bucket/${aws_s3_object.package[0].key}" && local.boot_variables["1"].PACKAGE_SHA256 == filesha256("versions.tf")
+    error_message = "Instances fetch the uploaded object and know its checksum."
+  }
+  assert {
+    condition     = toset(data.aws_iam_policy_document.bucket.statement[3].resources) == toset(["arn:aws:s3:::test-bucket/test-packages/*"]) && toset(data.aws_iam_policy_document.bucket.statement[3].actions) == toset(["s3:GetObject"])
+    error_message = "The role may read the package, and may not write it."
+  }
+  assert {
+    condition     = length(local.user_data["1"]) < 12000
+    error_message = "The user data leaves room for settings within the 16 KB of EC2."
+  }
+}
+
+run "two_packages_are_refused" {
+  command = plan
+
+  variables {
+    protect_data_volumes = false
+    package_file         = "versions.tf"
+  }
+
+  expect_failures = [var.package_file]
+}
