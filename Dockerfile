@@ -2,6 +2,8 @@
 #
 # BINARY=package takes the binary that config/linux/package has put into target/package instead of building one.
 ARG BINARY=build
+ARG MINIO_IMAGE=minio-source
+ARG VERSITYGW_IMAGE=versitygw-source
 
 FROM rust:1.95.0-slim-bookworm AS build
 RUN apt-get update \
@@ -22,6 +24,28 @@ FROM ${BINARY} AS binary
 FROM debian:bookworm-slim AS certificates
 RUN [ -e /etc/ssl/certs/ca-certificates.crt ] || { apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates; }
+
+# The S3 servers of the compose files, built from pinned sources: MinIO has withdrawn its images.
+FROM golang:1.25-bookworm AS go
+ENV CGO_ENABLED=0 GOTOOLCHAIN=auto
+
+FROM go AS minio-build
+RUN go install github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c
+
+FROM debian:bookworm-slim AS minio-source
+COPY --from=minio-build /go/bin/minio /usr/local/bin/
+ENTRYPOINT ["minio"]
+
+FROM ${MINIO_IMAGE} AS minio
+
+FROM go AS versitygw-build
+RUN go install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+
+FROM debian:bookworm-slim AS versitygw-source
+COPY --from=versitygw-build /go/bin/versitygw /usr/local/bin/
+ENTRYPOINT ["versitygw"]
+
+FROM ${VERSITYGW_IMAGE} AS versitygw
 
 FROM debian:bookworm-slim
 COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

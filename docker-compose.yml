@@ -1,4 +1,4 @@
-# Three brokers, MinIO as their cold tier. Clients on this machine: localhost:9092,localhost:9093,localhost:9094; clients in
+# Three brokers, MinIO for tiered storage. Clients on this machine: localhost:9092,localhost:9093,localhost:9094; clients in
 # containers of the network `strandline`: strandline-1:19092,strandline-2:19092,strandline-3:19092.
 #
 #   docker compose up -d --build --wait
@@ -17,7 +17,9 @@ x-broker: &broker
   restart: unless-stopped
   stop_grace_period: 2m
   networks: [strandline]
-  depends_on: [minio]
+  depends_on:
+    minio:
+      condition: service_healthy
 
 x-environment: &environment
   STRANDLINE_LOG: ${STRANDLINE_LOG:-info,openraft=off}
@@ -32,7 +34,7 @@ x-environment: &environment
   KAFKA_NUM_PARTITIONS: 3
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
-  # Small and short, so that the cold tier is seen at work: segments of 16 MiB leave the brokers' disks after an hour.
+  # Small and short, so that tiered storage is seen at work: segments of 16 MiB leave the brokers' disks after an hour.
   KAFKA_LOG_SEGMENT_BYTES: 16777216
   KAFKA_LOG_LOCAL_RETENTION_MS: 3600000
   KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE: "true"
@@ -104,7 +106,23 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://strandline-5:19092,EXTERNAL://localhost:9096
 
   minio:
-    image: minio/minio:RELEASE.2025-09-07T16-13-09Z
+    # Built from pinned sources, unless MINIO_IMAGE names an image.
+    image: strandline-minio:local
+    build:
+      context: .
+      target: minio
+      args:
+        MINIO_IMAGE: ${MINIO_IMAGE:-minio-source}
+    healthcheck:
+      # Bash is in every MinIO image; curl is not.
+      test:
+        - CMD
+        - bash
+        - -c
+        - exec 3<>/dev/tcp/127.0.0.1/9000 && printf 'GET /minio/health/cluster HTTP/1.0\r\nHost:minio\r\n\r\n' >&3 && read -r _ code _ <&3 && [ "$$code" = 200 ]
+      interval: 2s
+      timeout: 3s
+      retries: 30
     command: server /data --console-address :9001
     restart: unless-stopped
     networks: [strandline]

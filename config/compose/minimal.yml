@@ -9,7 +9,9 @@ services:
       args:
         BINARY: ${STRANDLINE_BINARY:-build}
     restart: unless-stopped
-    depends_on: [minio]
+    depends_on:
+      minio:
+        condition: service_healthy
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9644:9644"]
     volumes: ["strandline:/var/lib/strandline"]
     environment:
@@ -23,7 +25,23 @@ services:
       KAFKA_STRANDLINE_REMOTE_STORE_CREATE_BUCKET: "true"
 
   minio:
-    image: minio/minio:RELEASE.2025-09-07T16-13-09Z
+    # Built from pinned sources, unless MINIO_IMAGE names an image.
+    image: strandline-minio:local
+    build:
+      context: ../..
+      target: minio
+      args:
+        MINIO_IMAGE: ${MINIO_IMAGE:-minio-source}
+    healthcheck:
+      # Bash is in every MinIO image; curl is not.
+      test:
+        - CMD
+        - bash
+        - -c
+        - exec 3<>/dev/tcp/127.0.0.1/9000 && printf 'GET /minio/health/cluster HTTP/1.0\r\nHost:minio\r\n\r\n' >&3 && read -r _ code _ <&3 && [ "$$code" = 200 ]
+      interval: 2s
+      timeout: 3s
+      retries: 30
     command: server /data --console-address :9001
     restart: unless-stopped
     ports: ["127.0.0.1:9001:9001"]
