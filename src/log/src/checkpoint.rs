@@ -23,7 +23,7 @@ pub(crate) fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut file = File::create(&temporary)?;
     file.write_all(contents)?;
     file.sync_all()?;
-    fs::rename(&temporary, path)?;
+    strandline_platform::rename(temporary.as_ref(), path)?;
     sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
@@ -47,7 +47,7 @@ pub fn read_offset_checkpoint(path: &Path) -> io::Result<OffsetCheckpoint> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         read => read?,
     };
-    parse_offsets(&text).ok_or_else(|| io::Error::other("the checkpoint is damaged"))
+    parse_offsets(&text).ok_or_else(|| io::Error::other("the checkpoint is corrupt"))
 }
 
 fn parse_offsets(text: &str) -> Option<OffsetCheckpoint> {

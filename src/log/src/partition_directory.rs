@@ -121,14 +121,14 @@ impl LogDir {
     /// after [`LogDir::sync_names`].
     pub fn retire(path: &Path) -> io::Result<PathBuf> {
         let renamed = with_suffix(path, DELETED_SUFFIX);
-        fs::rename(path, &renamed)?;
+        strandline_platform::rename(path, &renamed)?;
         Ok(renamed)
     }
 
     /// Sets a directory aside that no metadata knows. Durable after [`LogDir::sync_names`].
     pub fn quarantine(path: &Path, now_ms: TimestampMs) -> io::Result<PathBuf> {
         let renamed = with_suffix(path, &format!(".{now_ms}{STRAY_SUFFIX}"));
-        fs::rename(path, &renamed)?;
+        strandline_platform::rename(path, &renamed)?;
         Ok(renamed)
     }
 

@@ -83,7 +83,7 @@ impl Segment {
     ) -> Result<Self, LogError> {
         let directory = self.directory();
         self.unlink(&["index", TIME_INDEX])?;
-        fs::rename(copy, &self.log_path).map_err(LogError::io(&self.log_path))?;
+        strandline_platform::rename(copy, &self.log_path).map_err(LogError::io(&self.log_path))?;
         sync_directory(directory).map_err(LogError::io(directory))?;
         let segment = Self::open(directory, self.base_offset)?;
         // The next flush lets the flush journal forget an earlier file with the same identity.

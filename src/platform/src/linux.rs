@@ -20,6 +20,11 @@ pub fn sync_tree(handle: &File, _directory: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(handle)?)
 }
 
+/// Renames a file or directory that [`sync_tree`] may have to flush.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    std::fs::rename(from, to)
+}
+
 /// Opens a file for reads that bypass the page cache. The reads must be aligned to pages.
 pub fn open_direct(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;

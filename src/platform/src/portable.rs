@@ -7,6 +7,7 @@ use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
+use std::sync::{PoisonError, RwLock};
 
 use crate::ProcessUsage;
 
@@ -14,28 +15,39 @@ use crate::ProcessUsage;
 const MAX_DEPTH: u32 = 4;
 const SEND_BYTES: usize = 128 << 10;
 
+/// Walks share this lock and a rename owns it: a walk could miss both names of a renamed file.
+static NAMES: RwLock<()> = RwLock::new(());
+
 /// Makes everything below a directory durable; `handle` is that directory. On macOS, `fsync` only
 /// hands a file to the drive, and the `F_FULLFSYNC` at the end empties the drive's cache.
 pub fn sync_tree(handle: &File, directory: &Path) -> io::Result<()> {
-    visit(directory, MAX_DEPTH, &mut |path| {
+    walk(directory, &mut |path| {
         Ok(rustix::fs::fsync(File::open(path)?)?)
     })?;
     handle.sync_all()
 }
 
+/// Renames a file or directory that [`sync_tree`] may have to flush. Waits for running flushes.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let _names = NAMES.write().unwrap_or_else(PoisonError::into_inner);
+    fs::rename(from, to)
+}
+
 /// Calls `each` for regular files and directories, children first.
-pub(crate) fn visit(
-    path: &Path,
-    depth: u32,
-    each: &mut dyn FnMut(&Path) -> io::Result<()>,
-) -> io::Result<()> {
+pub(crate) fn walk(root: &Path, each: &mut dyn FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+    let _names = NAMES.read().unwrap_or_else(PoisonError::into_inner);
+    visit(root, MAX_DEPTH, each)
+}
+
+fn visit(path: &Path, depth: u32, each: &mut dyn FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     let kind = fs::metadata(path)?;
     if kind.is_dir() && depth > 0 {
         for entry in fs::read_dir(path)? {
-            match visit(&entry?.path(), depth - 1, each) {
-                // Removed meanwhile, or never ours, such as `lost+found`. A rename flushes its own files.
-                Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
-                }
+            let child = entry?.path();
+            match visit(&child, depth - 1, each) {
+                // Deleted meanwhile.
+                Err(e) if e.kind() == ErrorKind::NotFound => {}
+                Err(e) if e.kind() == ErrorKind::PermissionDenied && is_of_the_system(&child) => {}
                 visited => visited?,
             }
         }
@@ -45,6 +57,16 @@ pub(crate) fn visit(
     } else {
         Ok(())
     }
+}
+
+/// Whether an entry is one that a system keeps in the root of a volume, such as `.Trashes`. A
+/// topic's name may begin with a dot too, but its directory ends with a partition number.
+fn is_of_the_system(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_partition = name
+        .rsplit_once('-')
+        .is_some_and(|(_, number)| number.parse::<u32>().is_ok());
+    name == "lost+found" || (name.starts_with('.') && !is_partition)
 }
 
 /// Always fails, so the caller cannot assume that cached bytes are on the disk.

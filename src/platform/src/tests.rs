@@ -22,6 +22,8 @@ macro_rules! expectations {
             receiver.read_exact(&mut bytes).unwrap();
             assert_eq!(&bytes, b"23489");
             sync_tree(&File::open(directory.path()).unwrap(), directory.path()).unwrap();
+            rename(&path, &path.with_extension("old")).unwrap();
+            assert!(!path.exists() && path.with_extension("old").exists());
             evict(&file, 0, None).unwrap();
             match read_cached(&file, &mut bytes, 5) {
                 Ok(read) => assert_eq!(&bytes[..read], b"56789"),
@@ -57,7 +59,7 @@ fn the_portable_flush_visits_every_file_before_its_directory_and_reports_errors(
     symlink("/dev/null", root.join("device")).unwrap();
     symlink("missing", root.join("dangling")).unwrap();
     let mut seen = Vec::new();
-    crate::portable::visit(root, 4, &mut |path| {
+    crate::portable::walk(root, &mut |path| {
         seen.push(path.to_owned());
         Ok(())
     })
@@ -66,7 +68,7 @@ fn the_portable_flush_visits_every_file_before_its_directory_and_reports_errors(
         seen,
         [root.join("t-0/0.log"), root.join("t-0"), root.to_owned()]
     );
-    let failed = crate::portable::visit(root, 4, &mut |path| {
+    let failed = crate::portable::walk(root, &mut |path| {
         if path.ends_with("0.log") {
             Err(ErrorKind::StorageFull.into())
         } else {
@@ -74,4 +76,49 @@ fn the_portable_flush_visits_every_file_before_its_directory_and_reports_errors(
         }
     });
     assert_eq!(failed.unwrap_err().kind(), ErrorKind::StorageFull);
+}
+
+#[test]
+fn the_portable_flush_skips_only_unreadable_entries_of_the_system() {
+    for (name, is_skipped) in [
+        ("lost+found", true),
+        (".Spotlight-V100", true),
+        ("t-0", false),
+        (".t-0", false),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join(name)).unwrap();
+        let walked = crate::portable::walk(directory.path(), &mut |path| {
+            if path.ends_with(name) {
+                Err(ErrorKind::PermissionDenied.into())
+            } else {
+                Ok(())
+            }
+        });
+        assert_eq!(walked.is_ok(), is_skipped, "{name}");
+    }
+}
+
+#[test]
+fn the_portable_flush_finds_a_file_that_is_renamed_all_the_time() {
+    let directory = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| directory.path().join(name));
+    fs::write(&a, b"").unwrap();
+    std::thread::scope(|scope| {
+        let renaming = scope.spawn(|| {
+            for _ in 0..2000 {
+                crate::portable::rename(&a, &b).unwrap();
+                crate::portable::rename(&b, &a).unwrap();
+            }
+        });
+        while !renaming.is_finished() {
+            let mut files = 0;
+            crate::portable::walk(directory.path(), &mut |path| {
+                files += usize::from(File::open(path)?.metadata()?.is_file());
+                Ok(())
+            })
+            .unwrap();
+            assert_eq!(files, 1);
+        }
+    });
 }

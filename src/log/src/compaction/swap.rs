@@ -127,7 +127,7 @@ impl Drop for CleanedFiles {
 
 /// Renames a file if there is one: a segment without aborted transactions has no index of them.
 fn rename(from: &Path, to: &Path, on_step: &mut OnStep<'_>) -> io::Result<()> {
-    match fs::rename(from, to) {
+    match strandline_platform::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         renamed => renamed?,
     }

@@ -151,7 +151,7 @@ impl PartitionLog {
         let parent = to.parent().unwrap_or(Path::new("."));
         // Opened first: taking the rename back must not fail for want of a descriptor.
         let names = fs::File::open(parent).map_err(LogError::io(parent))?;
-        fs::rename(target, to).map_err(LogError::io(to))?;
+        strandline_platform::rename(target, to).map_err(LogError::io(to))?;
         let opened = names
             .sync_all()
             .map_err(LogError::io(parent))
@@ -162,10 +162,12 @@ impl PartitionLog {
                 *self = moved;
                 Ok(Ok(old))
             }
-            Err(error) => match fs::rename(to, target).and_then(|()| names.sync_all()) {
-                Ok(()) => Err(error),
-                Err(_) => Err(error.unfinished(to)),
-            },
+            Err(error) => {
+                match strandline_platform::rename(to, target).and_then(|()| names.sync_all()) {
+                    Ok(()) => Err(error),
+                    Err(_) => Err(error.unfinished(to)),
+                }
+            }
         }
     }
 
