@@ -8,7 +8,7 @@ locals {
   several_zones = var.number_of_availability_zones > 1 && local.brokers > 1
 
   # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/COST.md).
-  puts_per_gb = 43
+  puts_per_gb = 49
   gets_per_gb = 239
 
   monthly_cost = {

@@ -50,6 +50,29 @@ class Table:
         spread = f"  {min(figures):.3f} to {max(figures):.3f}" if len(figures) > 1 else ""
         print(f"{'met' if met else 'MISSED':<7}{name:<70}{'≥' if at_least else '≤'} {limit:<8g}{figure:>10.3f}{spread}", flush=True)
 
+    @staticmethod
+    def note(name, figures):
+        """A figure without a target; `figures` as for `add`."""
+        figures = figures if isinstance(figures, list) else [figures]
+        spread = f"  {min(figures):.3f} to {max(figures):.3f}" if len(figures) > 1 else ""
+        print(f"{'':<7}{name:<80}{statistics.median(figures):>10.3f}{spread}", flush=True)
+
+
+class Steal:
+    """The share of the CPU time that a hypervisor gives to other guests, from now on."""
+
+    def __init__(self):
+        self.began = self.ticks()
+
+    @staticmethod
+    def ticks():
+        fields = list(map(int, pathlib.Path("/proc/stat").read_text().split("\n")[0].split()[1:9]))
+        return fields[7], sum(fields)
+
+    def report(self):
+        stolen, total = (now - was for now, was in zip(self.ticks(), self.began))
+        return f"steal time: {stolen / total:.1%}"
+
 
 def machine():
     """Processor seconds that everybody has spent."""
@@ -146,15 +169,18 @@ def beside_kafka(table, megabytes):
             broker.create_topic(topic, 6, retention_ms=-1)
         # When this ends, every partition has its leader.
         broker.perf_produce("paced", 1000)
+        broker.warm_up("produce", "paced", "--rate", RATE)
 
     def compare(name, load, most_cpu, least_rate=None):
         found = in_turn(brokers, load)
         for kind, rounds in found.items():
             medians = {figure: statistics.median(r[figure] for r in rounds) for figure in rounds[0]}
             print(f"       {name}, {kind}: " + ", ".join(f"{figure} {median:.2f}" for figure, median in medians.items()), flush=True)
-        table.add(f"{name}: processor time / Kafka's", ratios(found, UNFLUSHED, "broker"), most_cpu)
+        table.note(f"{name}, default: CPU time / Kafka's", ratios(found, FLUSHED, "broker"))
+        table.note(f"{name}, default: MB/s / Kafka's", ratios(found, FLUSHED, "MB/s"))
+        table.add(f"{name}, unflushed: CPU time / Kafka's", ratios(found, UNFLUSHED, "broker"), most_cpu)
         if least_rate:
-            table.add(f"{name}: MB/s / Kafka's", ratios(found, UNFLUSHED, "MB/s"), least_rate, at_least=True)
+            table.add(f"{name}, unflushed: MB/s / Kafka's", ratios(found, UNFLUSHED, "MB/s"), least_rate, at_least=True)
         return found
 
     def ours(*load):
@@ -178,6 +204,8 @@ def beside_kafka(table, megabytes):
     compare("produce 100 B to 1 000 partitions", ours("raw-produce", "small", *small), 0.3)
     compare("the same by 16 producers of franz-go", franz("produce", "small", "-size", 100, "-producers", 16, "-megabytes", megabytes // 10), 0.4)
     paced(table, brokers)
+    for kind, broker in brokers.items():
+        table.note(f"resident memory, {kind} (MB)", broker.resident())
     table.add("resident memory (MB)", max(brokers[kind].resident() for kind in (UNFLUSHED, FLUSHED)), 64)
     for broker in brokers.values():
         broker.stop()
@@ -194,6 +222,9 @@ def paced(table, brokers):
             figures["cores"] = (broker.cpu() - before) / (time.monotonic() - began)
             figures["disk"] = probe.p99()
             found[kind].append(figures)
+    for kind, rounds in found.items():
+        for figure in ("p50_ms", "p99_ms", "p999_ms", "cores", "disk"):
+            table.note(f"5 000/s, {kind}: {figure}", [r[figure] for r in rounds])
     table.add("acknowledgement at 5 000/s: p99 / Kafka's", ratios(found, UNFLUSHED, "p99_ms"), 0.35)
     table.add("acknowledgement at 5 000/s: p99.9 / Kafka's", ratios(found, UNFLUSHED, "p999_ms"), 0.25)
     table.add("5 000/s: cores", [r["cores"] for r in found[UNFLUSHED]], 0.15)
@@ -228,20 +259,20 @@ def cold(table, megabytes, fill_cold):
         return rates, [after - before for before, after in zip(asked, asked[1:])], json.loads(raw.stdout)["mb_per_s"]
 
     rates, gets, raw = read(minio, megabytes, 64 << 20)
-    table.add("first cold read, segments of 64 MiB / parallel ranged GETs", rates[0] / raw, 0.85, at_least=True)
+    table.add("first remote read, segments of 64 MiB / parallel ranged GETs", rates[0] / raw, 0.85, at_least=True)
     table.add("GETs of a second read / of the first", gets[1] / gets[0], 0.05)
     late = Late(minio, 0.02)
     rates, _, raw = read(late, megabytes, 64 << 20)
     table.add("the same, 20 ms later", rates[0] / raw, 0.85, at_least=True)
     late.stop()
     rates, _, _ = read(minio, 250, 16 << 20)
-    table.add("first cold read of 250 MB, segments of 16 MiB (MB/s)", rates[0], 600, at_least=True)
+    table.add("first remote read of 250 MB, segments of 16 MiB (MB/s)", rates[0], 600, at_least=True)
     minio.stop()
 
 
 def by_partitions(table, megabytes):
     """The cost of the same records in 10 partitions and in 10 000."""
-    broker = Broker(UNFLUSHED, properties=["log.flush.offset.checkpoint.interval.ms=1000"])
+    broker = Broker(FLUSHED, properties=["log.flush.offset.checkpoint.interval.ms=1000"])
     spent = {}
 
     def consumed(topic):
@@ -267,7 +298,7 @@ def by_partitions(table, megabytes):
         _, produced = warm(broker, *produce)
         spent[partitions] = produced, until_warm(lambda: consumed(topic))
     for at, name in enumerate(("produced", "consumed")):
-        table.add(f"processor time for each GB {name}: 10 000 partitions / 10", spent[10_000][at] / spent[10][at], 1.5)
+        table.add(f"CPU time per GB {name}: 10 000 partitions / 10", spent[10_000][at] / spent[10][at], 1.5)
     broker.stop()
 
 
@@ -290,7 +321,7 @@ def many(table, partitions, created_s, in_sync_s, resident_mb, cores):
     spent = [b.cpu() - was for b, was in zip(cluster.brokers, before)]
     table.add(f"{name}: cores of an idle node", max(spent) / (time.monotonic() - idle), cores)
     descriptors = max(len(os.listdir(f"/proc/{b.process.pid}/fd")) for b in cluster.brokers)
-    table.add(f"{name}: descriptors of a node", descriptors, 4000)
+    table.add(f"{name}: file descriptors of a node", descriptors, 4000)
     node = cluster.brokers[1]
     node.process.terminate()
     node.process.wait(60)
@@ -304,14 +335,17 @@ def many(table, partitions, created_s, in_sync_s, resident_mb, cores):
 
 def measure(megabytes, fill_cold, replicated, catchup):
     """Measures everything and prints the table."""
-    table = Table()
+    table, stolen = Table(), Steal()
     cold(table, megabytes, fill_cold)
     by_partitions(table, min(megabytes, 400))
     many(table, 6000, 8, 2, 300, 0.02)
     many(table, 20_000, 8, 10, 300, 0.05)
-    ours, kafkas = replicated(FLUSHED, megabytes), replicated(KAFKA, megabytes)
+    ours, kafkas = replicated(FLUSHED, min(megabytes, 300)), replicated(KAFKA, min(megabytes, 300))
+    for name in ours:
+        table.note(f"{name}, default", ours[name])
+        table.note(f"{name}, Kafka", kafkas[name])
     for name, limit in (("3 nodes: CPU s of all per GB produced", 0.06), ("3 nodes: p99 produce latency at 1000/s (ms)", 0.06)):
         table.add(f"{name} / Kafka's", ours[name] / kafkas[name], limit)
-    table.add("p99 produce latency beside a cold catch-up / alone", catchup(UNFLUSHED, megabytes)["beside it / alone"], 1.5)
+    table.add("p99 produce latency beside a remote catch-up / alone", catchup(FLUSHED, megabytes)["beside it / alone"], 1.5)
     beside_kafka(table, min(megabytes, 150))
-    print(f"{table.lines - table.missed} of {table.lines} goals are met")
+    print(f"{table.lines - table.missed} of {table.lines} goals are met; {stolen.report()}")

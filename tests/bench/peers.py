@@ -31,6 +31,7 @@ TOOLS = "org.apache.kafka.tools."
 MORE_LISTENERS = "listeners+="
 TICKS = os.sysconf("SC_CLK_TCK")
 NEVER = str(2**63 - 1)
+WARM_UP_SECONDS = 60
 given_ports = set()
 
 
@@ -310,6 +311,11 @@ class Broker(Process):
     def reached(self, secured):
         """The address for a client, and the options that it needs there."""
         return (f"127.0.0.1:{secured.port}", ["--command-config", str(secured.client)]) if secured else (self.bootstrap, [])
+
+    def warm_up(self, *load, nodes=1):
+        """Gives Kafka's JVMs a minute of small requests each, in which they compile. Strandline has nothing to compile."""
+        if self.kind == "kafka":
+            self.load(*load, "--warmup", 0, "--duration", WARM_UP_SECONDS * nodes)
 
     def perf_produce(self, topic, records, secured=None):
         """Kafka's own producer; MB/s (2^20) as it reports them."""
