@@ -19,6 +19,7 @@ use crate::disk::Disk;
 use crate::options::Options;
 use crate::random::pick;
 use crate::security::Security;
+use crate::settings::{BROKER_LOCAL_RETENTION, Retention};
 use crate::store::Store;
 use crate::violation::Rule;
 
@@ -125,8 +126,11 @@ impl Cluster {
         let varied: String = varied
             .map(|(k, v)| format!("{k}={}\n", pick(rng, v)))
             .collect();
+        let Retention { ms, bytes } = BROKER_LOCAL_RETENTION;
+        let (ms, bytes) = (ms.unwrap_or(-2), bytes.unwrap_or(-2));
+        let local = format!("log.local.retention.ms={ms}\nlog.local.retention.bytes={bytes}\n");
         for id in cluster.nodes() {
-            let properties = format!("{FAST_SETTINGS}{varied}{}", cluster.own_settings(id));
+            let properties = format!("{FAST_SETTINGS}{varied}{local}{}", cluster.own_settings(id));
             fs::write(cluster.path(id, ".properties"), properties)?;
         }
         Ok(cluster)

@@ -7,6 +7,12 @@ use crate::random::pick;
 
 const MIB: i64 = 1 << 20;
 const DAY_MS: i64 = 86_400_000;
+pub const INHERITED: &str = "(inherited)";
+/// The brokers' `log.local.retention.*`: above some of the topics' total retentions, below others.
+pub const BROKER_LOCAL_RETENTION: Retention = Retention {
+    ms: Some(2_500),
+    bytes: Some(MIB),
+};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CleanupPolicy {
@@ -43,6 +49,8 @@ pub struct TopicSettings {
     pub read_only_tier: bool,
     pub retention: Retention,
     pub local_retention: Retention,
+    /// The topic has no local retention of its own, so the broker must cap its default.
+    pub inherits_local_retention: bool,
     pub delete_retention_ms: i64,
     pub segment_bytes: i64,
     pub segment_ms: i64,
@@ -116,6 +124,7 @@ const CHANGES: &[Change] = &[
                 ms: pick(rng, &[None, Some(1), Some(700)]),
                 bytes: pick(rng, &[None, Some(1), Some(20_000), Some(MIB)]),
             };
+            settings.inherits_local_retention = rng.random_bool(0.25);
         }
     },
     |settings, _, rng| settings.delete_retention_ms = pick(rng, &[0, 0, 500, DAY_MS]),
@@ -160,16 +169,19 @@ impl TopicSettings {
         pick(rng, CHANGES)(self, profile, rng);
     }
 
-    /// The local retention that is sent: a broker rejects one above the total retention, and
+    /// The local retention in force. A broker rejects a topic's own above the total retention, and
     /// any other than the total retention if it must not upload.
     pub fn effective_local_retention(&self) -> Retention {
         if self.read_only_tier {
             return self.retention;
         }
+        if self.inherits_local_retention {
+            return BROKER_LOCAL_RETENTION.tightest(self.retention);
+        }
         self.local_retention.tightest(self.retention)
     }
 
-    /// Names and values for CreateTopics and IncrementalAlterConfigs.
+    /// Names and values for CreateTopics and IncrementalAlterConfigs; [`INHERITED`] for no value.
     pub fn entries(&self) -> Vec<(&'static str, String)> {
         let policy = match self.policy {
             CleanupPolicy::Delete => "delete",
@@ -178,6 +190,13 @@ impl TopicSettings {
         };
         let limit = |limit: Option<i64>| limit.unwrap_or(-1).to_string();
         let local = self.effective_local_retention();
+        let local_limit = |own| {
+            if self.inherits_local_retention && !self.read_only_tier {
+                INHERITED.to_owned()
+            } else {
+                limit(own)
+            }
+        };
         vec![
             ("cleanup.policy", policy.to_owned()),
             ("remote.storage.enable", self.tiered.to_string()),
@@ -185,8 +204,8 @@ impl TopicSettings {
             ("remote.log.copy.disable", self.read_only_tier.to_string()),
             ("retention.ms", limit(self.retention.ms)),
             ("retention.bytes", limit(self.retention.bytes)),
-            ("local.retention.ms", limit(local.ms)),
-            ("local.retention.bytes", limit(local.bytes)),
+            ("local.retention.ms", local_limit(local.ms)),
+            ("local.retention.bytes", local_limit(local.bytes)),
             ("delete.retention.ms", self.delete_retention_ms.to_string()),
             ("segment.bytes", self.segment_bytes.to_string()),
             ("segment.ms", self.segment_ms.to_string()),

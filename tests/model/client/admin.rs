@@ -25,9 +25,10 @@ use strandline_wire::{ErrorCode, text};
 use super::{Client, REQUEST_TIMEOUT_MS, check, only, tolerate, topic_name};
 use crate::cluster::NodeId;
 use crate::model::TopicId;
-use crate::settings::TopicSettings;
+use crate::settings::{INHERITED, TopicSettings};
 use crate::violation::Rule;
 
+const DELETE_CONFIG: i8 = 1;
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
@@ -41,7 +42,9 @@ impl Client<'_> {
         replicas: &[NodeId],
         settings: &TopicSettings,
     ) -> Result<()> {
-        let configs = settings.entries().into_iter().map(|(name, value)| {
+        let entries = settings.entries().into_iter();
+        let own = entries.filter(|(_, value)| value != INHERITED);
+        let configs = own.map(|(name, value)| {
             CreatableTopicConfig::default()
                 .with_name(text(name))
                 .with_value(Some(text(value)))
@@ -66,9 +69,12 @@ impl Client<'_> {
 
     pub fn configure_topic(&mut self, topic: TopicId, settings: &TopicSettings) -> Result<()> {
         let configs = settings.entries().into_iter().map(|(name, value)| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_value(Some(text(value)))
+            let config = AlterableConfig::default().with_name(text(name));
+            if value == INHERITED {
+                config.with_config_operation(DELETE_CONFIG).with_value(None)
+            } else {
+                config.with_value(Some(text(value)))
+            }
         });
         let resource = AlterConfigsResource::default()
             .with_resource_type(TOPIC_RESOURCE)
