@@ -100,6 +100,7 @@ impl World {
                 log_dirs: vec![],
                 cluster_id: "c".into(),
                 clean_start: true,
+                defers_flushes: None,
             };
             world.submit(Command::RegisterBroker(registration, Vec::new()));
             world.stand(id, false);

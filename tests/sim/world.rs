@@ -2,6 +2,8 @@
 //! rule of truncation; around them a network that loses, delays and reorders messages, disks that lose unflushed
 //! records, and brokers that crash or are fenced although they are healthy. Everything follows from the seed.
 
+mod mutant;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,6 +20,8 @@ use strandline_types::{
 };
 use uuid::Uuid;
 
+pub use mutant::Mutant;
+
 pub const REPLICAS: i32 = 3;
 const LAG_MS: i64 = 100;
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
@@ -25,22 +29,6 @@ const PARTITION: TopicIdPartition = TopicIdPartition {
     topic_id: TOPIC,
     partition: 0,
 };
-
-/// A defect that is put in on purpose: each must be found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    None,
-    /// A leader answers when it has the record itself.
-    AcknowledgeBeforeIsr,
-    /// A follower truncates its log to its high watermark when it learns of another leader, and nowhere else.
-    TruncateToHighWatermark,
-    /// A follower never truncates its log.
-    NeverTruncate,
-    /// A replica vouches for records that it has not flushed.
-    VouchUnflushed,
-    /// A follower believes its whole log to be committed.
-    CommitAtLogEnd,
-}
 
 /// A record: the epoch that wrote it, and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,6 +233,7 @@ impl World {
             log_dirs: vec![Uuid::from_u128(u128::from(id.0.unsigned_abs()))],
             cluster_id: "c".into(),
             clean_start: false,
+            defers_flushes: None,
         };
         self.submit(Command::RegisterBroker(registration, Vec::new()));
         self.nodes[node].broker_epoch = self.image.brokers[&id].epoch;

@@ -211,6 +211,7 @@ impl Cluster {
             log_dirs: vec![Uuid::from_u128(node.disks << 8 | u128::from(number))],
             cluster_id: "c".into(),
             clean_start: self.scenario.is_clean,
+            defers_flushes: None,
         };
         self.submit(Command::RegisterBroker(registration, Vec::new()))
             .unwrap();

@@ -150,6 +150,7 @@ impl Lifecycle {
                 .clone()
                 .unwrap_or_else(|| strandline_types::base64_id(Uuid::new_v4())),
             clean_start: log_dirs.dirs.iter().all(|d| d.clean),
+            defers_flushes: Some(settings.file().number("log.flush.interval.messages") > 1),
         };
         let image = submit_registration(
             &quorum,
@@ -190,8 +191,8 @@ impl Lifecycle {
             };
             match (before, now) {
                 (Registered::Well, Registered::Fenced) => tracing::warn!(
-                    "this broker is fenced: the controller did not hear from it, and other brokers lead its partitions; it is \
-                     unfenced when the controller hears from it again"
+                    "this broker is fenced: the controller missed its heartbeats, and other brokers lead its partitions; it is \
+                     unfenced when its heartbeats arrive again"
                 ),
                 (Registered::Fenced, Registered::Well) => {
                     tracing::info!("this broker is unfenced: it may lead and follow partitions");
@@ -282,7 +283,7 @@ impl Lifecycle {
                 return;
             }
             Err(_) => {
-                tracing::warn!("leaderships were not handed over: no controller answers");
+                tracing::warn!("leaderships were not handed over: no controller responds");
                 return;
             }
         };
@@ -322,6 +323,7 @@ mod tests {
             log_dirs: vec![],
             cluster_id: String::new(),
             clean_start: true,
+            defers_flushes: None,
         };
         let broker = |incarnation, epoch, fenced| BrokerImage {
             id: BrokerId(1),

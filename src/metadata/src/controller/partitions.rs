@@ -358,8 +358,10 @@ fn alter_one(
     let isr: Vec<BrokerId> = change.new_isr.iter().map(|(id, _)| *id).collect();
     let known = isr.iter().all(|r| partition.replicas.contains(r));
     if !isr.contains(&broker) || !known {
+        let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
         return Err(Refusal::InvalidRequest(format!(
-            "{isr:?} is no in-sync set of {tp} under broker {broker}"
+            "[{}] is not a valid ISR of {tp} with leader {broker}",
+            isr.join(", ")
         )));
     }
     if partition.leader_recovering && !change.recovered && isr.len() > 1 {

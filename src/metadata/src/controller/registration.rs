@@ -15,7 +15,7 @@ use super::partitions::{Loss, PartitionChange, TopicRules};
 use super::{ControllerContext, Refusal};
 use crate::features::founding_levels;
 use crate::image::{BrokerImage, ClusterImage, PartitionImage};
-use crate::record::{Listener, MetadataRecord};
+use crate::record::{ConfigResource, Listener, MetadataRecord};
 
 /// A broker's new incarnation.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -36,6 +36,10 @@ pub struct Registration {
     /// The process before this one stopped in order: nothing that was written can be missing.
     #[n(6)]
     pub clean_start: bool,
+    /// The broker's properties set `log.flush.interval.messages` above 1. The controller's own
+    /// properties may differ. `None` from older releases.
+    #[n(7)]
+    pub defers_flushes: Option<bool>,
 }
 
 /// A replica in the log directories of a broker that starts.
@@ -135,6 +139,18 @@ pub(super) fn register(
     Ok(records)
 }
 
+/// Whether the broker's properties defer the flushes of a topic, and no dynamic value overrides them.
+fn defers_flushes(image: &ClusterImage, broker: &Registration, topic: &str) -> bool {
+    let is_set = |id| {
+        let dynamic = image.configs(&ConfigResource::Broker(id));
+        dynamic.contains_key("log.flush.interval.messages")
+    };
+    broker.defers_flushes == Some(true)
+        && !image.topic_configs(topic).contains_key("flush.messages")
+        && !is_set(None)
+        && !is_set(Some(broker.id))
+}
+
 /// Changes every replica of the broker; returns whether any waits for its directory.
 fn begin_again(
     image: &ClusterImage,
@@ -173,7 +189,10 @@ fn begin_again(
                 Fate::Here if has_records == Some(true) && is_all_there_is(partition, id) => {
                     change.state.eligible_leader_replicas.push(id);
                 }
-                Fate::Here if !new.clean_start && !rules.flushed => {
+                Fate::Here
+                    if !new.clean_start
+                        && (!rules.flushed || defers_flushes(image, new, &topic.name)) =>
+                {
                     change.forget(id, Loss::Unflushed);
                 }
                 Fate::Here => change.leave_isr(id),

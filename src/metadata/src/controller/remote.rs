@@ -209,8 +209,9 @@ pub(super) fn check_leader(
     };
     if partition.leader != Some(broker_id) || partition.leader_epoch != leader_epoch {
         return Err(Refusal::Fenced(format!(
-            "broker {broker_id} in epoch {leader_epoch} does not lead {tp} (leader {:?}, epoch {})",
-            partition.leader, partition.leader_epoch
+            "broker {broker_id} in epoch {leader_epoch} does not lead {tp} (leader {}, epoch {})",
+            partition.leader.map_or(-1, |leader| leader.0),
+            partition.leader_epoch
         )));
     }
     Ok(())

@@ -124,6 +124,7 @@ fn another_cluster_is_refused_and_a_known_incarnation_changes_nothing() {
         log_dirs: vec![],
         cluster_id: "c".into(),
         clean_start: true,
+        defers_flushes: None,
     };
     let before = cluster.epoch(1);
     cluster

@@ -96,7 +96,7 @@ impl Cluster {
             .unwrap();
     }
 
-    fn registration(&self, id: i32, log_dirs: &[u128], clean_start: bool) -> Registration {
+    pub fn registration(&self, id: i32, log_dirs: &[u128], clean_start: bool) -> Registration {
         Registration {
             id: BrokerId(id),
             incarnation: Uuid::from_u128(u128::from(self.image.applied_index) + 1000),
@@ -105,6 +105,7 @@ impl Cluster {
             log_dirs: log_dirs.iter().map(|d| Uuid::from_u128(*d)).collect(),
             cluster_id: "c".into(),
             clean_start,
+            defers_flushes: None,
         }
     }
 

@@ -122,3 +122,19 @@ fn a_reassignment_below_level_3_has_no_assignment_epoch() {
     cluster.reassign("t", Some(&[1, 3])).unwrap();
     assert_eq!(cluster.partition("t").assignment_epochs, None);
 }
+
+#[test]
+fn a_broker_whose_own_properties_defer_flushes_is_not_eligible_after_a_crash() {
+    let mut cluster = Cluster::new(2);
+    cluster.create("inherited", &[1, 2], &[]);
+    cluster.create("flushed", &[1, 2], &[("flush.messages", "1")]);
+    for id in [1, 2] {
+        let mut registration = cluster.registration(id, &[id as u128], false);
+        registration.defers_flushes = Some(true);
+        let register = Command::RegisterBroker(registration, Vec::new());
+        cluster.run(register).unwrap();
+    }
+    let eligible = |name| &cluster.partition(name).eligible_leader_replicas;
+    assert_eq!(eligible("inherited"), &ids(&[]));
+    assert_eq!(eligible("flushed"), &ids(&[2]));
+}
