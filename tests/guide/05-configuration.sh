@@ -6,13 +6,13 @@ check "5.2 it is shown" soon '^  log.segment.bytes=524288000 sensitive=false syn
     kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-default
 check "5.2 without a name, every broker and the default are shown" soon '^Default configs for brokers in the cluster are:$' \
     kafka-configs.sh --describe "${AT[@]}" --entity-type brokers
-check "5.2 a setting of one broker" expect '^Completed updating config for broker 2\.$' \
-    kafka-configs.sh --alter "${AT[@]}" --entity-type brokers --entity-name 2 --add-config log.cleaner.threads=2
+check "5.2 a setting of one broker" expect "^Completed updating config for broker $NODES\.\$" \
+    kafka-configs.sh --alter "${AT[@]}" --entity-type brokers --entity-name $NODES --add-config log.cleaner.threads=2
 check "5.2 it is that broker's" soon '^  log.cleaner.threads=2 sensitive=false synonyms=\{DYNAMIC_BROKER_CONFIG:log.cleaner.threads=2, DEFAULT_CONFIG:log.cleaner.threads=1\}$' \
-    kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name 2
-check "5.2 and not another's" not grep -q log.cleaner.threads <(kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name 1)
+    kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name $NODES
+[ $NODES = 1 ] || check "5.2 and not another's" not grep -q log.cleaner.threads <(kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name 1)
 check "5.2 all settings of a broker" expect '^  log.segment.bytes=524288000 ' \
-    kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name 3 --all
+    kafka-configs.sh --describe "${AT[@]}" --entity-type brokers --entity-name $NODES --all
 check "5.2 a setting is taken back" expect '^Completed updating default config' \
     kafka-configs.sh --alter "${AT[@]}" --entity-type brokers --entity-default --delete-config log.segment.bytes
 default_is_gone() {

@@ -1,22 +1,24 @@
 # 8. Topic Management
 
+# The replicas of `assigned`, those of its last partition, and a pattern for those of `orders`.
+if [ $NODES = 3 ]; then ASSIGNMENT=1:2,2:3,3:1 LAST=3,1 ALL='[123],[123],[123]'; else ASSIGNMENT=1,1,1 LAST=1 ALL=1; fi
 check "8.1 create" expect '^Created topic orders\.$' \
-    kafka-topics.sh --create "${AT[@]}" --topic orders --replication-factor 3 --partitions 18
+    kafka-topics.sh --create "${AT[@]}" --topic orders --replication-factor $NODES --partitions 18
 [ "$WAY" = java ] || check "8.1 --zookeeper says what replaced it" says -- '--bootstrap-server' \
-    not kafka-topics.sh --create --zookeeper zk-ip:2181 --topic orders --replication-factor 3 --partitions 18
+    not kafka-topics.sh --create --zookeeper zk-ip:2181 --topic orders --replication-factor $NODES --partitions 18
 check "8.1 create payments" expect '^Created topic payments\.$' \
-    kafka-topics.sh --create "${AT[@]}" --topic payments --replication-factor 3 --partitions 6 --config retention.ms=86400000
+    kafka-topics.sh --create "${AT[@]}" --topic payments --replication-factor $NODES --partitions 6 --config retention.ms=86400000
 check "8.1 names that could collide" expect '^WARNING: Due to limitations in metric names' \
     kafka-topics.sh --create "${AT[@]}" --topic my.topic_1 --partitions 1 --replication-factor 1
 check "8.1 --if-not-exists" kafka-topics.sh --create "${AT[@]}" --topic orders --if-not-exists
 check "8.1 --replica-assignment" expect '^Created topic assigned\.$' \
-    kafka-topics.sh --create "${AT[@]}" --topic assigned --replica-assignment 1:2,2:3,3:1
+    kafka-topics.sh --create "${AT[@]}" --topic assigned --replica-assignment $ASSIGNMENT
 check "8.2 list" soon '^orders$' kafka-topics.sh --list "${AT[@]}"
-check "8.3 describe: the topic" soon '^Topic: orders	TopicId: [A-Za-z0-9_-]{22}	PartitionCount: 18	ReplicationFactor: 3	Configs:' \
+check "8.3 describe: the topic" soon '^Topic: orders	TopicId: [A-Za-z0-9_-]{22}	PartitionCount: 18	ReplicationFactor: '$NODES'	Configs:' \
     kafka-topics.sh --describe "${AT[@]}" --topic orders
-check "8.3 describe: a partition" soon '^	Topic: orders	Partition: 17	Leader: [123]	Replicas: [123],[123],[123]	Isr: [123],[123],[123]	Elr: 	LastKnownElr: $' \
+check "8.3 describe: a partition" soon '^	Topic: orders	Partition: 17	Leader: [123]	Replicas: '"$ALL"'	Isr: '"$ALL"'	Elr: 	LastKnownElr: $' \
     kafka-topics.sh --describe "${AT[@]}" --topic orders
-check "8.3 describe: an assignment" soon 'Partition: 2	Leader: 3	Replicas: 3,1	Isr: ' kafka-topics.sh --describe "${AT[@]}" --topic assigned
+check "8.3 describe: an assignment" soon "Partition: 2	Leader: $NODES	Replicas: $LAST	Isr: " kafka-topics.sh --describe "${AT[@]}" --topic assigned
 check "8.3 --under-replicated-partitions: none" soon '^$' bash -c "kafka-topics.sh --describe --bootstrap-server $BOOTSTRAP --under-replicated-partitions; echo"
 check "8.3 --unavailable-partitions: none" soon '^$' bash -c "kafka-topics.sh --describe --bootstrap-server $BOOTSTRAP --unavailable-partitions; echo"
 check "8.3 --topics-with-overrides" soon '^Topic: payments.*Configs:.*retention.ms=86400000' \
@@ -33,11 +35,11 @@ check "a topic is deleted" kafka-topics.sh --delete "${AT[@]}" --topic my.topic_
 check "it is gone" wait_for topic_is_gone my.topic_1
 
 check "bad input: the topic exists" says "^Error while executing topic command : Topic 'orders' already exists\.$" \
-    not kafka-topics.sh --create "${AT[@]}" --topic orders --partitions 3 --replication-factor 3
+    not kafka-topics.sh --create "${AT[@]}" --topic orders --partitions 3 --replication-factor $NODES
 check "bad input: an unknown topic" says "^Error while executing topic command : Topic 'nosuch' does not exist as expected$" \
     not kafka-topics.sh --describe "${AT[@]}" --topic nosuch
 check "bad input: --if-exists" kafka-topics.sh --describe "${AT[@]}" --topic nosuch --if-exists
-check "bad input: more replicas than brokers" says 'Unable to replicate the partition 5 time\(s\): The target replication factor of 5 cannot be reached because only 3 broker\(s\) are registered' \
+check "bad input: more replicas than brokers" says 'Unable to replicate the partition 5 time\(s\): The target replication factor of 5 cannot be reached because only '$NODES' broker\(s\) are registered' \
     not kafka-topics.sh --create "${AT[@]}" --topic badrf --partitions 1 --replication-factor 5
 check "bad input: an impossible name" says "Topic name is invalid: 'bad name!' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'" \
     not kafka-topics.sh --create "${AT[@]}" --topic 'bad name!'

@@ -4,9 +4,10 @@ check "10.1 from the beginning" expect '^Processed a total of 9002 messages$' \
     kafka-console-consumer.sh --topic orders "${AT[@]}" --from-beginning --timeout-ms 6000
 check "10.1 only so many" expect '^Processed a total of 5 messages$' \
     kafka-console-consumer.sh --topic orders "${AT[@]}" --from-beginning --max-messages 5
-(sleep 3; printf 'new\n' | kafka-console-producer.sh --topic orders "${AT[@]}") &
+# The group's first rebalance takes 3 s by default.
+(sleep 6; printf 'new\n' | kafka-console-producer.sh --topic orders "${AT[@]}") &
 check "10.1 only what is new" expect '^Processed a total of 1 messages$' \
-    kafka-console-consumer.sh --topic orders "${AT[@]}" --timeout-ms 8000
+    kafka-console-consumer.sh --topic orders "${AT[@]}" --timeout-ms 10000
 wait $! 2>/dev/null
 check "10.1 fields" expect '^CreateTime:[0-9]+	Partition:[0-9]	Offset:[0-9]+	Delivery:NOT_PRESENT	Epoch:[^	]+	h1:a,h2:b	k4	v4$' \
     kafka-console-consumer.sh "${AT[@]}" --topic payments --from-beginning --max-messages 5 --formatter-property print.timestamp=true --formatter-property print.partition=true --formatter-property print.offset=true --formatter-property print.headers=true --formatter-property print.key=true --formatter-property print.epoch=true --formatter-property print.delivery=true

@@ -1,6 +1,9 @@
 # 12. Partition Reassignment
 
 REASSIGN=(kafka-reassign-partitions.sh "${AT[@]}")
+# The brokers and log directories to which a partition moves.
+TARGET=1 DIRS="\"$WORK/node$NODES/more\""
+[ $NODES = 1 ] || TARGET=3,1 DIRS+=",\"$WORK/node1/data\""
 cat >topics.json <<JSON
 {
 "version": 1,
@@ -11,8 +14,8 @@ cat >topics.json <<JSON
 }
 JSON
 check "12.1 generate" expect '^Proposed partition reassignment configuration$' \
-    "${REASSIGN[@]}" --generate --topics-to-move-json-file topics.json --broker-list 1,2,3
-"${REASSIGN[@]}" --generate --topics-to-move-json-file topics.json --broker-list 1,2,3 >generated.txt
+    "${REASSIGN[@]}" --generate --topics-to-move-json-file topics.json --broker-list "$BROKERS"
+"${REASSIGN[@]}" --generate --topics-to-move-json-file topics.json --broker-list "$BROKERS" >generated.txt
 if [ "$WAY" = java ]; then
     # Kafka's tool takes only the second half of what it printed.
     sed -n '/^Proposed/,$p' generated.txt | tail -n 1 >reassign.json
@@ -30,17 +33,17 @@ check "12.1 verify" expect '^Reassignment of partition orders-17 is completed\.$
     "${REASSIGN[@]}" --verify --reassignment-json-file reassign.json
 check "12.1 nothing is under way" expect '^No partition reassignments found\.$' "${REASSIGN[@]}" --list
 check "a throttled move" expect '^The inter-broker throttle limit was set to 50000000 B/s$' \
-    "${REASSIGN[@]}" --execute --throttle 50000000 --reassignment-json-file <(echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":[3,1]}]}')
-echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":[3,1]}]}' >reassign.json
+    "${REASSIGN[@]}" --execute --throttle 50000000 --reassignment-json-file <(echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":['$TARGET']}]}')
+echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":['$TARGET']}]}' >reassign.json
 check "it comes to its end" wait_for moves_are_over
 check "the throttle is cleared" not grep -q throttled <(kafka-configs.sh --describe "${AT[@]}" --entity-type topics --entity-name assigned)
-check "the replicas are others" expect 'Topic: assigned	Partition: 0	Leader: [13]	Replicas: 3,1	Isr: ' kafka-topics.sh --describe "${AT[@]}" --topic assigned
-check "replicas move between directories" expect '^Successfully started moving log directory to ' \
-    "${REASSIGN[@]}" --execute --reassignment-json-file <(echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":[3,1],"log_dirs":["'"$WORK/node3/more"'","'"$WORK/node1/data"'"]}]}')
+check "the replicas are others" expect 'Topic: assigned	Partition: 0	Leader: [13]	Replicas: '$TARGET'	Isr: ' kafka-topics.sh --describe "${AT[@]}" --topic assigned
+! $HAS_TWO_DIRS || check "replicas move between directories" expect '^Successfully started moving log directory to ' \
+    "${REASSIGN[@]}" --execute --reassignment-json-file <(echo '{"version":1,"partitions":[{"topic":"assigned","partition":0,"replicas":['$TARGET'],"log_dirs":['"$DIRS"']}]}')
 in_its_directory() {
-    kafka-log-dirs.sh "${AT[@]}" --describe --broker-list 3 --topic-list assigned | grep -q '"partition":"assigned-0"[^]]*"isFuture":false[^]]*\],"error":null,"logDir":"[^"]*node3/more"'
+    kafka-log-dirs.sh "${AT[@]}" --describe --broker-list $NODES --topic-list assigned | grep -q '"partition":"assigned-0"[^]]*"isFuture":false[^]]*\],"error":null,"logDir":"[^"]*node'$NODES'/more"'
 }
-check "they are there" wait_for in_its_directory
+! $HAS_TWO_DIRS || check "they are there" wait_for in_its_directory
 if [ "$WAY" = java ]; then
     check "12.2 leaders are balanced" says 'Successfully completed leader election|Valid replica already elected|^$' \
         bash -c "kafka-leader-election.sh --bootstrap-server $BOOTSTRAP --election-type preferred --all-topic-partitions; echo"

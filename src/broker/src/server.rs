@@ -145,7 +145,7 @@ impl Server {
         let metadata_dir = MetadataPlace::of(&metadata_directory)?;
         quorum.set_context(ControllerContext {
             broker: file.clone(),
-            remote_enabled: settings.remote.is_some(),
+            remote_enabled: file.boolean("remote.log.storage.system.enable"),
             first_records: first_records(&settings),
             ..ControllerContext::default()
         });

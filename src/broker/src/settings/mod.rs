@@ -216,8 +216,16 @@ impl Settings {
             .join(METADATA_TOPIC);
         let cache_dir = paths::cache_dir(text("strandline.remote.cache.dir"), &first);
         let revealed = with_secrets(&config)?;
-        let remote = store::remote_store(&revealed)?;
-        let remote_others = store::other_stores(&revealed)?;
+        // A controller-only node admits tiered topics, and never uses the store itself.
+        let (remote, remote_others) =
+            if roles.broker || text("strandline.remote.store.url").is_some() {
+                (
+                    store::remote_store(&revealed)?,
+                    store::other_stores(&revealed)?,
+                )
+            } else {
+                Default::default()
+            };
         if remote.is_some() {
             let property = "strandline.remote.cache.dir";
             paths::set_apart(property, &cache_dir, &log_dirs, &metadata_dir)?;

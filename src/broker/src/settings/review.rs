@@ -158,7 +158,7 @@ impl<'a> KeyReview<'a> {
         let warning = if self.providers.is_configured_by(key) {
             return Ok(None);
         } else if key == "zookeeper.connect" {
-            "there is no ZooKeeper here; the metadata quorum is built in (process.roles, controller.quorum.voters)".to_owned()
+            "Strandline has no ZooKeeper; the metadata quorum is built in (process.roles, controller.quorum.voters)".to_owned()
         } else if let Some((_, reason)) = HANDED_ON.iter().find(|(p, _)| key.starts_with(p)) {
             format!("has no effect: {reason}")
         } else if let Some(meant) = restriction(key, value) {

@@ -114,7 +114,7 @@ pub(super) fn check_durable<'a>(
     match stores.find(|store| store.url.starts_with("memory:")) {
         Some(store) => {
             let reason = format!(
-                "{} loses what is in remote storage when the process ends: only `strandline dev` takes it",
+                "{} loses what is in remote storage when the process exits: only `strandline dev` takes it",
                 store.url
             );
             Err(invalid("strandline.remote.store.url", reason))

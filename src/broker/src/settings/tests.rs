@@ -459,3 +459,21 @@ fn a_store_in_a_relative_directory_that_exists_is_accepted() {
     let settings = Settings::resolve(&load(file, &[], &[]).unwrap()).unwrap();
     assert_eq!(settings.remote.unwrap().url, "file://src");
 }
+
+#[test]
+fn the_shipped_controller_admits_tiered_topics_without_a_store() {
+    let resolve = |file| Settings::resolve(&load(file, &[], &[]).unwrap()).unwrap();
+    let controller = resolve(include_str!("../../../../config/controller.properties"));
+    let broker = resolve(include_str!("../../../../config/broker.properties"));
+    assert!(controller.remote.is_none() && broker.remote.is_some());
+    for key in [
+        "remote.log.storage.system.enable",
+        "log.remote.storage.enable",
+        "log.local.retention.ms",
+        "num.partitions",
+        "default.replication.factor",
+        "min.insync.replicas",
+    ] {
+        assert_eq!(controller.file().get(key), broker.file().get(key), "{key}");
+    }
+}

@@ -26,6 +26,9 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         return Err(error.text.clone());
     }
     match &settings.remote {
+        None if settings.file().boolean("remote.log.storage.system.enable") => {
+            println!("tiered storage: on; only brokers use the store");
+        }
         None => println!("tiered storage: off (remote.log.storage.system.enable)"),
         Some(remote) => {
             if settings.file().number("strandline.remote.cache.bytes") > 0 {
@@ -39,7 +42,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
             for (_, store) in store.all() {
                 store.prepare().await.map_err(|e| e.to_string())?;
                 println!(
-                    "tiered storage: {} answers put, get, ranged get, list and delete",
+                    "tiered storage: {} supports put, get, ranged get, list and delete",
                     store.place()
                 );
                 check_owner(store, &settings).await?;
