@@ -1,5 +1,5 @@
 variable "name" {
-  description = "Name of the cluster and beginning of all names."
+  description = "Name of the cluster and prefix of all resource names."
   type        = string
 
   validation {
@@ -9,7 +9,7 @@ variable "name" {
 }
 
 variable "tags" {
-  description = "Tags of everything that is made."
+  description = "Tags of all resources."
   type        = map(string)
   default     = {}
 }
@@ -45,7 +45,7 @@ variable "subnet_ids" {
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the VPC that is made."
+  description = "CIDR block of the VPC that is made."
   type        = string
   default     = "10.0.0.0/16"
 }
@@ -117,7 +117,7 @@ variable "protect_data_volumes" {
 }
 
 variable "ebs_kms_key_arn" {
-  description = "Key of KMS for the data disks; null: the account's default key."
+  description = "KMS key for the data disks; null: the account's default key."
   type        = string
   default     = null
 }
@@ -153,13 +153,13 @@ variable "allowed_security_group_ids" {
 }
 
 variable "allowed_cidr_blocks" {
-  description = "Addresses of Kafka clients. They log in; even so, name no more networks than you must."
+  description = "CIDR blocks of Kafka clients. Clients authenticate; still, allow only the networks that they use."
   type        = list(string)
   default     = []
 }
 
 variable "monitoring_security_group_ids" {
-  description = "Security groups of whoever scrapes /metrics on port 9644."
+  description = "Security groups of the hosts that scrape /metrics on port 9644."
   type        = list(string)
   default     = []
 }
@@ -177,13 +177,13 @@ variable "secret_arns" {
 }
 
 variable "secrets_kms_key_arn" {
-  description = "Key of KMS of the secrets, if they have one."
+  description = "KMS key of the secrets, if they have one."
   type        = string
   default     = null
 }
 
 variable "bucket_name" {
-  description = "Name of the bucket that is made, unique in the world."
+  description = "Name of the bucket that is made, globally unique."
   type        = string
 }
 
@@ -200,7 +200,7 @@ variable "bucket_force_destroy" {
 }
 
 variable "bucket_kms_key_arn" {
-  description = "Key of KMS for the objects; null: S3's own keys (AES256)."
+  description = "KMS key for the objects; null: S3's own keys (AES256)."
   type        = string
   default     = null
 }

@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} does not respond."
           runbook: A broker is gone
       - alert: StrandlineNoActiveController
         expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1
@@ -44,7 +44,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | printf \"%.0f\" }} ms to answer a produce request."
+          summary: "{{ $labels.instance }} takes {{ $value | printf \"%.0f\" }} ms to respond to a produce request."
           runbook: Clients are slow or fall behind
       - alert: StrandlineGroupFallsBehind
         expr: >
@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Sealed segments of {{ $labels.topic }} have waited {{ $value | humanizeDuration }} for the bucket. Nothing is lost; local disks fill up."
-          runbook: The object store is away
+          runbook: The object store is down
       - alert: StrandlineBucketErrors
         expr: >
           sum by (op) (rate(strandline_remote_requests_total{result="error"}[5m]))
@@ -111,4 +111,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the bucket's {{ $labels.op }} requests fail."
-          runbook: The object store is away
+          runbook: The object store is down

@@ -16,7 +16,7 @@ import urllib.request
 
 SECONDS = 90
 # Only of what has gone wrong, or waits.
-MAY_BE_EMPTY = {"Errors in answers", "Requests that failed", "Lag by partition"}
+MAY_BE_EMPTY = {"Errors in responses", "Requests that failed", "Lag by partition"}
 
 
 def get(url, path, **parameters):

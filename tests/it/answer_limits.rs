@@ -65,7 +65,7 @@ async fn a_request_that_names_the_same_thing_thousands_of_times_is_answered_in_p
     assert_eq!(codes.len(), 2_000);
     cut(&answer, 4, &codes);
     let message = answer.results[1_999].error_message.clone().unwrap();
-    assert!(message.contains("ask for fewer"), "{message}");
+    assert!(message.contains("request fewer"), "{message}");
 
     let topics = (0..30_000).map(|n| {
         CreatableTopic::default()

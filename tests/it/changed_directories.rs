@@ -135,7 +135,7 @@ async fn only_its_own_replicas_are_missing(
             let mut client = broker.client().await;
             let refused = client.list_offset(topic, 0, LATEST).await;
             assert!(refused.is_err(), "{topic} is not made anew");
-            let told = logged(&["ERROR", &format!("{topic}-0"), "is not here"]);
+            let told = logged(&["ERROR", &format!("{topic}-0"), "log directory is missing"]);
             assert!(!told.is_empty());
         }
         if stop {

@@ -161,7 +161,7 @@ async fn the_log_names_peers_whose_links_to_a_controller_are_closed() {
     let cases = [
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), "does not speak"),
         ([PREFACE, &[0xff; 4]].concat(), "too large"),
-        (framed(&[0xee; 9]), "link of the quorum"),
+        (framed(&[0xee; 9]), "quorum connection"),
     ];
     for (bytes, part) in &cases {
         let peer = disconnected_by(&cluster.controller_address(1), bytes).await;

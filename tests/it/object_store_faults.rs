@@ -261,7 +261,7 @@ async fn what_is_wrong_with_the_store_is_said_at_start() {
             Fault::Error(400, "AuthorizationHeaderMalformed"),
             "store.region",
         ),
-        (Fault::Body(403, page), "a web page answered"),
+        (Fault::Body(403, page), "is a web page"),
     ] {
         s3.heal();
         s3.inject("*", "probe", u32::MAX, fault.clone());

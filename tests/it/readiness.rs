@@ -83,7 +83,10 @@ async fn a_full_disk_is_named_with_what_helps() {
     let path = broker.path().join("log").display().to_string();
     let full = told.iter().find(|r| r.contains("is full"));
     let full = full.unwrap_or_else(|| panic!("{told:?}"));
-    assert!(full.contains(&path) && full.contains("make room"), "{full}");
+    assert!(
+        full.contains(&path) && full.contains("free space"),
+        "{full}"
+    );
     broker.stop().await;
 }
 

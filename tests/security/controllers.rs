@@ -64,7 +64,7 @@ impl Drop for Newcomer {
 
 /// Waits until a node has logged two more connections that it closed for this reason.
 async fn expect_refusals(parts: &[&str]) {
-    let count = || logged(&[&["closes a link of the quorum"], parts].concat()).len();
+    let count = || logged(&[&["closes a quorum connection"], parts].concat()).len();
     let before = count();
     eventually(parts[0], || async { (count() >= before + 2).then_some(()) }).await;
 }

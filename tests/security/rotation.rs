@@ -82,7 +82,7 @@ async fn a_cluster_takes_over_new_certificates_and_keeps_strangers_out() {
         files.authority.certificate(),
         next.authority.certificate()
     );
-    let anew = || logged(&["the certificates were read anew"]).len();
+    let anew = || logged(&["the certificates were reloaded"]).len();
     let before = anew();
     std::fs::write(&trusted, both).unwrap();
     // The listener and the links of each broker.

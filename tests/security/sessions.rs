@@ -100,7 +100,7 @@ async fn a_second_login_must_be_that_of_the_same_user() {
         );
         assert_eq!(is_answered(&mut connection).await, name == "alice");
     }
-    expect_disconnect("User:admin logs in where User:alice was").await;
+    expect_disconnect("re-authentication as User:admin on a connection of User:alice").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,6 +12,8 @@
 //! * [`sizes`]: files stay small.
 //! * [`limits`]: each bound of `docs/LIMITS.md` names a test that exists.
 //! * [`prose`]: a sentence of a comment or a document names its subject.
+//! * [`vocabulary`]: messages use Kafka's terms.
+//! * [`renames`]: the log renames through the platform crate.
 //!
 //! `UPDATE_TIDY=1 cargo test -p strandline-tidy` rewrites the lists: reasons are kept, lines of code that is
 //! gone go, new lines have the reason `TODO`, which the test refuses.
@@ -41,6 +43,8 @@ mod panics;
 #[cfg(test)]
 mod prose;
 #[cfg(test)]
+mod renames;
+#[cfg(test)]
 mod sizes;
 #[cfg(test)]
 mod source;
@@ -48,5 +52,7 @@ mod source;
 mod tasks;
 #[cfg(test)]
 mod text;
+#[cfg(test)]
+mod vocabulary;
 #[cfg(test)]
 mod walk;

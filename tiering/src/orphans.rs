@@ -73,7 +73,7 @@ pub enum SweepError {
     #[error("{}", describe(.0))]
     Store(#[from] object_store::Error),
     #[error(
-        "{orphans} of {objects} objects would be swept, more than the allowed share; nothing was deleted"
+        "{orphans} of {objects} objects would be deleted, more than the allowed share; nothing was deleted"
     )]
     TooMany { orphans: u64, objects: u64 },
 }

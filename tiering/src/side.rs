@@ -67,7 +67,7 @@ pub enum SideError {
     },
     #[error("not a side object of a version that this broker knows")]
     Format,
-    #[error("section {0} is missing or damaged")]
+    #[error("section {0} is missing or corrupt")]
     Section(u32),
 }
 

@@ -184,7 +184,7 @@ impl Broker {
         within(stop::TASKS, "replica fetchers", context.fetchers.shutdown()).await;
         if let Some(tier) = &context.tier {
             let reads = tier.reader.cache.shutdown();
-            within(stop::COLD_READS, "cold reads", reads).await;
+            within(stop::COLD_READS, "remote reads", reads).await;
         }
         within(stop::LOGS, "logs", context.partitions.shutdown()).await;
     }

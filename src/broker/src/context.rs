@@ -196,7 +196,7 @@ impl BrokerContext {
         let applied = self.partitions.wait_until_applied(index);
         let is_applied = tokio::time::timeout(LONGEST_APPLY, applied).await.is_ok();
         if !is_applied {
-            tracing::warn!(index, limit = ?LONGEST_APPLY, "a committed change is not applied here yet");
+            tracing::warn!(index, limit = ?LONGEST_APPLY, "this node has not applied a committed change yet");
         }
         is_applied
     }

@@ -156,7 +156,7 @@ pub fn forget_first_start(directory: &Path) {
         Err(error) => Err(io::Error::other(error)),
     };
     if let Err(error) = removed {
-        tracing::error!(%error, path = %path.display(), "what was left for the first start could not be removed");
+        tracing::error!(%error, path = %path.display(), "the bootstrap files of the first start could not be removed");
     }
 }
 

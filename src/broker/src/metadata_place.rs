@@ -33,7 +33,7 @@ impl MetadataPlace {
                     return format!("metadata log: {}: {error}", self.0.path().display());
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the directory of the metadata log was not looked at");
+                    tracing::warn!(%error, "the directory of the metadata log was not checked");
                 }
             }
             tokio::time::sleep(LOOK).await;

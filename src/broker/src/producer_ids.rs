@@ -63,7 +63,7 @@ impl ProducerIds {
             let change = quorum.submit(Command::AllocateProducerIds).await;
             match change.map_err(|e| e.to_string())?.answer {
                 Answer::FirstProducerId(first) => Ok(first),
-                _ => Err("the controller answered something else".into()),
+                _ => Err("unexpected response from the controller".into()),
             }
         })
         .await
@@ -91,7 +91,7 @@ impl ProducerIds {
                 Turn::Reserves => {
                     let mut reservation = Reservation {
                         ids: self,
-                        outcome: Err("the request that reserved producer ids has ended".into()),
+                        outcome: Err("the request that reserved producer ids was cancelled".into()),
                     };
                     reservation.outcome = reserve().await;
                     let outcome = reservation.outcome.clone();

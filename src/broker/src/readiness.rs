@@ -44,7 +44,7 @@ pub(crate) fn reasons(facts: &Facts) -> Vec<String> {
     }
     if facts.is_fenced {
         all.push(
-            "this broker is fenced: the active controller does not hear from it, or it has not caught up yet".to_owned(),
+            "this broker is fenced: the active controller misses its heartbeats, or it has not caught up yet".to_owned(),
         );
     }
     for (path, trouble) in &facts.directories {
@@ -54,7 +54,7 @@ pub(crate) fn reasons(facts: &Facts) -> Vec<String> {
                 "log directory {path} has failed: {reason}; replace the disk, or repair it, and start again"
             ),
             Trouble::Full => format!(
-                "log directory {path} is full: make room on its file system (strandline.log.dir.reserved.bytes stay free)"
+                "log directory {path} is full: free space on its file system (strandline.log.dir.reserved.bytes stay free)"
             ),
         });
     }
@@ -177,7 +177,7 @@ mod tests {
                     is_fenced: true,
                     ..well()
                 },
-                vec!["fenced", "does not hear"],
+                vec!["fenced", "misses its heartbeats"],
             ),
             (
                 Facts {
@@ -194,7 +194,7 @@ mod tests {
                 vec![
                     "/data/a",
                     "full",
-                    "make room",
+                    "free space",
                     "strandline.log.dir.reserved.bytes",
                 ],
             ),

@@ -36,11 +36,7 @@ pub const QUORUM: Duration = Duration::from_secs(5);
 pub async fn within<T>(limit: Duration, step: &str, work: impl Future<Output = T>) -> Option<T> {
     let done = tokio::time::timeout(limit, work).await.ok();
     if done.is_none() {
-        tracing::error!(
-            step,
-            ?limit,
-            "a step of the stop took too long and is given up"
-        );
+        tracing::error!(step, ?limit, "a shutdown step timed out");
     }
     done
 }

@@ -17,8 +17,8 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// How a command reaches the pages of brokers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Pages {
-    /// Address of a process's HTTP listener, with https:// in front where it has TLS. For the cold tier of a whole cluster, the
-    /// addresses of all brokers, separated by commas; a command that needs one process asks the first.
+    /// Address of a process's HTTP listener, with https:// in front where it has TLS. For the tiered storage of a whole cluster, the
+    /// addresses of all brokers, separated by commas; a command that needs one process uses the first.
     #[arg(long, default_value = "127.0.0.1:9644")]
     pub http: String,
     /// A properties file with client settings.
@@ -32,7 +32,7 @@ impl Pages {
         all.filter(|address| !address.is_empty())
     }
 
-    /// The address for a command that any one broker answers for the whole cluster.
+    /// The address for a command that any one broker serves for the whole cluster.
     pub fn first_address(&self) -> &str {
         self.addresses().next().unwrap_or(&self.http)
     }
@@ -46,7 +46,10 @@ impl Pages {
     pub async fn call(&self, method: &str, address: &str, path: &str) -> Result<String, String> {
         match self.send(method, address, path).await? {
             (200, body) => Ok(body),
-            (status, body) => Err(format!("{} answered {status}: {body}", url(address, path))),
+            (status, body) => Err(format!(
+                "{} responded with {status}: {body}",
+                url(address, path)
+            )),
         }
     }
 
@@ -95,7 +98,7 @@ impl Pages {
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.map_err(failed)?;
         let answer = String::from_utf8_lossy(&answer);
-        let malformed = || format!("{url}: the answer is not HTTP");
+        let malformed = || format!("{url}: the response is not HTTP");
         let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(malformed)?;
         let status = head
             .split(' ')

@@ -146,7 +146,7 @@ enum MigrateCommand {
 
 #[derive(Subcommand)]
 enum ToolsCommand {
-    /// Makes links to this binary under the names of Kafka's scripts: kafka-topics.sh, kafka-topics, …
+    /// Creates symbolic links to this binary under the names of Kafka's scripts: kafka-topics.sh, kafka-topics, …
     Install {
         /// Where the links go; a directory of the PATH.
         directory: PathBuf,

@@ -12,7 +12,7 @@ pub enum ClientError {
         address: String,
         source: std::io::Error,
     },
-    #[error("{address}: the answer cannot be read: {reason}")]
+    #[error("{address}: the response cannot be read: {reason}")]
     Decode { address: String, reason: String },
     /// The broker answered with an error.
     #[error("{what}: {code}{}", message.as_ref().map(|m| format!(" ({m})")).unwrap_or_default())]
@@ -36,7 +36,7 @@ pub enum ClientError {
         last: String,
     },
     /// A broker was asked and did not answer in time.
-    #[error("{address}: no answer to {api} within {} ms", waited.as_millis())]
+    #[error("{address}: no response to {api} within {} ms", waited.as_millis())]
     TimedOut {
         address: String,
         api: String,
@@ -49,7 +49,7 @@ pub enum ClientError {
     #[error("The broker does not support {api}")]
     UnsupportedApi { api: String },
     /// The connection has ended; whether the request was carried out is not known.
-    #[error("{address}: the connection has ended")]
+    #[error("{address}: the connection was closed")]
     Closed { address: String },
 }
 

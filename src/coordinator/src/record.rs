@@ -81,7 +81,7 @@ pub enum RecordDecodeError {
     ForeignKey(i16),
     #[error("value version {0} is not known")]
     Version(i16),
-    #[error("the record is damaged")]
+    #[error("the record is corrupt")]
     Damaged,
 }
 

@@ -74,7 +74,7 @@ pub enum AppendError {
 /// Why batches from a leader were not appended; those before the bad one were.
 #[derive(Debug, Error)]
 pub enum FetchedError {
-    #[error("a batch of the leader is damaged: {0}")]
+    #[error("a batch of the leader is corrupt: {0}")]
     Corrupt(String),
     /// The batch begins below the log's end, and the log holds other batches there.
     #[error(

@@ -30,7 +30,7 @@ pub(crate) fn damage(
         return Ok(Some("an index is missing"));
     }
     if found.contains(&Found::Torn) {
-        return Ok(Some("the last entry of an index is cut off"));
+        return Ok(Some("the last entry of an index is truncated"));
     }
     let last = segment
         .offset_index

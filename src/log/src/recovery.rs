@@ -244,7 +244,7 @@ fn check_for_lost_segment(input: &RecoveryInput<'_>, bases: &[Offset]) -> Result
         {
             return Err(LogError::Damaged {
                 path: path.with_extension("log"),
-                reason: "the segment is missing; if another replica is in sync, move this directory away; \
+                reason: "the segment is missing; if another replica is in sync, move this directory elsewhere; \
                          to go on without these records, remove the segment's .index file".into(),
             });
         }

@@ -130,12 +130,12 @@ impl TailCheck {
     ) -> Result<Result<BatchHeader, String>, LogError> {
         let header = match headers.header_at(position) {
             Ok(Some(header)) => header,
-            Ok(None) => return Ok(Err("the batch header is cut off".to_owned())),
+            Ok(None) => return Ok(Err("the batch header is truncated".to_owned())),
             Err(LogError::Corrupt { reason, .. }) => return Ok(Err(reason)),
             Err(error) => return Err(error),
         };
         if position.saturating_add(header.size() as u64) > segment.bytes() {
-            return Ok(Err("the batch is cut off".to_owned()));
+            return Ok(Err("the batch is truncated".to_owned()));
         }
         if header.base_offset < min_offset || header.last_offset_delta < 0 {
             let reason = format!("offset {} follows {min_offset}", header.base_offset);

@@ -198,8 +198,10 @@ fn written_above(image: &ClusterImage, feature: &str, level: i16) -> Option<Stri
         return None;
     }
     let above = image.records().find(|record| record.level() > level)?;
+    let described = format!("{above:?}");
+    let kind = described.split(['(', ' ']).next().unwrap_or_default();
     Some(format!(
-        "The metadata have a record of level {}: {above:?}",
+        "The metadata have a {kind} record of level {}.",
         above.level()
     ))
 }

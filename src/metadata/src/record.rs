@@ -258,7 +258,7 @@ pub struct Listener {
 pub enum RecordBatchError {
     #[error("metadata of a newer release: {0}")]
     Newer(minicbor::decode::Error),
-    #[error("damaged metadata: {0}")]
+    #[error("corrupt metadata: {0}")]
     Damaged(minicbor::decode::Error),
 }
 

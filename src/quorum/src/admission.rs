@@ -46,7 +46,7 @@ impl Node {
                         .spawn(self.clone().take(stream, address, index));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a link of the quorum was not accepted");
+                    tracing::warn!(%error, "a quorum connection was not accepted");
                     self.stop.run_until_cancelled(sleep(ACCEPT_PAUSE)).await;
                 }
             }

@@ -103,7 +103,7 @@ async fn a_damaged_entry_with_others_behind_it_is_not_cut() {
         bytes[at] ^= 4;
         fs::write(&path, &bytes).unwrap();
         let refused = recovered(directory.path()).err().unwrap().to_string();
-        assert!(refused.contains("is damaged"), "{refused}");
+        assert!(refused.contains("is corrupt"), "{refused}");
         assert_eq!(fs::read(&path).unwrap(), bytes, "byte {at}");
     }
     for tail in [vec![0; 700], vec![0x55; 700]] {

@@ -26,7 +26,7 @@ impl Door {
         self.0.send_if_modified(|refusal| {
             let first = refusal.is_none();
             if first {
-                tracing::warn!(%reason, limit = ?PATIENCE, "a controller refuses this process, which asks again for a while");
+                tracing::warn!(%reason, limit = ?PATIENCE, "a controller rejects this process, which retries for a while");
             }
             let since = refusal.as_ref().map_or_else(Instant::now, |(since, _)| *since);
             *refusal = Some((since, reason));

@@ -78,7 +78,7 @@ impl RefusedLinks {
         let peer = peer.map(tracing::field::display);
         let left_out = (left_out > 0).then_some(left_out);
         let quiet_seconds = last.then_some(Self::WINDOW.as_secs());
-        tracing::warn!(peer, %error, left_out, quiet_seconds, "this node closes a link of the quorum");
+        tracing::warn!(peer, %error, left_out, quiet_seconds, "this node closes a quorum connection");
     }
 }
 
@@ -156,7 +156,9 @@ impl Link {
         let ends = move |result: io::Result<()>| match result {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::InvalidData => refused.note(peer, &error),
-            Err(error) => tracing::debug!(?peer, %error, "a link of the quorum ended"),
+            Err(error) => {
+                tracing::debug!(peer = peer.map(tracing::field::display), %error, "a quorum connection was closed");
+            }
         };
         let writing_ends = ends.clone();
         let closed = link.closed.clone();
@@ -319,7 +321,7 @@ fn decode(bytes: &[u8]) -> Result<Frame, minicbor::decode::Error> {
     if head.is_response {
         let response = match decoder.decode() {
             Err(error) if error.is_unknown_variant() => {
-                Response::Refused("this release does not know the answer".to_owned())
+                Response::Refused("this release does not know the response".to_owned())
             }
             response => response?,
         };

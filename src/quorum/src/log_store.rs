@@ -122,7 +122,7 @@ impl LogStore {
             None if vote_bytes.is_empty() => None,
             None => {
                 let text = format!(
-                    "{} is damaged; this node may have voted",
+                    "{} is corrupt; this node may have voted",
                     vote_path.display()
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -135,7 +135,7 @@ impl LogStore {
         let mut found = frames(&bytes);
         let damaged = |at: usize| {
             let text = format!(
-                "{}: the frame at byte {at} is damaged, and nothing may be cut there: this node may have acknowledged it. \
+                "{}: the frame at byte {at} is corrupt, and the log may not be truncated there: this node may have acknowledged it. \
                  If other controllers have a quorum, set the directory aside and start again; the node joins anew",
                 log_path.display()
             );
@@ -210,7 +210,7 @@ impl LogStore {
     }
 
     fn send(&self, request: WriteRequest) -> io::Result<()> {
-        let gone = |_| io::Error::other("the thread that writes the log has ended");
+        let gone = |_| io::Error::other("the thread that writes the log has exited");
         self.writer.send(request).map_err(gone)
     }
 

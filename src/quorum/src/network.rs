@@ -69,7 +69,7 @@ impl ToMember {
             () = self.peers.replaced(self.target, &link), if !is_vote => None,
         };
         response.ok_or_else(|| {
-            let reason = io::Error::new(io::ErrorKind::TimedOut, "the member did not answer");
+            let reason = io::Error::new(io::ErrorKind::TimedOut, "the member did not respond");
             RPCError::Network(NetworkError::new(&reason))
         })
     }
@@ -81,7 +81,7 @@ fn failed<E: std::error::Error>(reason: String) -> Error<E> {
 }
 
 fn unexpected<E: std::error::Error>() -> Error<E> {
-    let reason = io::Error::new(io::ErrorKind::InvalidData, "the answer is of another kind");
+    let reason = io::Error::new(io::ErrorKind::InvalidData, "unexpected response type");
     RPCError::Network(NetworkError::new(&reason))
 }
 

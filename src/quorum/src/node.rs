@@ -226,7 +226,7 @@ impl Node {
             let writing = self.raft.client_write(proposal);
             let written = tokio::time::timeout(COMMIT_TIMEOUT, writing)
                 .await
-                .map_err(|_| unknown(&"no majority of the controllers answers"))?
+                .map_err(|_| unknown(&"no majority of the controllers responds"))?
                 .map_err(|e| unknown(&e))?;
             if written.data == Applied::Stale {
                 return Err(SubmitFailure::NotLeader);
@@ -475,7 +475,7 @@ impl Node {
             // there as soon as the network is.
             Err(_) => {
                 if !link.is_closed() {
-                    tracing::info!(peer = ?link.peer(), limit = ?ALIVE_TIMEOUT, "a link of the quorum is silent and is opened anew");
+                    tracing::info!(peer = link.peer().map(tracing::field::display), limit = ?ALIVE_TIMEOUT, "a quorum connection timed out and is reopened");
                 }
                 link.close();
             }

@@ -113,7 +113,7 @@ fn member_id(directory: &Path) -> io::Result<NodeId> {
     }
     let text = String::from_utf8_lossy(&bytes);
     text.trim().parse().map_err(|_| {
-        let text = format!("{} is damaged", path.display());
+        let text = format!("{} is corrupt", path.display());
         io::Error::new(io::ErrorKind::InvalidData, text)
     })
 }

@@ -85,7 +85,7 @@ impl StateMachine {
         }
         let mut found = frames(&bytes);
         let (Some((meta, _)), Some((data, _))) = (found.next(), found.next()) else {
-            return Err(invalid(format!("{} is damaged", self.file.path.display())));
+            return Err(invalid(format!("{} is corrupt", self.file.path.display())));
         };
         Ok(Some((
             parse_head::<SnapshotMetaForm>(meta, &self.file.path)?.into(),

@@ -75,11 +75,11 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unidentified => {
-                "a directory with records names no topic: repair its partition.metadata or move it away"
+                "a directory with records names no topic: repair its partition.metadata or move it elsewhere"
             }
-            Self::TwoLogs => "two directories have records of the partition: move one of them away",
+            Self::TwoLogs => "two directories have records of the partition: move one of them elsewhere",
             Self::OnlyACopy => {
-                "an unfinished copy is here and its source is not: bring that back or move the copy away"
+                "an unfinished copy exists without its source: restore the source or move the copy elsewhere"
             }
         })
     }

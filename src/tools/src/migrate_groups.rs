@@ -79,7 +79,9 @@ pub async fn run(options: &MigrateGroups) -> Outcome {
             .filter_map(|t| Some((t.key.clone(), *t.here.as_ref().ok()?)))
             .collect();
         let state = match state_with_members(&to, group).await? {
-            Some(state) => Err(format!("the group has members here ({state})")),
+            Some(state) => Err(format!(
+                "the group has members in the target cluster ({state})"
+            )),
             None if !options.execute => Ok("found"),
             None if offsets.is_empty() => Ok("found"),
             None => match commit_offsets(&to, group, ("", -1), &offsets).await {
@@ -170,7 +172,9 @@ async fn keep_what_is_further(
         if let (Ok(found), Some(known)) = (&one.here, known)
             && known > *found
         {
-            one.here = Err(format!("the group is further here, at {known}"));
+            one.here = Err(format!(
+                "the group's committed offset in the target cluster is higher, at {known}"
+            ));
         }
     }
     Ok(())

@@ -198,7 +198,7 @@ async fn described(cluster: &Cluster, id: &str) -> Result<TransactionState, Clie
     let state = answer.transaction_states.into_iter().next();
     let state = state.ok_or_else(|| ClientError::Decode {
         address: id.to_owned(),
-        reason: "the transactional id is missing in the answer".into(),
+        reason: "the transactional id is missing in the response".into(),
     })?;
     let why = match ErrorCode::from_code(state.error_code) {
         Some(ErrorCode::TransactionalIdAuthorizationFailed) => "due to authorization failure",

@@ -1,5 +1,5 @@
 variable "name" {
-  description = "Name of the cluster and beginning of all names."
+  description = "Name of the cluster and prefix of all resource names."
   type        = string
 
   validation {
@@ -35,7 +35,7 @@ variable "subnet_ids" {
 }
 
 variable "number_of_broker_nodes" {
-  description = "Brokers. Three is the least that loses nothing and goes on when one dies."
+  description = "Brokers. Three is the minimum that survives the loss of one."
   type        = number
   default     = 3
 
@@ -102,7 +102,7 @@ variable "protect_data_volumes" {
 }
 
 variable "ebs_kms_key_arn" {
-  description = "Key of KMS for the data disks; null: the account's default key."
+  description = "KMS key for the data disks; null: the account's default key."
   type        = string
   default     = null
 }
@@ -118,7 +118,7 @@ variable "secret_arns" {
 }
 
 variable "secrets_kms_key_arn" {
-  description = "Key of KMS of the secrets, if they have one."
+  description = "KMS key of the secrets, if they have one."
   type        = string
   default     = null
 }
@@ -134,7 +134,7 @@ variable "bucket_arn" {
 }
 
 variable "bucket_kms_key_arn" {
-  description = "Key of KMS of the bucket, if it has one."
+  description = "KMS key of the bucket, if it has one."
   type        = string
   default     = null
 }
@@ -225,7 +225,7 @@ variable "allowed_security_group_ids" {
 }
 
 variable "allowed_cidr_blocks" {
-  description = "Addresses of Kafka clients. They log in; even so, name no more networks than you must."
+  description = "CIDR blocks of Kafka clients. Clients authenticate; still, allow only the networks that they use."
   type        = list(string)
   default     = []
 
@@ -236,13 +236,13 @@ variable "allowed_cidr_blocks" {
 }
 
 variable "monitoring_security_group_ids" {
-  description = "Security groups of whoever scrapes /metrics on port 9644."
+  description = "Security groups of the hosts that scrape /metrics on port 9644."
   type        = list(string)
   default     = []
 }
 
 variable "tags" {
-  description = "Tags of everything that is made."
+  description = "Tags of all resources."
   type        = map(string)
   default     = {}
 }

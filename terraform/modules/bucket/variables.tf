@@ -1,5 +1,5 @@
 variable "bucket_name" {
-  description = "Name of the bucket, unique in the world."
+  description = "Name of the bucket, globally unique."
   type        = string
 
   validation {
@@ -15,7 +15,7 @@ variable "force_destroy" {
 }
 
 variable "kms_key_arn" {
-  description = "Key of KMS for the objects; null: S3's own keys (AES256)."
+  description = "KMS key for the objects; null: S3's own keys (AES256)."
   type        = string
   default     = null
 }
@@ -27,7 +27,7 @@ variable "versioning_enabled" {
 }
 
 variable "abort_multipart_days" {
-  description = "Days after which unfinished uploads are removed."
+  description = "Days after which incomplete multipart uploads are aborted."
   type        = number
   default     = 7
 
@@ -38,7 +38,7 @@ variable "abort_multipart_days" {
 }
 
 variable "tags" {
-  description = "Tags of everything that is made."
+  description = "Tags of all resources."
   type        = map(string)
   default     = {}
 }

@@ -1,10 +1,10 @@
 variable "name" {
-  description = "Beginning of the secrets' names."
+  description = "Prefix of the secrets' names."
   type        = string
 }
 
 variable "kms_key_arn" {
-  description = "Key of KMS for the secrets; null: the account's default key."
+  description = "KMS key for the secrets; null: the account's default key."
   type        = string
   default     = null
 }
@@ -21,13 +21,13 @@ variable "password_versions" {
 }
 
 variable "recovery_window_in_days" {
-  description = "How long a deleted secret can be brought back: 0, or 7 to 30."
+  description = "How long a deleted secret can be restored: 0, or 7 to 30."
   type        = number
   default     = 30
 }
 
 variable "tags" {
-  description = "Tags of everything that is made."
+  description = "Tags of all resources."
   type        = map(string)
   default     = {}
 }

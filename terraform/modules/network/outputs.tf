@@ -9,7 +9,7 @@ output "private_subnet_ids" {
 }
 
 output "vpc_cidr" {
-  description = "Addresses of the VPC."
+  description = "CIDR block of the VPC."
   value       = aws_vpc.this.cidr_block
 }
 

@@ -1,5 +1,5 @@
 variable "name" {
-  description = "Name of everything that is made."
+  description = "Name of all resources."
   type        = string
 }
 
@@ -9,7 +9,7 @@ variable "region" {
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the VPC: at least a /24."
+  description = "CIDR block of the VPC: at least a /24."
   type        = string
   default     = "10.0.0.0/16"
 
@@ -36,7 +36,7 @@ variable "enable_nat_gateway" {
 }
 
 variable "tags" {
-  description = "Tags of everything that is made."
+  description = "Tags of all resources."
   type        = map(string)
   default     = {}
 }

@@ -31,7 +31,7 @@ OF_ANOTHER_UNIT = {"log.retention.ms", "log.retention.minutes", "log.roll.ms", "
 BROKER, BROKER_LOGGER = 4, 8
 UNKNOWN, CORRUPT, TIMED_OUT, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER, INVALID_RECORD = -1, 2, 7, 19, 45, 87
 MAGIC_AT, CODEC_AT, HEADER = 16, 22, 61
-NOT_COORDINATOR, NO_TRANSACTION, ADD_RAFT_VOTER = 16, 105, 80
+ADD_RAFT_VOTER = 80
 
 
 def configs(d):
@@ -76,11 +76,11 @@ def versions(d):
 def unanswered(d):
     if d.path == "" and d.kafkas in ("closed", "no answer") and isinstance(d.ours, dict):
         if d.api == "DescribeAcls" and d.request["PatternTypeFilter"] == 99:
-            return "requests that Kafka does not answer"
+            return "requests to which Kafka does not respond"
         if d.api == "AlterConfigs" and any(r["ResourceType"] == 0 for r in d.request["Resources"]):
-            return "requests that Kafka does not answer"
+            return "requests to which Kafka does not respond"
         if d.api == "Produce" and any(p["Records"] is None for t in d.request["TopicData"] for p in t["PartitionData"]):
-            return "requests that Kafka does not answer"
+            return "requests to which Kafka does not respond"
     return None
 
 
@@ -158,15 +158,7 @@ def refused_batches(d):
     return None
 
 
-def transactions(d):
-    if d.api == "DescribeTransactions" and d.path.endswith(".ErrorCode"):
-        # Kafka has no coordinator as long as nobody has used a transaction.
-        if (d.ours, d.kafkas) == (NO_TRANSACTION, NOT_COORDINATOR):
-            return "transactions (`transactional.id`)"
-    return None
-
-
-RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted, transactions]
+RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted]
 # Differences of two runs rather than of two brokers.
 OF_RUNS = {"a setting of the run"}
 

@@ -264,7 +264,7 @@ impl Inner {
         }
         Err(damage.unwrap_or_else(|| FetchError::Store {
             key: pieces.key(),
-            reason: "nothing was asked for".into(),
+            reason: "nothing was requested".into(),
         }))
     }
 

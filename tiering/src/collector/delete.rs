@@ -36,7 +36,7 @@ async fn delete_keys(store: &RemoteStore, keys: &[Path]) -> Vec<object_store::Re
                 Ok(Some(Ok(_) | Err(object_store::Error::NotFound { .. }))) => Ok(()),
                 Ok(Some(Err(error))) => Err(error),
                 Err(_) => {
-                    results.push(Err(failure(format!("no answer within {CALL_TIMEOUT:?}"))));
+                    results.push(Err(failure(format!("no response within {CALL_TIMEOUT:?}"))));
                     break;
                 }
             },

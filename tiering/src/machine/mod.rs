@@ -308,7 +308,13 @@ impl Progress {
         match &action {
             None => return Ok(None),
             Some(Action::ChangeLog(_, change)) if self.changes.contains(change) => {
-                return Err(format!("{change:?} had no effect"));
+                let attempt = match change {
+                    LogChange::AdvanceLogStart(_) => "advancing the log start offset",
+                    LogChange::DeleteLocalSegments { .. } => "deleting local segments",
+                    LogChange::RollIfExpired { .. } => "rolling the active segment",
+                    LogChange::RepairEpochs(_) => "repairing the leader epochs",
+                };
+                return Err(format!("{attempt} had no effect"));
             }
             Some(Action::ChangeLog(_, change)) => {
                 // Only the latest of a kind can repeat itself.

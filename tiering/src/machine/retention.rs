@@ -98,7 +98,7 @@ fn release_from_page(
 }
 
 pub(super) fn lost(page: &RemoteLogSegmentMetadata) -> String {
-    format!("manifest page {} is missing or damaged", page.id)
+    format!("manifest page {} is missing or corrupt", page.id)
 }
 
 /// Total retention: commits a new log start offset, raises the log's, and releases the entries below.

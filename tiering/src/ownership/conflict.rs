@@ -21,7 +21,7 @@ pub enum Conflict {
     )]
     OtherStore { found: Uuid, known: Uuid },
     #[error(
-        "it belongs to another metadata quorum, whose data this new quorum does not know; an equal cluster id proves nothing"
+        "it belongs to another metadata quorum, whose data this new quorum does not know; an equal cluster id is not sufficient"
     )]
     OtherQuorum,
     #[error(

@@ -173,7 +173,7 @@ impl RemoteStore {
             // Uploads that fail stay there, which costs space and no record.
             Err(error) if is_unknown_call(&error) => {
                 let error = describe(&error);
-                tracing::warn!(place = %self.place, %error, "the store cannot abort uploads: what is left of those that fail stays there");
+                tracing::warn!(place = %self.place, %error, "the store cannot abort uploads: the parts of failed multipart uploads remain");
                 return Ok(());
             }
             other => other.map_err(failed("abort multipart upload"))?,
@@ -188,7 +188,7 @@ impl RemoteStore {
             }
             Err(error) => {
                 let error = describe(&error);
-                tracing::warn!(place = %self.place, %error, "unfinished uploads cannot be found here; set a rule of the bucket that aborts them");
+                tracing::warn!(place = %self.place, %error, "this store cannot list incomplete multipart uploads; set a lifecycle rule that aborts them");
             }
         }
         Ok(())

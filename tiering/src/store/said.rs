@@ -49,7 +49,7 @@ pub fn describe(error: &object_store::Error) -> String {
 pub(super) fn describe_text(text: &str) -> String {
     if is_web_page(text) {
         return format!(
-            "a web page answered, not an object store: {}",
+            "the response is a web page, not from an object store: {}",
             one_line(text)
         );
     }
@@ -83,7 +83,7 @@ fn hint_without_answer(text: &str) -> Option<&'static str> {
     }
     if text.contains("error sending request") {
         return Some(
-            "look at strandline.remote.store.endpoint, its host, port and scheme: no object store answers there",
+            "look at strandline.remote.store.endpoint, its host, port and scheme: no object store responds there",
         );
     }
     None
@@ -165,7 +165,7 @@ fn hint(code: &str) -> Option<&'static str> {
             "look at strandline.remote.store.access.key.id or AWS_ACCESS_KEY_ID: the store does not know this key"
         }
         "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => {
-            "look at AWS_SESSION_TOKEN or the credential process: the session has ended"
+            "look at AWS_SESSION_TOKEN or the credential process: the session has expired"
         }
         "RequestTimeTooSkewed" | "RequestExpired" => {
             "look at the clock of this machine: it differs from the store's"
@@ -194,7 +194,7 @@ fn hint(code: &str) -> Option<&'static str> {
             "look at strandline.remote.store.url: there is no such bucket"
         }
         "BucketAlreadyExists" => {
-            "look at strandline.remote.store.url: the bucket is somebody else's"
+            "look at strandline.remote.store.url: the bucket belongs to another account"
         }
         "AuthorizationHeaderMalformed"
         | "PermanentRedirect"
@@ -207,7 +207,7 @@ fn hint(code: &str) -> Option<&'static str> {
         | "CrcMismatch"
         | "Crc64Mismatch"
         | "XAmzContentSHA256Mismatch"
-        | "XAmzContentChecksumMismatch" => "the bytes were damaged on the way to the store",
+        | "XAmzContentChecksumMismatch" => "the bytes were corrupted in transit to the store",
         _ => return None,
     })
 }
@@ -254,7 +254,7 @@ pub(super) fn forbidden(service: Service, call: &str, text: &str) -> String {
     };
     match permission(service, call) {
         Some(permission) if denied => {
-            format!("the credentials do not have {permission} here: {described}")
+            format!("the credentials do not have {permission}: {described}")
         }
         _ => described,
     }
@@ -357,11 +357,11 @@ mod tests {
             ("NoSuchBucket", "no such bucket"),
             ("AuthorizationHeaderMalformed", "store.region"),
             ("ExpiredToken", "AWS_SESSION_TOKEN"),
-            ("BadDigest", "damaged on the way"),
+            ("BadDigest", "corrupted in transit"),
             ("AuthenticationRequired", "GOOGLE_APPLICATION_CREDENTIALS"),
             ("AuthenticationFailed", "AZURE_"),
             ("ContainerNotFound", "store.url"),
-            ("Crc64Mismatch", "damaged on the way"),
+            ("Crc64Mismatch", "corrupted in transit"),
         ] {
             let said = forbidden(Service::S3, "put object", &page(code));
             assert!(said.contains(names) && said.contains(code), "{said}");
@@ -385,7 +385,7 @@ mod tests {
             "put object",
             "403: <HTML><body>please log in</body></HTML>",
         );
-        assert!(said.contains("a web page answered"), "{said}");
+        assert!(said.contains("is a web page"), "{said}");
         assert!(!said.contains("do not have"), "{said}");
     }
 }

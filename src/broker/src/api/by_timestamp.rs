@@ -106,7 +106,7 @@ async fn segments_of(
     let segments = tier.segments_of(entry).await;
     segments.map_err(|error| {
         if let Some(unsaid) = tier.read_failed(entry.partition) {
-            tracing::warn!(page = %entry.id, %error, unsaid, "a look-up by time failed in remote storage");
+            tracing::warn!(page = %entry.id, %error, unsaid, "a lookup by timestamp failed in remote storage");
         }
         remote_error(&error)
     })
@@ -139,7 +139,7 @@ async fn off_reactor<T: Send + 'static>(
         .map_err(|_| ErrorCode::UnknownServerError)?
         .map_err(|error| {
             partition.report(&error);
-            tracing::error!(%error, "a look-up by time failed");
+            tracing::error!(%error, "a lookup by timestamp failed");
             ErrorCode::KafkaStorageError
         })
 }
@@ -219,7 +219,7 @@ impl<'a> ColdSegment<'a> {
         let batch = self.tier.find_timestamp(self.segment, at, from).await;
         batch.map_err(|error| {
             if let Some(unsaid) = self.tier.read_failed(self.segment.partition) {
-                tracing::warn!(segment = %self.segment.id, %error, unsaid, "a look-up by time failed in remote storage");
+                tracing::warn!(segment = %self.segment.id, %error, unsaid, "a lookup by timestamp failed in remote storage");
             }
             remote_error(&error)
         })

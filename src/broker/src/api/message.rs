@@ -63,7 +63,7 @@ async fn counted(
         return Answer::Frame(frame);
     };
     drop(frame);
-    let taking = call.take_in_time(&memory.others, bytes, "an answer");
+    let taking = call.take_in_time(&memory.others, bytes, "a response");
     let mut held = match taking.await {
         Ok(held) => held,
         Err(answer) => return answer,
@@ -111,7 +111,7 @@ impl AnswerRoom {
     /// The text of the error where an entry does not fit.
     pub(super) fn reason() -> String {
         let most = MAX_ANSWER_BYTES >> 20;
-        format!("the answer would have more than {most} MiB: ask for fewer entries at once")
+        format!("the response would exceed {most} MiB: request fewer entries at once")
     }
 
     /// Nothing fits any more, so nothing has to be looked up.

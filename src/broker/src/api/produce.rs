@@ -165,7 +165,7 @@ async fn append(
     batch.origin = origin;
     if acks == -1 && !found.role().enough_in_sync {
         let message = format!(
-            "fewer replicas are in sync than min.insync.replicas = {} asks for",
+            "fewer replicas are in sync than min.insync.replicas = {} requires",
             found.config().min_insync_replicas
         );
         found

@@ -110,7 +110,7 @@ pub(super) async fn clean(
         if !has_room {
             // The next round would fill the disk again.
             broker.cleaning.leave_alone(&replica);
-            tracing::error!(partition = %replica.topic_partition, "the disk has no room to clean a log (strandline.log.dir.reserved.bytes)");
+            tracing::error!(partition = %replica.topic_partition, "the disk has no space to clean a log (strandline.log.dir.reserved.bytes)");
         }
         ended
     });
@@ -142,7 +142,7 @@ pub(super) async fn clean(
         }
         Err(error) => {
             context.cleaning.leave_alone(&partition);
-            tracing::error!(partition = %name, %error, "the cleaning of a log has ended");
+            tracing::error!(partition = %name, %error, "the cleaning task of a log has exited");
             Outcome::Failed
         }
     }

@@ -130,7 +130,6 @@ async fn watch_brokers(
             let silent_ms = signs.map(|signs| signs.silence.as_millis() as u64);
             tracing::info!(broker = %id, silent_ms, "fencing a broker");
         }
-        tracing::debug!(broker = %id, ?signs, "the state of the failure detector");
         let decided = quorum.decide_in_office(term, command).await;
         // The decision took its time, in which others may have spoken.
         presences = quorum.presences();
@@ -192,6 +191,6 @@ async fn forget_tokens(quorum: &Quorum, term: u64, config: &BrokerConfig, last: 
     }
     let command = Command::RemoveDelegationTokens(ended);
     if let Err(error) = quorum.decide_in_office(term, command).await {
-        tracing::warn!(%error, "delegation tokens that have ended could not be removed");
+        tracing::warn!(%error, "expired delegation tokens could not be removed");
     }
 }

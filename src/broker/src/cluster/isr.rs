@@ -47,7 +47,7 @@ pub async fn forward_isr_requests(
         let mut unanswered = Vec::new();
         for (request, outcome) in batch.drain(..).zip(results) {
             let partition = &request.partition.topic_partition;
-            tracing::debug!(%partition, wish = ?request.wish, ?outcome, "the controller answered an ISR change");
+            tracing::debug!(%partition, granted = matches!(outcome, Outcome::Granted), "the controller responded to an AlterPartition request");
             match outcome {
                 Outcome::Granted => {
                     let state = before.partition(request.partition.id());
@@ -131,7 +131,7 @@ async fn submit(quorum: &Quorum, node_id: BrokerId, batch: &[IsrRequest]) -> Vec
         },
         Err(SubmitError::Refused(refusal)) => all(outcome(Err(refusal))),
         Err(SubmitError::Unavailable(reason)) => {
-            tracing::debug!(%reason, "the controller's answer to an ISR change was lost");
+            tracing::debug!(%reason, "the response to an AlterPartition request was lost");
             all(Outcome::Unanswered)
         }
     }

@@ -121,16 +121,16 @@ async fn report(context: &BrokerContext) -> bool {
                     tracing::info!(
                         ?told,
                         count,
-                        "the controller knows the standing of replicas"
+                        "reported the log directory state of replicas to the controller"
                     );
                     continue;
                 }
                 Ok(Err(SubmitError::Refused(refusal))) => refusal.to_string(),
                 Ok(Err(SubmitError::Unavailable(reason))) => reason,
-                Err(_) => "no answer".to_owned(),
+                Err(_) => "no response".to_owned(),
             };
             told_all = false;
-            tracing::debug!(?told, count, %error, "the controller could not be told of replicas");
+            tracing::debug!(?told, count, %error, "the log directory state of replicas was not reported to the controller");
         }
     }
     told_all

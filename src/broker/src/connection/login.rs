@@ -125,7 +125,7 @@ impl Login {
             _ => Err(close(
                 Cause::Authentication,
                 api,
-                "the client has not logged in",
+                "the client has not authenticated",
             )),
         }
     }
@@ -154,7 +154,7 @@ impl Login {
             && last_login.mechanism != mechanism
         {
             response.error_code = ErrorCode::UnsupportedSaslMechanism.code();
-            let reason = "another login has to use the mechanism of the first";
+            let reason = "re-authentication must use the same mechanism";
             return Ok(last(head.answer(&response), Duration::ZERO, api, reason));
         }
         let nonce = format!("{:032x}", rand::random::<u128>());
@@ -250,7 +250,10 @@ impl Login {
                 if let Some(last) = &self.last
                     && last.principal != principal
                 {
-                    let reason = format!("{principal} logs in where {} was", last.principal);
+                    let reason = format!(
+                        "re-authentication as {principal} on a connection of {}",
+                        last.principal
+                    );
                     return Err((mechanism, reason));
                 }
                 // Also for old clients, which cannot log in again: otherwise any client could choose a session without an end.
@@ -303,7 +306,7 @@ impl Head {
             Err(error) => Answer::Close(Disconnect {
                 cause: Cause::Internal,
                 api: None,
-                reason: format!("an answer of SASL cannot be encoded: {error}"),
+                reason: format!("a SASL response cannot be encoded: {error}"),
             }),
         }
     }

@@ -123,7 +123,7 @@ fn is_of_the_file(error: &io::Error) -> bool {
 }
 
 fn lost(error: &io::Error) -> End {
-    let reason = format!("the records of an answer cannot be read any more: {error}");
+    let reason = format!("the records of a response cannot be read any more: {error}");
     close(Cause::Internal, None, reason)
 }
 

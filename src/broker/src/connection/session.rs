@@ -31,7 +31,7 @@ impl Session {
         let principal = &self.principal;
         if self.lifetime.is_some_and(|most| self.at.elapsed() >= most) {
             return Err(format!(
-                "the login of {principal} has ended (connections.max.reauth.ms, or the end of a token)"
+                "the SASL session of {principal} has expired (connections.max.reauth.ms, or the token's expiry)"
             ));
         }
         let known = &context.quorum.image().security;

@@ -187,7 +187,7 @@ pub(super) async fn make_progress(
         }
         let contended = context.memory.is_contended();
         if has_stalled(stalled, contended, context.connections_max_idle()) {
-            let reason = format!("the client has not taken a byte of its answer for {stalled:?}");
+            let reason = format!("the client has not read a byte of its response for {stalled:?}");
             return Err(close(Cause::SlowReader, None, reason));
         }
     }

@@ -31,7 +31,7 @@ impl Fullness {
             requests = refused.saturating_sub(self.told),
             used,
             limit,
-            "coordinators have all their memory: members, new positions and new transactional ids are refused; raise strandline.group.memory.bytes or \
+            "the coordinators' memory is full: new members, committed offsets and transactional ids are rejected; raise strandline.group.memory.bytes or \
              delete groups"
         );
         self.told = refused;

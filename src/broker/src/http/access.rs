@@ -221,7 +221,7 @@ impl Door {
                         .note_disconnect(caller.address, name, &disconnect);
                 }
                 tokio::time::sleep(self.security.sasl().refusal_delay).await;
-                Err(unknown("the login has failed"))
+                Err(unknown("authentication failed"))
             }
         }
     }

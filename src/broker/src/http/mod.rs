@@ -137,7 +137,7 @@ pub(crate) async fn serve(
     tokio::select! {
         served = serving.into_future() => {
             if let Err(error) = served {
-                tracing::error!(%error, "the HTTP listener ended");
+                tracing::error!(%error, "the HTTP listener exited");
             }
         }
         // A broker follows the files of all its listeners.
@@ -158,7 +158,7 @@ async fn follow_files(door: &Arc<Door>) {
             }
         });
         if let Err(error) = looking.await {
-            tracing::error!(%error, "the files of the HTTP listener were not looked at");
+            tracing::error!(%error, "the files of the HTTP listener were not checked");
         }
     }
 }

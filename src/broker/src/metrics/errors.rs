@@ -27,7 +27,7 @@ pub(super) fn render(page: &mut Page, errors: &RequestErrors) {
     page.family(
         NAME,
         "counter",
-        "Errors in answers, by API and code: one for each topic, partition or group that has one.",
+        "Errors in responses, by API and code: one for each topic, partition or group that has one.",
     );
     let counts = errors.0.lock().expect("no holder panics").clone();
     for ((key, code), count) in counts {

@@ -7,7 +7,7 @@ pub(super) fn render(page: &mut Page, lags: &[GroupLag]) {
     for (name, help, read) in [
         (
             "kafka_consumergroup_current_offset",
-            "Committed offset of a group that is coordinated here.",
+            "Committed offset of a consumer group that this broker coordinates.",
             (|l| l.committed) as fn(&GroupLag) -> i64,
         ),
         (

@@ -15,7 +15,7 @@ pub(super) fn render(page: &mut Page, memory: &Memory, sessions: &FetchSessions)
         ("fetch-sessions", sessions.usage()),
         ("groups", memory.groups.usage()),
     ];
-    let help = "Bytes that requests, answers, sessions and groups of clients hold above the allowances of connections.";
+    let help = "Bytes that requests, responses, sessions and groups of clients hold above the allowances of connections.";
     page.family(NAME, "gauge", help);
     for (kind, (used, _)) in kinds {
         page.sample(NAME, &[("kind", kind)], used);

@@ -33,7 +33,7 @@ pub(super) fn render(page: &mut Page, context: &BrokerContext, partitions: &[Arc
         ),
         (
             "kafka_server_replicamanager_partitionswithlatetransactionscount",
-            "Partitions led here with a transaction that nobody ends: kafka-transactions find-hanging names it.",
+            "Partitions that this broker leads with a hanging transaction: kafka-transactions find-hanging names it.",
             led.iter().filter(late).count(),
         ),
         (
@@ -56,27 +56,27 @@ pub(super) fn render_replication(page: &mut Page, metrics: &Metrics) {
     for (name, help, counter) in [
         (
             "kafka_server_replicamanager_isrshrinks_total",
-            "Times that a leader here has taken a replica out of its in-sync replicas.",
+            "ISR shrinks of the partitions that this broker leads.",
             &metrics.isr_shrinks,
         ),
         (
             "kafka_server_replicamanager_isrexpands_total",
-            "Times that a leader here has taken a replica into its in-sync replicas.",
+            "ISR expansions of the partitions that this broker leads.",
             &metrics.isr_expands,
         ),
         (
             "kafka_server_brokertopicmetrics_replicationbytesin_total",
-            "Bytes of record batches that replicas here have taken from leaders.",
+            "Bytes of record batches that this broker's followers have fetched from leaders.",
             &metrics.replication_bytes_in,
         ),
         (
             "kafka_server_brokertopicmetrics_replicationbytesout_total",
-            "Bytes of record batches that leaders here have given to other replicas.",
+            "Bytes of record batches that this broker's leaders have sent to followers.",
             &metrics.replication_bytes_out,
         ),
         (
             "strandline_hanging_transactions_total",
-            "Transactions that a leader here has ended because no coordinator was going to send their markers.",
+            "Hanging transactions that this broker completed because no coordinator was going to send their markers.",
             &metrics.hanging_transactions_ended,
         ),
     ] {

@@ -29,7 +29,7 @@ pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     page.family(
         NAME,
         "summary",
-        "Time from a request's arrival to its answer.",
+        "Time from a request's arrival to its response.",
     );
     for (key, latencies) in metrics.requests.read().expect("no holder panics").iter() {
         let Ok(api) = ApiKey::try_from(*key) else {

@@ -19,7 +19,7 @@ pub(super) fn render(page: &mut Page, context: &BrokerContext) {
     page.family(
         SECONDS,
         "counter",
-        "Throttle time in the answers to a user.",
+        "Throttle time in the responses to a user.",
     );
     for ((quota, user), (_, wait)) in &throttled {
         page.sample(
@@ -31,7 +31,7 @@ pub(super) fn render(page: &mut Page, context: &BrokerContext) {
     page.family(
         DROPPED,
         "counter",
-        "Lines of the audit log that found no room in its queue.",
+        "Lines of the audit log that were dropped because its queue was full.",
     );
     page.sample(DROPPED, &[], context.audit.dropped_lines());
 }

@@ -91,17 +91,17 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
         ),
         (
             "strandline_remote_cache_evictions_total",
-            "Chunks that left memory to make room for others.",
+            "Chunks evicted from the memory cache.",
             &stats.evictions,
         ),
         (
             "strandline_remote_damaged_answers_total",
-            "Answers of the store whose checksum did not fit; each was asked for again.",
+            "Responses of the object store with a checksum mismatch; each request was retried.",
             &stats.damaged,
         ),
         (
             "strandline_remote_failed_reads_total",
-            "Reads of cold records that ended with an error.",
+            "Remote reads that failed.",
             &tier.failed_reads,
         ),
         (

@@ -65,8 +65,10 @@ impl PartitionManager {
                 // The journal must stay: a later flush may succeed without writing the pages.
                 self.log_dirs.health.flush_failed(index, error);
             }
-            if !matches!(flushed, Ok(Ok(()))) {
-                tracing::error!(?flushed, "the logs of a directory were not closed cleanly");
+            let flushed = flushed.map_err(|error| error.to_string());
+            if let Err(error) = flushed.and_then(|result| result.map_err(|error| error.to_string()))
+            {
+                tracing::error!(%error, "the logs of a directory were not closed cleanly");
                 failed.insert(index);
                 continue;
             }

@@ -71,7 +71,7 @@ fn set_aside(found: &Located) -> std::io::Result<()> {
         Ok(id) => id.to_string(),
         Err(reason) => reason.clone(),
     };
-    tracing::warn!(path = %path.display(), topic_id = belongs_to, "no replica here has this directory, or it may be from an earlier assignment; it is set aside");
+    tracing::warn!(path = %path.display(), topic_id = belongs_to, "no replica of this broker has this directory, or it may be from an earlier assignment; it is set aside");
     Ok(())
 }
 

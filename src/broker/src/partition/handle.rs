@@ -49,7 +49,7 @@ pub enum PartitionError {
     #[error("{message}")]
     Refused { code: ErrorCode, message: String },
     /// The partition was removed, or the broker is stopping.
-    #[error("the partition is not here")]
+    #[error("the partition is not on this broker")]
     Gone,
 }
 

@@ -177,7 +177,7 @@ impl Health {
         if !directory.space.has_room() {
             self.note_full(directory);
         } else if directory.space.has_room_again() && directory.full.swap(false, Ordering::AcqRel) {
-            tracing::info!(directory = %directory.path.display(), available = directory.space.available_bytes(), "the log directory has room again");
+            tracing::info!(directory = %directory.path.display(), available = directory.space.available_bytes(), "the log directory has free space again");
             self.changed.notify_one();
         }
     }
@@ -199,7 +199,7 @@ impl Health {
         if directory.full.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::error!(directory = %directory.path.display(), available = directory.space.available_bytes(), "the log directory is full; its replicas step aside until there is room (strandline.log.dir.reserved.bytes stay free)");
+        tracing::error!(directory = %directory.path.display(), available = directory.space.available_bytes(), "the log directory is full; its leaders resign until it has free space (strandline.log.dir.reserved.bytes stay free)");
         self.changed.notify_one();
     }
 }

@@ -79,7 +79,7 @@ impl PartitionManager {
         let is_missed =
             state.offline_replicas.contains(&self.node_id) && !self.postponed().contains(&id);
         if found.is_none() && is_missed {
-            tracing::error!(partition = %topic_partition, "the replica lies in a log directory that is not here; it is offline until that is in log.dirs again, or replaced by a new one");
+            tracing::error!(partition = %topic_partition, "the replica's log directory is missing; the replica is offline until that directory is in log.dirs again, or is replaced");
             let directories = Vec::new();
             self.fail(
                 id,

@@ -451,7 +451,7 @@ pub(super) fn not_leader() -> PartitionError {
 pub(super) fn not_enough_replicas(code: ErrorCode) -> PartitionError {
     PartitionError::Refused {
         code,
-        message: "fewer replicas are in sync than min.insync.replicas asks for".into(),
+        message: "fewer replicas are in sync than min.insync.replicas requires".into(),
     }
 }
 

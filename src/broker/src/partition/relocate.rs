@@ -110,11 +110,11 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
         Ok(retired) => {
             let (manager, new) = (manager.clone(), dir.partition_path(tp));
             let finish = tokio::task::spawn_blocking(move || manager.finish_move(retired, &new));
-            match finish.await {
-                Ok(Ok(())) => {}
-                other => {
-                    tracing::warn!(partition = %tp, ?other, "the old directory of a moved replica stays until the next start");
-                }
+            let finished = finish.await.map_err(|error| error.to_string());
+            if let Err(error) =
+                finished.and_then(|result| result.map_err(|error| error.to_string()))
+            {
+                tracing::warn!(partition = %tp, %error, "the old directory of a moved replica stays until the next start");
             }
             tracing::info!(partition = %tp, to = %dir.path.display(), "a replica has moved to another log directory");
         }

@@ -64,6 +64,6 @@ fn follow_inter_broker(context: &BrokerContext, config: &BrokerConfig) {
     match inter_broker_security(&context.settings, config) {
         Ok(next) if !next.is_same(&context.inter_broker.load()) => context.inter_broker.store(next),
         Ok(_) => {}
-        Err(error) => tracing::warn!(%error, "the login at other brokers stays as it was"),
+        Err(error) => tracing::warn!(%error, "the credentials for other brokers stay as they were"),
     }
 }

@@ -113,7 +113,7 @@ impl ListenerSecurity {
         match SaslSettings::of(&self.name, self.protocol, config) {
             Ok(sasl) => self.sasl.store(Arc::new(sasl)),
             Err(error) => {
-                tracing::warn!(listener = %self.name, %error, "the SASL settings cannot be read anew; those in use stay");
+                tracing::warn!(listener = %self.name, %error, "the SASL settings cannot be reloaded; those in use stay");
             }
         }
         let Some(current) = self.tls.load_full() else {
@@ -134,7 +134,7 @@ impl ListenerSecurity {
             Ok(Some(next)) => match current.refuses(&next, self.allowed_changes(config)) {
                 None => {
                     self.tls.store(Some(Arc::new(next)));
-                    tracing::info!(%listener, "the certificates were read anew; new connections have them");
+                    tracing::info!(%listener, "the certificates were reloaded; new connections use them");
                 }
                 Some(reason) => {
                     tracing::error!(%listener, reason, "a certificate does not replace the one in use; restart the broker if it must");
@@ -142,7 +142,7 @@ impl ListenerSecurity {
             },
             // A file that is being replaced may be missing for a moment.
             Err(error) => {
-                tracing::warn!(%listener, %error, "the certificates cannot be read anew; those in use stay");
+                tracing::warn!(%listener, %error, "the certificates cannot be reloaded; those in use stay");
             }
         }
     }

@@ -44,7 +44,7 @@ pub(crate) async fn read_first_keys(listener: &ListenerSecurity) {
     if let Some(settings) = &listener.sasl().tokens
         && let Err(error) = listener.keys.read(settings).await
     {
-        tracing::error!(listener = %listener.name, %error, "nobody can log in with a token: the keys of sasl.oauthbearer.jwks.endpoint.url cannot be read; they are tried again");
+        tracing::error!(listener = %listener.name, %error, "OAUTHBEARER authentication is unavailable: the keys of sasl.oauthbearer.jwks.endpoint.url cannot be read; they are tried again");
         listener.keys.miss();
     }
 }
@@ -78,7 +78,7 @@ pub(crate) async fn follow_keys(listener: &ListenerSecurity) {
             Ok(()) => failures = 0,
             Err(error) => {
                 if failures == 0 {
-                    tracing::warn!(listener = %listener.name, %error, "the keys for tokens cannot be read anew; those that are known stay");
+                    tracing::warn!(listener = %listener.name, %error, "the keys for tokens cannot be reloaded; those that are known stay");
                 }
                 failures += 1;
             }

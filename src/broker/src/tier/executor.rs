@@ -63,7 +63,7 @@ impl TierManager {
                     }
                     Effect::PageRebuilt(page) => {
                         self.tier.lost_pages().remove(&page);
-                        tracing::warn!(partition = %partition.topic_partition, %page, "a manifest page was lost and is made anew from the side objects");
+                        tracing::warn!(partition = %partition.topic_partition, %page, "a manifest page was lost and is rebuilt from the side objects");
                     }
                 }
             }

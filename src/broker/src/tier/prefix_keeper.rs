@@ -87,7 +87,7 @@ impl PrefixKeeper {
             match self.claim().await {
                 Err(error) if is_transient(&error) && began.elapsed() < self.patience => {
                     if !self.is_unreachable.swap(true, Ordering::Relaxed) {
-                        tracing::warn!(%error, patience = ?self.patience, "waiting for the object store, which does not answer yet");
+                        tracing::warn!(%error, patience = ?self.patience, "waiting for the object store, which does not respond yet");
                     }
                     sleep(STORE_PAUSE).await;
                 }
@@ -114,7 +114,7 @@ impl PrefixKeeper {
             && !self.is_probed.load(Ordering::Relaxed)
             && let Err(error) = self.prepare().await
         {
-            tracing::error!(%error, "the object store does not answer; cold reads will fail until it does");
+            tracing::error!(%error, "the object store does not respond; remote reads will fail until it does");
         }
         checked?;
         self.store.set_owned();

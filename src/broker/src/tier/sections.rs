@@ -229,7 +229,7 @@ fn reaches(lineage: &[EpochStart], batches: &[EpochStart]) -> bool {
 fn corrected_lineage(claimed: &Claimed, batches: &[EpochStart]) -> Vec<EpochStart> {
     tracing::warn!(
         base_offset = claimed.base_offset,
-        "the leader epochs of a segment are taken from its batches: the lineage of the log does not have them"
+        "the leader epochs of a segment are taken from its batches: the leader epoch cache does not have them"
     );
     let first = batches.first();
     let first = first.map_or(claimed.end_offset, |first| first.start_offset);

@@ -48,7 +48,7 @@ pub async fn state_at(
         if !snapshot.is_empty() {
             tracing::warn!(
                 offset,
-                "the producers in a side object are damaged: none of them is known"
+                "the producer snapshot in a side object is corrupt: none of them is known"
             );
         }
         ProducerState::default()

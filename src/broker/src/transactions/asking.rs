@@ -93,7 +93,7 @@ async fn ask_once(
         .call(context, leader, api, &request, TIMEOUT)
         .await;
     let response = response.map_err(|error| {
-        tracing::debug!(%leader, %error, "a transaction's coordinator cannot be asked");
+        tracing::debug!(%leader, %error, "a transaction's coordinator cannot be reached");
         ErrorCode::NetworkException
     })?;
     let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);

@@ -203,7 +203,7 @@ async fn end(
         let ended = &context.metrics.hanging_transactions_ended;
         ended.fetch_add(1, Ordering::Relaxed);
         let first_offset = active.current_transaction_first_offset;
-        tracing::warn!(%partition, producer_id, first_offset, ?result, result_from, "ended a hanging transaction: no coordinator was going to send its marker");
+        tracing::warn!(%partition, producer_id, first_offset, ?result, result_from, "completed a hanging transaction: no coordinator was going to send its marker");
     } else {
         tracing::debug!(%partition, producer_id, ?code, "the marker of a hanging transaction was not written");
     }

@@ -243,7 +243,7 @@ impl Office {
                 }
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
                     let id = &letter.transactional_id;
-                    tracing::info!(transactional_id = %id, partition = %tp, ?code, "a marker is refused: a newer coordinator, or a newer producer, has written");
+                    tracing::info!(transactional_id = %id, partition = %tp, ?code, "a transaction marker is rejected: a newer coordinator, or a newer producer, has written");
                 }
                 _ => self.wait(letter),
             }

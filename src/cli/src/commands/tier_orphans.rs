@@ -33,7 +33,7 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
         );
     }
     println!(
-        "{} objects with {} bytes; {} orphans with {} bytes; {} unknown ones are too young to tell",
+        "{} objects with {} bytes; {} orphans with {} bytes; {} unknown ones are too recent to classify",
         report.objects, report.bytes, report.orphans, report.orphan_bytes, report.young
     );
     if action != Action::List {

@@ -20,7 +20,12 @@ pub fn install(directory: &Path) -> Result<(), String> {
                 Ok(found) if found.is_symlink() => {
                     fs::remove_file(&path).map_err(|e| failed(&path, e))?;
                 }
-                Ok(_) => return Err(format!("{} is there and is no link", path.display())),
+                Ok(_) => {
+                    return Err(format!(
+                        "{} exists and is not a symbolic link",
+                        path.display()
+                    ));
+                }
                 Err(e) if e.kind() == ErrorKind::NotFound => {}
                 Err(e) => return Err(failed(&path, e)),
             }

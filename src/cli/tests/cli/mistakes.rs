@@ -46,7 +46,7 @@ fn a_server_with_a_wrong_property_names_it_and_what_helps() {
             "authorizer.class.name=org.example.Authorizer".to_owned(),
             vec![
                 "authorizer.class.name: ",
-                "no class in Java",
+                "no Java classes",
                 "open to more clients",
                 "remove the property",
             ],

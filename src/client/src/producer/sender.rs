@@ -188,7 +188,7 @@ impl Shared {
                     (None, None) if unasked => Ok(-1),
                     (None, None) => Err(ClientError::Decode {
                         address: leader.to_string(),
-                        reason: "a partition is missing in the answer".into(),
+                        reason: "a partition is missing in the response".into(),
                     }),
                 };
                 accumulator.settle(sending, result, now)

@@ -55,7 +55,7 @@ pub enum TransactionRecordError {
     ValueVersion(i16),
     #[error("state {0} is not known")]
     State(i8),
-    #[error("the record is damaged: {0}")]
+    #[error("the record is corrupt: {0}")]
     Damaged(#[from] DecodeError),
 }
 

@@ -71,7 +71,7 @@ impl<'a> Batches<'a> {
         self.fill(BATCH_HEADER_BYTES, pace)?;
         let front = self.block.get(self.unread.clone()).unwrap_or_default();
         let Some(front) = front.first_chunk() else {
-            return Err(self.corrupt("the batch header is cut off".into()).into());
+            return Err(self.corrupt("the batch header is truncated".into()).into());
         };
         Ok(Some(self.segment.decode_header(front, self.position)?))
     }
@@ -112,7 +112,7 @@ impl<'a> Batches<'a> {
         }
         let left = self.limit.saturating_sub(self.position);
         if bytes as u64 > left {
-            return Err(self.corrupt("the batch is cut off".into()).into());
+            return Err(self.corrupt("the batch is truncated".into()).into());
         }
         let wanted = left.min(bytes.max(self.read_ahead) as u64) as usize;
         self.block.copy_within(self.unread.clone(), 0);

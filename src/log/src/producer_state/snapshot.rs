@@ -63,7 +63,7 @@ pub(crate) fn load_snapshot(path: &Path) -> Result<Option<ProducerState>, LogErr
     };
     let state = decode_snapshot(&bytes);
     if state.is_none() {
-        tracing::warn!(path = %path.display(), "a producer snapshot is damaged and is made again from the records");
+        tracing::warn!(path = %path.display(), "a producer snapshot is corrupt and is rebuilt from the records");
     }
     Ok(state)
 }

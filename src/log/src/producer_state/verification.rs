@@ -77,10 +77,10 @@ impl Verifications {
             return Ok(());
         }
         let Some(current) = self.by_producer.get(&header.producer_id) else {
-            return refused("the transaction has ended since its coordinator was asked");
+            return refused("the transaction has completed since its verification");
         };
         if current.number != number {
-            return refused("another transaction has begun since the coordinator was asked");
+            return refused("another transaction has begun since the verification");
         }
         let out_of_order = |expected| {
             Err(SequenceError::OutOfOrder {

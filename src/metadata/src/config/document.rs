@@ -14,9 +14,9 @@ pub fn document() -> String {
          Made from the code by `UPDATE_DOCS=1 cargo test -p strandline-metadata`; do not edit. Names, types, defaults, ranges\n\
          and whether a key may be changed at run time are Kafka 4.3's, except that every append is flushed by default\n\
          ([DIFFERENCES.md](DIFFERENCES.md)). [Strandline's own settings](#strandlines-own-settings) are described below.\n\n\
-         Where a value comes from, the first that gives one: a topic's own setting, the broker's at run time, all brokers' at\n\
+         Order of precedence: a topic's own setting, the broker's at run time, all brokers' at\n\
          run time (`kafka-configs`), `--override`, the environment (`KAFKA_LOG_DIRS` is `log.dirs`), the properties file, the\n\
-         default. A key that nobody knows is named at start, with the nearest that is known, and ignored, unless it\n\
+         default. An unknown key is reported at start, with the nearest known key, and ignored, unless it\n\
          resembles a key that restricts access ([SECURITY.md](SECURITY.md#settings-fail-closed)).\n\n\
          *At run time*: **all** for one broker or all of them, **one** for one broker at a time, empty: only at start.\n\n\
          ## Brokers\n\n\

@@ -45,7 +45,7 @@ const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorize
 const PRINCIPALS: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 const ENGINE: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
-const CLASSES: &str = "no class in Java is loaded here";
+const CLASSES: &str = "Strandline loads no Java classes";
 /// OAUTHBEARER needs no class here; Kafka's example has this one.
 const TOKENS: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
@@ -121,7 +121,7 @@ pub(super) fn rule() -> String {
         })
         .collect();
     format!(
-        "what asks for protection that is not there, also for one listener: {}",
+        "settings that require an unsupported protection, also with a listener prefix: {}",
         keys.join(", ")
     )
 }

@@ -4,7 +4,7 @@
 const REASONS: &[(&str, &str)] = &[
     (
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-        "a transaction is aborted when its time is up, not at the next look",
+        "a transaction is aborted at its timeout, not by a periodic check",
     ),
     (
         "transaction.state.log.load.buffer.size",
@@ -19,38 +19,50 @@ const REASONS: &[(&str, &str)] = &[
     ("group.streams.", STREAMS_GROUPS),
     ("group.consumer.", CONSUMER_GROUPS),
     (
+        "group.coordinator.rebalance.protocols",
+        "only the classic rebalance protocol is supported",
+    ),
+    (
         "group.coordinator.",
         "coordinators run where their partition's log is owned",
     ),
-    ("sasl.kerberos.", "there is no Kerberos here"),
+    ("sasl.kerberos.", "Kerberos is not supported"),
     (
         "sasl.oauthbearer.assertion.",
-        "a client has an id and a secret, or a file",
+        "a client uses a client id and secret, or a token file",
     ),
     ("sasl.oauthbearer.jwt.retriever.class", PLUGINS),
     (
         "sasl.oauthbearer.scope.claim.name",
-        "the scope of a token is not looked at",
+        "the scope of a token is not checked",
     ),
+    ("sasl.login.callback.handler.class", PLUGINS),
+    ("sasl.login.class", PLUGINS),
     (
         "sasl.login.",
-        "a token is fetched when four fifths of its time are over",
+        "token requests have fixed timeouts; a token is refreshed at 80 % of its lifetime",
     ),
     ("sasl.client.callback.handler.class", PLUGINS),
     ("ssl.keymanager.algorithm", JAVA_TLS),
     ("ssl.trustmanager.algorithm", JAVA_TLS),
-    ("ssl.protocol", "ssl.enabled.protocols counts"),
+    ("ssl.protocol", "ssl.enabled.protocols applies"),
     ("ssl.provider", JAVA_TLS),
     ("ssl.secure.random.implementation", JAVA_TLS),
-    ("ssl.keystore.type", "the file's first bytes tell"),
-    ("ssl.truststore.type", "the file's first bytes tell"),
+    (
+        "ssl.keystore.type",
+        "the type is detected from the file's contents",
+    ),
+    (
+        "ssl.truststore.type",
+        "the type is detected from the file's contents",
+    ),
     (
         "early.start.listeners",
         "a listener for clients is open when the broker can serve them",
     ),
     (
         "log.cleaner.io.buffer.load.factor",
-        "the log cleaner's map is full at nine tenths",
+        "the log cleaner's offset map has a load factor of 0.9",
     ),
     (
         "log.cleaner.io.buffer.size",
@@ -76,7 +88,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "num.replica.fetchers",
-        "one fetcher for each leader's broker: fetch sessions make a round as cheap as what has moved",
+        "there is one fetcher for each source broker, with an incremental fetch session",
     ),
     (
         "num.replica.alter.log.dirs.threads",
@@ -92,11 +104,11 @@ const REASONS: &[(&str, &str)] = &[
     ("delete.records.purgatory.", PURGATORY),
     (
         "max.request.partition.size.limit",
-        "the client's own limit counts, up to two thousand",
+        "the client's own limit applies, up to 2000",
     ),
     (
         "replica.fetch.backoff.ms",
-        "a leader that is gone is asked again after 20 ms",
+        "a failed fetch is retried after 20 ms",
     ),
     (
         "replica.high.watermark.checkpoint.interval.ms",
@@ -104,20 +116,23 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "replica.socket.",
-        "links between brokers have fixed time-outs",
+        "inter-broker connections have fixed timeouts",
     ),
     (
         "request.timeout.ms",
-        "links between brokers have fixed time-outs",
+        "inter-broker connections have fixed timeouts",
     ),
     (
         "socket.connection.setup.",
-        "links between brokers have fixed time-outs",
+        "inter-broker connections have fixed timeouts",
     ),
-    ("replication.quota.", "throttles work by the second"),
+    (
+        "replication.quota.",
+        "throttles have a window of one second",
+    ),
     (
         "alter.log.dirs.replication.quota.",
-        "throttles work by the second",
+        "throttles have a window of one second",
     ),
     ("client.quota.callback.class", PLUGINS),
     ("kafka.metrics.", METRICS),
@@ -125,21 +140,21 @@ const REASONS: &[(&str, &str)] = &[
     ("metrics.", METRICS),
     (
         "telemetry.max.bytes",
-        "clients' telemetry (KIP-714) is not taken yet",
+        "client telemetry (KIP-714) is not supported",
     ),
     ("controller.performance.", METRICS),
     (
         "controller.socket.timeout.ms",
-        "links of the quorum have fixed time-outs",
+        "quorum connections have fixed timeouts",
     ),
     (
         "controlled.shutdown.enable",
         "a broker that stops always hands over what it leads",
     ),
-    ("cordoned.log.dirs", "not there yet"),
+    ("cordoned.log.dirs", "not supported"),
     (
         "initial.broker.registration.timeout.ms",
-        "a broker waits for its controllers as long as it takes",
+        "a broker waits for its controllers without a timeout",
     ),
     ("internal.metadata.", RAFT),
     ("metadata.log.max.", RAFT),
@@ -154,13 +169,10 @@ const REASONS: &[(&str, &str)] = &[
         "elections happen when something changes, not by the clock",
     ),
     ("unstable.", "nothing unstable is offered"),
-    (
-        "server.max.startup.time.ms",
-        "a start takes as long as it takes",
-    ),
+    ("server.max.startup.time.ms", "the start has no timeout"),
     (
         "log.flush.scheduler.interval.ms",
-        "overdue flushes are looked for every second",
+        "overdue flushes are checked every second",
     ),
     ("compression.gzip.level", LEVELS),
     ("compression.lz4.level", LEVELS),
@@ -183,7 +195,7 @@ const REASONS: &[(&str, &str)] = &[
     ("controller.quorum.retry.backoff.ms", RAFT),
     (
         "offsets.commit.timeout.ms",
-        "a commit is answered when it is committed, or after the client's own time-out",
+        "an offset commit waits for replication, or for the client's own timeout",
     ),
     (
         "offsets.topic.compression.codec",
@@ -191,7 +203,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "producer.id.expiration.check.interval.ms",
-        "looked at with retention",
+        "checked together with retention",
     ),
     (
         "follower.fetch.last.tiered.offset.enable",
@@ -199,7 +211,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "remote.list.offsets.request.timeout.ms",
-        "remote.fetch.max.wait.ms counts",
+        "remote.fetch.max.wait.ms applies",
     ),
     (
         "remote.log.index.file.cache.",
@@ -207,11 +219,11 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "remote.log.manager.copy.quota.",
-        "copies are limited by the second",
+        "the remote copy quota has a window of one second",
     ),
     (
         "remote.log.manager.fetch.quota.",
-        "cold reads are limited by the second",
+        "the remote fetch quota has a window of one second",
     ),
     (
         "remote.log.manager.expiration.thread.pool.size",
@@ -220,20 +232,23 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.manager.follower.thread.pool.size", COLD_THREADS),
     ("remote.log.manager.thread.pool.size", COLD_THREADS),
     ("remote.log.reader.", COLD_THREADS),
-    ("remote.log.manager.task.retry.jitter", "a fifth, always"),
+    (
+        "remote.log.manager.task.retry.jitter",
+        "the jitter is always 20 %",
+    ),
     ("remote.log.metadata.", BUILT_IN),
     ("remote.log.storage.manager.", BUILT_IN),
 ];
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
-const SHARE_GROUPS: &str = "share groups are not there yet";
-const STREAMS_GROUPS: &str = "streams groups are not there yet";
-const CONSUMER_GROUPS: &str = "groups of the newer protocol (KIP-848) are not there yet";
+const SHARE_GROUPS: &str = "share groups are not supported";
+const STREAMS_GROUPS: &str = "streams groups are not supported";
+const CONSUMER_GROUPS: &str = "groups of the newer protocol (KIP-848) are not supported";
 const JAVA_TLS: &str = "a setting of Java's own TLS";
-const PURGATORY: &str = "there is no purgatory: what waits is told of the event it waits for";
+const PURGATORY: &str = "there is no purgatory: events wake delayed requests directly";
 const LEVELS: &str = "where a topic recompresses, its codec's usual level is taken";
-const PLUGINS: &str = "there are no plug-ins in Java here";
+const PLUGINS: &str = "Java plug-ins are not supported";
 const METRICS: &str = "metrics are served for Prometheus (strandline.http.listener)";
-const RAFT: &str = "the quorum's Raft has times and sizes of its own";
+const RAFT: &str = "the quorum's Raft has its own timeouts and sizes";
 const COLD_THREADS: &str = "tiered storage has its own threads, one for each CPU";
 
 /// Why a broker's key has no effect; `None` where it has one.

@@ -196,7 +196,7 @@ impl Quorum {
                 let left = patience.saturating_sub(begun.elapsed());
                 self.see_changed(change, left).await
             }
-            Ok(_) => Err(VoterRefusal::TimedOut("an answer of another kind".into())),
+            Ok(_) => Err(VoterRefusal::TimedOut("unexpected response type".into())),
         }
     }
 
@@ -218,7 +218,7 @@ impl Quorum {
         if let Ok(Ok(_)) = tokio::time::timeout(limit, changed).await {
             return Ok(());
         }
-        let reason = "the active controller did not answer";
+        let reason = "the active controller did not respond";
         Err(VoterRefusal::TimedOut(reason.into()))
     }
 
@@ -330,7 +330,7 @@ impl Quorum {
             let stopped = metrics.wait_for(|m| m.running_state.is_err()).await;
             let reason = stopped.ok().and_then(|m| m.running_state.clone().err());
             reason.map_or_else(
-                || "the member of the metadata quorum has ended".to_owned(),
+                || "the member of the metadata quorum has stopped".to_owned(),
                 |error| format!("metadata quorum: {error}"),
             )
         };

@@ -111,10 +111,10 @@ impl Quorum {
         };
         match answer {
             Ok(Response::Submit(result)) => result,
-            Ok(_) => Err(SubmitFailure::Unknown("an answer of another kind".into())),
+            Ok(_) => Err(SubmitFailure::Unknown("unexpected response type".into())),
             Err(CallError::NotSent) => Err(SubmitFailure::NotLeader),
             Err(CallError::NoAnswer) => Err(SubmitFailure::Unknown(
-                "the controller did not answer".into(),
+                "the controller did not respond".into(),
             )),
         }
     }
@@ -133,7 +133,7 @@ impl Quorum {
                 answer: committed.answer,
             }),
             _ => Err(SubmitError::Unavailable(
-                "committed, but not applied here yet".into(),
+                "committed, but not applied on this node yet".into(),
             )),
         }
     }

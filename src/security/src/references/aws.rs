@@ -86,11 +86,11 @@ fn ask(name: &str) -> Result<Secret, String> {
             .map_err(|error| error.to_string())?;
         let asked = async { tokio::time::timeout(PATIENCE, get(&name)).await };
         let answer = runtime.block_on(asked);
-        answer.unwrap_or_else(|_| Err(format!("AWS does not answer within {PATIENCE:?}")))
+        answer.unwrap_or_else(|_| Err(format!("AWS does not respond within {PATIENCE:?}")))
     });
-    let asking = asking.map_err(|error| format!("no thread to ask AWS on: {error}"))?;
+    let asking = asking.map_err(|error| format!("no thread for the request to AWS: {error}"))?;
     let answer = asking.join();
-    answer.unwrap_or_else(|_| Err("the request ended before its answer".into()))
+    answer.unwrap_or_else(|_| Err("the request was cancelled before its response".into()))
 }
 
 async fn get(name: &str) -> Result<Secret, String> {

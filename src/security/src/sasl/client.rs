@@ -23,7 +23,7 @@ const MOST_ITERATIONS: u32 = 200_000;
 pub enum ServerError {
     #[error("the server's message is not one of the mechanism: {0}")]
     Malformed(&'static str),
-    #[error("the server asks for {0} rounds; the most are {MOST_ITERATIONS}")]
+    #[error("the server requires {0} iterations; the maximum is {MOST_ITERATIONS}")]
     Iterations(u32),
     #[error("the server does not know the password")]
     Signature,

@@ -85,7 +85,7 @@ pub enum SaslError {
     Malformed(&'static str),
     #[error("user {0:?} does not exist, or the password is wrong")]
     Credentials(String),
-    #[error("user {user:?} asks to act as {authorization_id:?}")]
+    #[error("user {user:?} requests the authorization id {authorization_id:?}")]
     AuthorizationId {
         user: String,
         authorization_id: String,

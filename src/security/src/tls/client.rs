@@ -146,7 +146,7 @@ fn public_authorities() -> Result<Trusted, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        let reason = "missing, and this machine has no certificates of public authorities";
+        let reason = "missing, and this machine has no certificates of public CAs";
         return Err(TlsError::new("ssl.truststore.location", reason));
     }
     Ok(Trusted {

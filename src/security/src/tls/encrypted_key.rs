@@ -13,8 +13,8 @@ const MOST_SCRYPT_BYTES: u128 = 256 << 20;
 /// The most iterations of a key derivation: a few seconds. OpenSSL's keys need 2 048.
 const MOST_ITERATIONS: u32 = 10_000_000;
 
-const CORRUPT: &str = "the encrypted key is damaged";
-const TOO_COSTLY: &str = "the key asks for too much memory or time to be decrypted";
+const CORRUPT: &str = "the encrypted key is corrupt";
+const TOO_COSTLY: &str = "the key needs too much memory or time to be decrypted";
 const WRONG_PASSWORD: &str = "the key cannot be decrypted: ssl.key.password is wrong";
 const UNKNOWN_SCHEME: &str = "the key's encryption is not supported; convert it: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out NEW";
 

@@ -6,7 +6,7 @@ use jks::{KeyStore, KeyStoreError, KeyStoreOptions};
 use pkcs8::der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 
-const CORRUPT: &str = "the JKS file is damaged";
+const CORRUPT: &str = "the JKS file is corrupt";
 const VERSION: u32 = 2;
 const KEY_ENTRY: u32 = 1;
 
@@ -23,7 +23,7 @@ impl JavaStore {
         });
         match store.load(bytes, &latin1(password.unwrap_or_default())?) {
             Err(KeyStoreError::InvalidDigest) if password.is_some() => {
-                Err("the password is wrong, or the JKS file is damaged".into())
+                Err("the password is wrong, or the JKS file is corrupt".into())
             }
             Ok(()) | Err(KeyStoreError::InvalidDigest) => Ok(Self(store)),
             Err(_) => Err(CORRUPT.into()),

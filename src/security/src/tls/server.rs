@@ -102,7 +102,8 @@ impl ServerTls {
         } else {
             let property = "ssl.truststore.location";
             let trusted = source.trusted()?.ok_or_else(|| {
-                let reason = "missing: ssl.client.auth needs the authorities whose certificates are accepted";
+                let reason =
+                    "missing: ssl.client.auth needs the CAs whose certificates are accepted";
                 TlsError::new(property, reason)
             })?;
             let verifier =
@@ -119,7 +120,7 @@ impl ServerTls {
             Arc::new(ClientCheck { library, pinned })
         };
         let names = identity.chain.first().and_then(|c| Names::of(c));
-        let names = names.ok_or_else(|| TlsError::new(LOCATION, "the certificate is damaged"))?;
+        let names = names.ok_or_else(|| TlsError::new(LOCATION, "the certificate is corrupt"))?;
         let chain = identity.chain.clone();
         let certified = identity.certified(&provider);
         let certified = certified.map_err(|reason| TlsError::new(LOCATION, reason))?;

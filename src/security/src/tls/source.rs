@@ -163,7 +163,7 @@ impl TlsSource {
         let (_, unreadable) = roots.add_parsable_certificates(certificates.iter().cloned());
         if unreadable > 0 {
             let reason = format!(
-                "{unreadable} of {} certificates are damaged",
+                "{unreadable} of {} certificates are corrupt",
                 certificates.len()
             );
             return Err(TlsError::new(property, reason));

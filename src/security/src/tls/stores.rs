@@ -72,7 +72,7 @@ fn read<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Form<'a>, String>
         Pkcs12ImportPolicy::Relaxed,
     );
     store.map(Form::Pkcs12).map_err(|_| match password {
-        Some(_) => "the password is wrong, or the PKCS #12 file is damaged".into(),
+        Some(_) => "the password is wrong, or the PKCS #12 file is corrupt".into(),
         None => "the PKCS #12 file needs its password".into(),
     })
 }

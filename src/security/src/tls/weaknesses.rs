@@ -84,7 +84,7 @@ impl TlsSource {
 /// Why the key of a certificate cannot be loaded.
 pub(super) fn unusable_key(certificate: &[u8], error: &rustls::Error) -> String {
     let Some(certificate) = parsed(certificate) else {
-        return "the certificate is damaged".into();
+        return "the certificate is corrupt".into();
     };
     let flaw = short_key(&certificate).unwrap_or_else(|| format!("cannot be used ({error})"));
     described(&certificate, &flaw)

@@ -55,7 +55,7 @@ pub struct Bearer {
 pub enum TokenError {
     #[error("the token is no signed JSON web token: {0}")]
     Malformed(String),
-    #[error("the token is signed by {0:?}; only public keys prove something")]
+    #[error("the token is signed by {0:?}; only public-key signatures are accepted")]
     Algorithm(Algorithm),
     #[error("no key for the token is known (its key has the id {0:?})")]
     UnknownKey(String),

@@ -51,7 +51,7 @@ impl Place {
             "https" => Ok(Self(Inner::Http(url, None))),
             "http" if is_here => Ok(Self(Inner::Http(url, None))),
             "http" => Err(format!(
-                "{text}: whoever is between could answer; use https"
+                "{text}: the response could be forged in transit; use https"
             )),
             _ => Err(format!(
                 "{text}: begins neither with https:// nor with file://"
@@ -139,7 +139,9 @@ async fn answer(
     while let Some(run) = response.chunk().await? {
         bytes.extend_from_slice(&run);
         if bytes.len() as u64 > MOST_BYTES {
-            return Ok(Err(format!("the answer is longer than {MOST_BYTES} bytes")));
+            return Ok(Err(format!(
+                "the response is longer than {MOST_BYTES} bytes"
+            )));
         }
     }
     Ok(if status.is_success() {

@@ -72,7 +72,7 @@ impl TokenSource {
         };
         let answer = request.place.fetch(Some(form)).await?;
         let granted: Granted = serde_json::from_slice(&answer)
-            .map_err(|_| "the answer has no access_token".to_owned())?;
+            .map_err(|_| "the response has no access_token".to_owned())?;
         let token = Secret::new(&granted.access_token);
         let used = Duration::from_secs(u64::from(granted.expires_in) * USED_PERCENT / 100);
         let until = now.checked_add(used).unwrap_or(now);

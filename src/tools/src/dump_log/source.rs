@@ -104,12 +104,12 @@ fn store_config(path: &Path, id: Option<&str>) -> Result<RemoteStoreConfig, Fail
     ];
     let keys = names.map(|name| format!("{prefix}{name}"));
     for key in &keys {
-        let variable = format!(
-            "KAFKA_{}",
-            key.to_uppercase().replace('.', "_").replace('-', "___")
-        );
-        if let Ok(value) = std::env::var(variable) {
-            properties.set(key, &value);
+        let name = key.to_uppercase().replace('_', "__");
+        let name = name.replace('.', "_").replace('-', "___");
+        for prefix in ["KAFKA_", "KAFKA_CFG_"] {
+            if let Ok(value) = std::env::var(format!("{prefix}{name}")) {
+                properties.set(key, &value);
+            }
         }
     }
     let resolved = properties.resolved_where(|key| keys.iter().any(|known| known == key));

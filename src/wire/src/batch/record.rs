@@ -15,7 +15,7 @@ use crate::compression::{Compression, CompressionError, MAX_DECOMPRESSED_BYTES};
 pub enum RecordError {
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    #[error("the records end too early or are damaged: {0}")]
+    #[error("the records are truncated or corrupt: {0}")]
     Io(#[from] io::Error),
     #[error("record {index} has an impossible length or count")]
     Length { index: i32 },

@@ -8,7 +8,7 @@ const MAX_VARLONG_BYTES: usize = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum VarintError {
     /// The slice ends inside the number.
-    #[error("a varint is cut off")]
+    #[error("a varint is truncated")]
     Cut,
     #[error("a varint is too long")]
     Long,

@@ -47,7 +47,7 @@ impl<'a> Blocks<'a> {
             return Ok(None);
         };
         if MAGIC.starts_with(length) {
-            let damaged = || io::Error::other("a stream of snappy blocks has a damaged header");
+            let damaged = || io::Error::other("a stream of snappy blocks has a corrupt header");
             self.rest = after_header(self.rest).ok_or_else(damaged)?;
             return Ok(Some(0));
         }

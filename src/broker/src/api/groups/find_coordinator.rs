@@ -67,7 +67,7 @@ async fn locate(
         }
     };
     let unavailable = |reason: &str| (ErrorCode::CoordinatorNotAvailable, reason.to_owned());
-    let missing = format!("topic {name} is not there");
+    let missing = format!("topic {name} does not exist");
     let ensured = match key_type {
         TRANSACTION_KEY => call.context.ensure_transactions_topic().await,
         _ => call.context.ensure_offsets_topic().await,
@@ -84,6 +84,6 @@ async fn locate(
         .context
         .advertised_endpoint(broker, &call.peer.listener);
     let (host, port) =
-        endpoint.ok_or_else(|| unavailable("the coordinator has no endpoint here"))?;
+        endpoint.ok_or_else(|| unavailable("the coordinator has no endpoint for this listener"))?;
     Ok((broker.id.0, host, port))
 }

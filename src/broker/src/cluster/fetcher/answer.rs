@@ -124,7 +124,7 @@ impl Fetcher {
         answer: &PartitionData,
         open: &mut Connection,
     ) {
-        tracing::warn!(partition = %one.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open here; the log is copied again");
+        tracing::warn!(partition = %one.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open on this replica; the log is copied again");
         let begun = self.begin_where_leader_begins(one, answer.log_start_offset, open);
         let begun = begun.await;
         self.write_checkpoints().await;

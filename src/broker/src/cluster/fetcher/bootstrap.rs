@@ -105,7 +105,7 @@ impl Fetcher {
         match answer {
             Some(found) if found.error_code == 0 => Ok(found.offset),
             Some(refused) => Err(format!("local start: error {}", refused.error_code)),
-            None => Err("local start: no answer".into()),
+            None => Err("local log start offset: no response".into()),
         }
     }
 

@@ -90,7 +90,7 @@ fn must_wait(
             Some(BACKOFF)
         }
         Wait::TooLong => {
-            tracing::warn!(partition = %partition.topic_partition, "a replica gets in sync before the log cleaner has been there: it still has older values of some keys");
+            tracing::warn!(partition = %partition.topic_partition, "a replica gets in sync before the log cleaner has cleaned it: it still has older values of some keys");
             None
         }
     }

@@ -124,7 +124,7 @@ impl Fetcher {
             ErrorCode::from_code(response.error_code).filter(|c| *c != ErrorCode::None)
         {
             // The session is gone, most likely; the next request begins another one.
-            tracing::debug!(leader = %self.leader, %refused, "a fetch session ended");
+            tracing::debug!(leader = %self.leader, %refused, "a fetch session was closed");
             return Ok(());
         }
         self.session.note(telling, response.session_id);

@@ -28,7 +28,7 @@ impl Suspicion {
     pub fn raise(&mut self) {
         if !self.is_raised {
             self.is_raised = true;
-            tracing::warn!(leader = %self.leader, "a leader does not answer a fetch; the controller is told");
+            tracing::warn!(leader = %self.leader, "a leader does not respond to a fetch; reporting it to the controller");
             self.quorum.suspect(self.leader, true);
         }
     }
