@@ -197,7 +197,14 @@ pub fn partition_name(topic: &str, partition: i32) -> String {
 /// A JSON file of a kind.
 pub fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
     let text = read_text(path)?;
-    serde_json::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))
+    serde_json::from_str(&text).map_err(|e| format!("{}: {}", path.display(), json_error(&e)))
+}
+
+/// Without the names of Rust's types.
+pub(crate) fn json_error(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    text.replace("expected i32", "expected a 32-bit integer")
+        .replace("expected i64", "expected a 64-bit integer")
 }
 
 /// The version of a JSON file that names none.

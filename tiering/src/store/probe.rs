@@ -210,7 +210,7 @@ impl RemoteStore {
         }
         self.copies.choose(chosen);
         let (_, proof) = self.copies.client();
-        tracing::info!(place = %self.place, %proof, "selected the verification of uploads");
+        tracing::info!(place = %self.place, %proof, "selected the integrity check for uploads");
     }
 
     /// Finds out how copies are proved, where the store has not answered yet.

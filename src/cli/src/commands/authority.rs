@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use strandline_broker::settings::{Properties, Settings, authorities};
+use strandline_broker::settings::{Properties, authorities};
 
 pub fn run(config: &Path, issue: Option<&str>) -> Result<(), String> {
     let properties = Properties::load(Some(config), super::environment(), &[]);
     let properties = properties.map_err(|e| e.to_string())?;
-    let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
+    let settings = super::resolve(&properties)?;
     let all = authorities(&settings).map_err(|e| e.to_string())?;
     let Some(signs) = all.first() else {
         return Err("strandline.authority.secret is not set: the certificates are files".into());

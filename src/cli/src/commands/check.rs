@@ -14,7 +14,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
-    let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
+    let settings = super::resolve(&properties)?;
     print_values(&properties, &settings);
     for directory in &settings.log_dirs {
         check_directory(directory)?;

@@ -92,6 +92,7 @@ async fn demo(
     }
     print_requests(pages).await;
     if read == written {
+        println!("ok: every record was read back unchanged");
         return Ok(());
     }
     Err(ClientError::Decode {
@@ -254,6 +255,9 @@ async fn read_back(
 async fn print_requests(pages: &Pages) {
     match pages.read(pages.first_address(), "/metrics").await {
         Ok(page) => {
+            println!(
+                "Object store requests since the broker's start. A few errors are normal: the start checks that the store rejects a wrong checksum."
+            );
             let wanted = [
                 "strandline_remote_requests_total",
                 "strandline_remote_bytes_total",

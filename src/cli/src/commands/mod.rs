@@ -18,10 +18,27 @@ pub mod upgrade_status;
 use std::ffi::OsString;
 
 use strandline_broker::Server;
-use strandline_broker::settings::Properties;
+use strandline_broker::settings::{Properties, Settings};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::service_manager;
+
+/// An error includes the warnings about its key, such as that about quotes, which may explain it.
+fn resolve(properties: &Properties) -> Result<Settings, String> {
+    Settings::resolve(properties).map_err(|error| {
+        let mut text = error.to_string();
+        for (key, reason) in properties
+            .warnings
+            .iter()
+            .filter_map(|w| w.split_once(": "))
+        {
+            if text.starts_with(&format!("{key}: ")) {
+                text = format!("{text}; {reason}");
+            }
+        }
+        text
+    })
+}
 
 /// `KEY=VALUE` from the command line.
 fn parse_overrides(overrides: &[String]) -> Result<Vec<(String, String)>, String> {

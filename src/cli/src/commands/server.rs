@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 use strandline_broker::Server;
-use strandline_broker::settings::{Properties, Settings};
+use strandline_broker::settings::Properties;
 
 /// The numbers of threads in the properties; without them there is one for each processor.
 pub struct Threads {
@@ -30,7 +30,7 @@ pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
-    let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
+    let settings = super::resolve(&properties)?;
     if !settings.file().boolean("strandline.core.dump.enable") {
         forbid_core_dumps().map_err(|e| {
             format!("core dumps cannot be switched off (strandline.core.dump.enable): {e}")

@@ -7,7 +7,7 @@ use std::time::Instant;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use object_store::ObjectStoreExt;
-use strandline_broker::settings::{Properties, Settings};
+use strandline_broker::settings::Properties;
 use strandline_metadata::config::BrokerConfig;
 use strandline_tiering::store::RemoteStore;
 use strandline_types::ObjectKind;
@@ -21,7 +21,7 @@ pub async fn run(
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
-    let settings = Settings::resolve(&properties).map_err(|e| e.to_string())?;
+    let settings = super::resolve(&properties)?;
     let remote = settings
         .remote
         .ok_or("tiered storage is disabled (remote.log.storage.system.enable)")?;

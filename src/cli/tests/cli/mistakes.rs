@@ -52,6 +52,11 @@ fn a_server_with_a_wrong_property_names_it_and_what_helps() {
             ],
         ),
         (
+            "remote.log.storage.system.enable=true\nstrandline.remote.store.url=\"s3://b\""
+                .to_owned(),
+            vec!["strandline.remote.store.url: ", "has no quoting"],
+        ),
+        (
             "listeners=SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0".to_owned(),
             vec!["ssl.keystore.location: ", "missing", "listener SSL"],
         ),

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{ObjectMeta, ObjectStoreExt};
+use strandline_tiering::keys::KeySpace;
 use strandline_tiering::store::{RemoteStore, RemoteStoreConfig};
-use strandline_types::{ObjectKind, Secret};
+use strandline_types::{ObjectKind, Secret, TopicId, parse_base64_id};
 
 use crate::command::Failure;
 use crate::properties::Properties;
@@ -50,6 +51,21 @@ impl Source {
     }
 }
 
+/// A key as the store has it below its prefix. A user may include the prefix, as a dump prints it,
+/// and may write the topic id as `kafka-topics` prints it.
+fn relative_key(keys: &KeySpace, typed: &str) -> String {
+    let typed = typed.trim_matches('/');
+    let whole = object_store::path::Path::parse(typed).ok();
+    let below_prefix = whole.and_then(|path| keys.key_of(&path));
+    let below_prefix = below_prefix.filter(|key| key.starts_with("segments"));
+    let parts = below_prefix.as_deref().unwrap_or(typed).split('/');
+    let parts = parts.enumerate().map(|(depth, part)| {
+        let topic = parse_base64_id(part).filter(|_| depth == 1);
+        topic.map_or_else(|| part.to_owned(), |id| TopicId(id).to_string())
+    });
+    parts.collect::<Vec<_>>().join("/")
+}
+
 /// The segments at or below each of `keys`, in the order of their names.
 pub(super) async fn remote(
     config: &Path,
@@ -60,7 +76,7 @@ pub(super) async fn remote(
     let store = Arc::new(store.map_err(|e| Failure::stderr(e.to_string()))?);
     let mut sources = Vec::new();
     for key in keys {
-        let path = store.keys.object(key.trim_matches('/'));
+        let path = store.keys.object(&relative_key(&store.keys, key));
         let found = match store.keys.parse(&path) {
             Some(_) => store.reads.head(&path).await.map(|object| vec![object]),
             None => store.reads.list(Some(&path)).try_collect().await,
@@ -74,7 +90,7 @@ pub(super) async fn remote(
         });
         if found.is_empty() {
             return Err(Failure::stderr(format!(
-                "{key}: no segment in {}",
+                "{key}: no segment (.log object) in {}",
                 store.place()
             )));
         }
@@ -130,4 +146,23 @@ fn store_config(path: &Path, id: Option<&str>) -> Result<RemoteStoreConfig, Fail
         secret_access_key: secret.map(Secret::new),
         create_bucket: false,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_may_have_the_prefix_and_either_form_of_a_topic_id() {
+        const HEX: &str = "3c112ca0427e4159b9e79b1e46566f9e";
+        for prefix in ["", "a/b", "segments"] {
+            let keys = KeySpace::new(prefix);
+            for id in [HEX, "PBEsoEJ-QVm555seRlZvng"] {
+                for start in ["", prefix] {
+                    let typed = format!("{start}/segments/{id}/0/");
+                    assert_eq!(relative_key(&keys, &typed), format!("segments/{HEX}/0"));
+                }
+            }
+        }
+    }
 }

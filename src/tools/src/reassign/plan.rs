@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::error;
-use crate::command::{Failure, partition_name};
+use crate::command::{Failure, json_error, partition_name};
 use crate::text_input::read_text;
 
 pub(super) const ANY: &str = "any";
@@ -58,8 +58,12 @@ pub(super) fn read_plan(path: &Path) -> Result<Vec<PlannedPartition>, Failure> {
 }
 
 pub(super) fn parse_plan(json: &str) -> Result<Vec<PlannedPartition>, String> {
-    let plan: Plan = serde_json::from_str(json.trim())
-        .map_err(|e| format!("The input string is not a valid JSON reassignment: {e}"))?;
+    let plan: Plan = serde_json::from_str(json.trim()).map_err(|e| {
+        format!(
+            "The input string is not a valid JSON reassignment: {}",
+            json_error(&e)
+        )
+    })?;
     if plan.version != 1 {
         return Err(format!(
             "Not supported version field value {}",
