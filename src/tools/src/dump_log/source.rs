@@ -10,7 +10,7 @@ use futures::TryStreamExt;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use strandline_tiering::keys::KeySpace;
 use strandline_tiering::store::{RemoteStore, RemoteStoreConfig};
-use strandline_types::{ObjectKind, Secret, TopicId, parse_base64_id};
+use strandline_types::{ObjectKind, SEGMENTS, Secret, TopicId, parse_base64_id};
 
 use crate::command::Failure;
 use crate::properties::Properties;
@@ -57,7 +57,7 @@ fn relative_key(keys: &KeySpace, typed: &str) -> String {
     let typed = typed.trim_matches('/');
     let whole = object_store::path::Path::parse(typed).ok();
     let below_prefix = whole.and_then(|path| keys.key_of(&path));
-    let below_prefix = below_prefix.filter(|key| key.starts_with("segments"));
+    let below_prefix = below_prefix.filter(|key| key.starts_with(SEGMENTS));
     let parts = below_prefix.as_deref().unwrap_or(typed).split('/');
     let parts = parts.enumerate().map(|(depth, part)| {
         let topic = parse_base64_id(part).filter(|_| depth == 1);
