@@ -34,6 +34,17 @@ def until_warm(cost):
     return figures
 
 
+def summary(figures):
+    """The median of one figure or of one for each round, and their range as text."""
+    figures = figures if isinstance(figures, list) else [figures]
+    return statistics.median(figures), f"  {min(figures):.3f} to {max(figures):.3f}" if len(figures) > 1 else ""
+
+
+def cpu_ticks():
+    """The machine's user, nice, system, idle, iowait, irq, softirq and steal time."""
+    return list(map(int, pathlib.Path("/proc/stat").read_text().split("\n")[0].split()[1:9]))
+
+
 class Table:
     """Prints each line as soon as it is known."""
 
@@ -42,41 +53,33 @@ class Table:
 
     def add(self, name, figures, limit, at_least=False):
         """`figures`: one, or one of each round; their median counts."""
-        figures = figures if isinstance(figures, list) else [figures]
-        figure = statistics.median(figures)
+        figure, spread = summary(figures)
         met = figure >= limit if at_least else figure <= limit
         self.lines += 1
         self.missed += not met
-        spread = f"  {min(figures):.3f} to {max(figures):.3f}" if len(figures) > 1 else ""
         print(f"{'met' if met else 'MISSED':<7}{name:<70}{'≥' if at_least else '≤'} {limit:<8g}{figure:>10.3f}{spread}", flush=True)
 
     @staticmethod
     def note(name, figures):
         """A figure without a target; `figures` as for `add`."""
-        figures = figures if isinstance(figures, list) else [figures]
-        spread = f"  {min(figures):.3f} to {max(figures):.3f}" if len(figures) > 1 else ""
-        print(f"{'':<7}{name:<80}{statistics.median(figures):>10.3f}{spread}", flush=True)
+        figure, spread = summary(figures)
+        print(f"{'':<7}{name:<80}{figure:>10.3f}{spread}", flush=True)
 
 
 class Steal:
     """The share of the CPU time that a hypervisor gives to other guests, from now on."""
 
     def __init__(self):
-        self.began = self.ticks()
-
-    @staticmethod
-    def ticks():
-        fields = list(map(int, pathlib.Path("/proc/stat").read_text().split("\n")[0].split()[1:9]))
-        return fields[7], sum(fields)
+        self.began = cpu_ticks()
 
     def report(self):
-        stolen, total = (now - was for now, was in zip(self.ticks(), self.began))
-        return f"steal time: {stolen / total:.1%}"
+        spent = [now - was for now, was in zip(cpu_ticks(), self.began)]
+        return f"steal time: {spent[-1] / sum(spent):.1%}"
 
 
 def machine():
     """Processor seconds that everybody has spent."""
-    user, nice, system, _, _, *interrupts = map(int, pathlib.Path("/proc/stat").read_text().split("\n")[0].split()[1:8])
+    user, nice, system, _, _, *interrupts, _ = cpu_ticks()
     return (user + nice + system + sum(interrupts)) / TICKS
 
 
