@@ -12,36 +12,9 @@ use strandline_wire::ApiKey;
 
 use crate::direct::Direct;
 use crate::disks::{Disk, DiskFault, fill};
-use crate::secured;
+use crate::network::Lane;
 use crate::shims::{self, Shims};
-
-/// Runs beside each other, on networks that do not know of each other.
-#[derive(Clone, Copy, Debug)]
-pub struct Lane(pub u8);
-
-impl Lane {
-    fn bridge(self) -> String {
-        format!("slchaos{}x", self.0)
-    }
-
-    fn namespace(self, id: i32) -> String {
-        format!("{}{id}", self.bridge())
-    }
-
-    fn address(self, id: i32) -> String {
-        format!("10.77.{}.{id}", self.0)
-    }
-
-    /// Address of the bridge, where the harness listens.
-    pub fn harness(self) -> String {
-        format!("10.77.{}.254", self.0)
-    }
-
-    fn forwarding(self) -> String {
-        let bridge = self.bridge();
-        format!("FORWARD -i {bridge} -o {bridge} -j ACCEPT")
-    }
-}
+use crate::{addresses, secured};
 
 /// Size of a node's data directory, which is a file system of its own, so that it can be full.
 const DISK: &str = "512m";
@@ -58,11 +31,11 @@ pub struct Shape {
 }
 
 impl Shape {
-    fn nodes(self) -> i32 {
+    pub fn nodes(self) -> i32 {
         self.brokers + self.controllers
     }
 
-    fn voters(self) -> RangeInclusive<i32> {
+    pub fn voters(self) -> RangeInclusive<i32> {
         match self.controllers {
             0 => 1..=self.brokers,
             _ => self.brokers + 1..=self.nodes(),
@@ -88,6 +61,8 @@ pub struct Cluster {
     shims: Shims,
     store_endpoint: String,
     shape: Shape,
+    /// The hosts file of nodes that reach each other by names.
+    hosts: Option<PathBuf>,
     nodes: BTreeMap<i32, Option<Child>>,
     disks: BTreeMap<i32, Disk>,
     /// Whether the history passed; its directories are then not kept.
@@ -104,75 +79,6 @@ pub fn run(command: &str) -> Result<(), String> {
     }
     let error = String::from_utf8_lossy(&output.stderr);
     Err(format!("{command}: {}", error.trim()))
-}
-
-/// A lane's network; taken down again when this goes.
-pub struct Network {
-    lane: Lane,
-    nodes: i32,
-}
-
-impl Network {
-    pub fn new(lane: Lane, shape: Shape) -> Result<Self, String> {
-        let nodes = shape.nodes();
-        let network = Self { lane, nodes };
-        network.remove();
-        let bridge = lane.bridge();
-        run(&format!("ip link add {bridge} type bridge"))?;
-        run(&format!("ip addr add {}/24 dev {bridge}", lane.harness()))?;
-        run(&format!("ip link set {bridge} up"))?;
-        // A Docker daemon, even one that has stopped, leaves a policy that forwards nothing over bridges.
-        run(&format!("iptables -w -I {}", lane.forwarding()))?;
-        for id in 1..=nodes {
-            let ns = lane.namespace(id);
-            let (inner, outer) = (format!("{bridge}i{id}"), format!("{bridge}o{id}"));
-            run(&format!("ip netns add {ns}"))?;
-            run(&format!("ip link add {outer} type veth peer name {inner}"))?;
-            run(&format!("ip link set {inner} netns {ns}"))?;
-            run(&format!("ip link set {outer} master {bridge} up"))?;
-            let address = lane.address(id);
-            run(&format!("ip -n {ns} addr add {address}/24 dev {inner}"))?;
-            run(&format!("ip -n {ns} link set {inner} up"))?;
-            run(&format!("ip -n {ns} link set lo up"))?;
-        }
-        Ok(network)
-    }
-
-    fn remove(&self) {
-        let bridge = self.lane.bridge();
-        for id in 1..=self.nodes {
-            // Errors are ignored: the parts that do not exist need not be removed.
-            let _ = run(&format!("ip netns del {}", self.lane.namespace(id)));
-            let _ = run(&format!("ip link del {bridge}o{id}"));
-        }
-        let _ = run(&format!("iptables -w -D {}", self.lane.forwarding()));
-        let _ = run(&format!("ip link del {bridge}"));
-    }
-
-    /// Drops packets from `from` to `to`.
-    pub fn cut(&self, from: i32, to: i32) -> Result<(), String> {
-        let known = 1..=self.nodes;
-        assert!(known.contains(&from) && known.contains(&to));
-        run(&format!(
-            "ip netns exec {} iptables -w -A INPUT -s {} -j DROP",
-            self.lane.namespace(to),
-            self.lane.address(from)
-        ))
-    }
-
-    pub fn heal(&self) -> Result<(), String> {
-        for id in 1..=self.nodes {
-            let ns = self.lane.namespace(id);
-            run(&format!("ip netns exec {ns} iptables -w -F INPUT"))?;
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Network {
-    fn drop(&mut self) {
-        self.remove();
-    }
 }
 
 impl Drop for Cluster {
@@ -205,6 +111,7 @@ impl Cluster {
         store_endpoint: &str,
         shape: Shape,
         layout: Layout,
+        hosts: Option<&Path>,
     ) -> Result<Self, String> {
         fs::create_dir_all(directory).map_err(|e| e.to_string())?;
         let shims = Shims::build(directory)?;
@@ -216,6 +123,7 @@ impl Cluster {
             shims,
             store_endpoint: store_endpoint.to_owned(),
             shape,
+            hosts: hosts.map(Path::to_path_buf),
             nodes: (1..=shape.nodes()).map(|id| (id, None)).collect(),
             disks: BTreeMap::new(),
             passed: false,
@@ -250,6 +158,10 @@ impl Cluster {
 
     pub fn address(&self, broker: i32) -> String {
         format!("{}:9092", self.lane.address(broker))
+    }
+
+    pub fn http_address(&self, id: i32) -> String {
+        format!("{}:9644", self.lane.address(id))
     }
 
     /// Of the brokers.
@@ -319,6 +231,11 @@ impl Cluster {
             data.display(),
             self.store_endpoint,
         );
+        let by_names = self
+            .hosts
+            .as_ref()
+            .map(|_| addresses::properties(self.lane, self.shape, id));
+        let text = text + &by_names.unwrap_or_default();
         fs::write(directory.join("server.properties"), text).map_err(|e| e.to_string())
     }
 
@@ -343,10 +260,15 @@ impl Cluster {
             .open(directory.join("log"))
             .map_err(|e| e.to_string())?;
         let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.lane.namespace(id)]);
+        if let Some(hosts) = &self.hosts {
+            // `ip netns exec` has made a mount namespace.
+            let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+            command.args(["sh", "-c", script]).arg(hosts);
+        }
         let child = self
             .shims
             .preload(&mut command, &directory)
-            .args(["netns", "exec", &self.lane.namespace(id)])
             .arg(self.release(id))
             .arg("server")
             .arg(directory.join("server.properties"))

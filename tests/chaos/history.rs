@@ -16,11 +16,13 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::types::RDKafkaErrorCode;
 use strandline_tests::S3Server;
 
-use crate::cluster::{Cluster, Lane, Layout, Network};
+use crate::addresses::{Addresses, Neighbour};
+use crate::cluster::{Cluster, Layout};
 use crate::compacted::Updates;
 use crate::copies::{Copies, Counts};
 use crate::lists::Lists;
 use crate::nemesis::Nemesis;
+use crate::network::{Lane, Network};
 use crate::purged::Purges;
 use crate::reborn::Lives;
 use crate::workload::{Notes, PARTITIONS, TOPIC};
@@ -58,6 +60,8 @@ pub struct History {
     pub network: Network,
     pub store: S3Server,
     pub cluster: Cluster,
+    /// The second cluster of a history in which addresses move.
+    neighbour: Option<Neighbour>,
     pub notes: Arc<Notes>,
     /// When faults begin.
     began: Instant,
@@ -103,14 +107,28 @@ impl History {
         };
         let directory = options.directory(name);
         let _ = std::fs::remove_dir_all(&directory);
-        let lane = Lane(options.lane);
+        let lane = Lane::new(options.lane);
         let shape = options.shape();
-        let network = Network::new(lane, shape)?;
+        let clusters = if options.moves_addresses() { 2 } else { 1 };
+        let network = Network::new(lane, clusters * shape.nodes())?;
+        let addresses = options
+            .moves_addresses()
+            .then(|| Addresses::assign(lane, shape, &directory));
+        let addresses = addresses.transpose()?;
+        let hosts = addresses
+            .as_ref()
+            .map(|addresses| addresses.hosts.as_path());
         let store = S3Server::start_at(&lane.harness()).await;
         let binary = options.before.as_ref().unwrap_or(&options.binary);
         let endpoint = store.endpoint();
-        let cluster = Cluster::start(lane, binary, &directory, &endpoint, shape, layout)?;
+        let cluster = Cluster::start(lane, binary, &directory, &endpoint, shape, layout, hosts)?;
         create_topic(&cluster.bootstrap(), options).await?;
+        let neighbour = match addresses {
+            Some(addresses) => {
+                Some(Neighbour::start(addresses, binary, &directory.join("second"), shape).await?)
+            }
+            None => None,
+        };
         let notes = Arc::new(Notes::default());
         secured::begin(&cluster.bootstrap(), &notes).await;
         let bootstrap = cluster.bootstrap();
@@ -125,6 +143,7 @@ impl History {
             network,
             store,
             cluster,
+            neighbour,
             notes,
             began: Instant::now(),
             clients,
@@ -306,6 +325,9 @@ impl History {
         if !complaints.is_empty() {
             return Err(complaints.join("\n    "));
         }
+        if let Some(neighbour) = self.neighbour.take() {
+            neighbour.end().await?;
+        }
         self.cluster.passed = true;
         let purges = self.purges.lock().expect("no holder panics");
         Ok(Summary {
@@ -368,14 +390,13 @@ pub async fn run(options: &Options, faults: &[Nemesis], number: u64) -> Result<S
         let nemesis = faults[turn % faults.len()];
         turn += 1 + random.random_range(0..2);
         println!("  {:>5.1} s {nemesis:?}", began.elapsed().as_secs_f64());
-        nemesis
-            .strike(
-                &mut history.cluster,
-                &history.network,
-                &history.store,
-                &mut random,
-            )
-            .await?;
+        let (cluster, network, store) = (&mut history.cluster, &history.network, &history.store);
+        match (nemesis, &mut history.neighbour) {
+            (Nemesis::MoveAddresses, Some(neighbour)) => {
+                neighbour.move_addresses(cluster, &mut random).await?;
+            }
+            _ => nemesis.strike(cluster, network, store, &mut random).await?,
+        }
         tokio::time::sleep(Duration::from_millis(random.random_range(500..3000))).await;
     }
     history.end().await

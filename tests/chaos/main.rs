@@ -1,6 +1,7 @@
 //! Real processes, real faults, and a checker: `tests/chaos/run` builds and starts this. Needs root, `ip`, `iptables`
 //! and `gcc`. `history` runs one history; `measures` and `clock_steps` run the measurements.
 
+mod addresses;
 mod appending;
 mod checker;
 mod clock_steps;
@@ -17,6 +18,7 @@ mod lists;
 mod measures;
 mod moves;
 mod nemesis;
+mod network;
 mod purged;
 mod reborn;
 mod replicas;
@@ -62,7 +64,7 @@ struct Options {
     /// Processes that are controllers only; with none, every broker is one.
     #[arg(long, default_value_t = 0)]
     controllers: i32,
-    /// Only these faults, by name (kill-leader, pause, …).
+    /// Only these faults, by name (kill-leader, pause, …). move-addresses applies only if it is named.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Instead of histories: kill the leader this many times and measure how long its partition is silent.
@@ -125,6 +127,11 @@ impl Options {
         }
     }
 
+    fn moves_addresses(&self) -> bool {
+        let mut named = self.faults.iter().map(|name| Nemesis::named(name));
+        named.any(|fault| fault == Some(Nemesis::MoveAddresses))
+    }
+
     /// Where a history's data and logs are: of each lane elsewhere, as lanes run side by side.
     fn directory(&self, name: &str) -> PathBuf {
         self.keep.join(format!("lane{}", self.lane)).join(name)
@@ -136,6 +143,10 @@ async fn main() -> ExitCode {
     let options = Options::parse();
     if options.brokers < REPLICAS || options.controllers < 0 {
         eprintln!("a partition has {REPLICAS} replicas: there must be as many brokers");
+        return ExitCode::FAILURE;
+    }
+    if options.secured && options.moves_addresses() {
+        eprintln!("move-addresses has no secured layout");
         return ExitCode::FAILURE;
     }
     if options.secured

@@ -7,9 +7,10 @@ use rand::rngs::StdRng;
 use strandline_tests::{Fault, S3Server};
 
 use crate::RECOVERY;
-use crate::cluster::{Cluster, Network};
+use crate::cluster::Cluster;
 use crate::disks::DiskFault;
 use crate::moves;
+use crate::network::Network;
 use crate::workload::{OFFSETS_TOPIC, TOPIC};
 
 /// One kind of fault.
@@ -49,6 +50,8 @@ pub enum Nemesis {
     WipeNode,
     /// A replica moves to another broker, where there are more brokers than replicas, or to its broker's other disk.
     MoveReplica,
+    /// See `addresses.rs`. Not in [`Self::ALL`]: it needs another layout, and applies only if it is named.
+    MoveAddresses,
     /// The wall clock of a node is set, and set back.
     ClockOfLeader,
     ClockOfFollower,
@@ -103,6 +106,7 @@ impl Nemesis {
         let wanted = name.replace('-', "").to_lowercase();
         Self::ALL
             .into_iter()
+            .chain([Self::MoveAddresses])
             .find(|n| format!("{n:?}").to_lowercase() == wanted)
     }
 
@@ -272,6 +276,7 @@ impl Nemesis {
                 cluster.launch(victim)?;
                 cluster.wait_until_in_sync(RECOVERY).await.map(|_| ())
             }
+            Self::MoveAddresses => Err("addresses move only in histories".into()),
             Self::MoveReplica => moves::one(cluster, random).await,
             Self::ClockOfLeader
             | Self::ClockOfFollower

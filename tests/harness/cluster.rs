@@ -92,6 +92,11 @@ impl TestCluster {
         Self::prepare_with(count, properties, Layout::Combined)
     }
 
+    /// `count` brokers and as many controllers, not started yet.
+    pub fn prepare_apart(count: i32, properties: &[(&str, &str)]) -> Self {
+        Self::prepare_with(count, properties, Layout::Apart)
+    }
+
     async fn start_with(count: i32, properties: &[(&str, &str)], layout: Layout) -> Self {
         let mut cluster = Self::prepare_with(count, properties, layout);
         let ids: Vec<i32> = cluster.directories.keys().copied().collect();
@@ -284,9 +289,13 @@ impl TestCluster {
     }
 
     /// The body that a node's HTTP listener answers with.
-    pub async fn http_get(&self, id: i32, path: &str) -> String {
+    pub fn http_address(&self, id: i32) -> String {
         let address = self.running[&id].http_address().expect("HTTP is on");
-        http_get(&address.to_string(), path).await
+        address.to_string()
+    }
+
+    pub async fn http_get(&self, id: i32, path: &str) -> String {
+        http_get(&self.http_address(id), path).await
     }
 
     pub async fn client(&self, id: i32) -> Client {

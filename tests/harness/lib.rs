@@ -3,6 +3,7 @@
 
 mod broker;
 mod cluster;
+mod forwarder;
 pub mod golden;
 mod isolation;
 mod kill;
@@ -16,6 +17,7 @@ mod wait;
 
 pub use broker::{TestBroker, http_get};
 pub use cluster::{PartitionState, TestCluster};
+pub use forwarder::Forwarder;
 pub use isolation::in_own_process;
 pub use logs::logged;
 pub use requests::{

@@ -61,7 +61,8 @@ async fn a_process_that_starts_answers_and_names_the_voters_that_it_misses() {
     let told = told.join("\n");
     for part in [
         "the broker is not registered yet",
-        "2 at 127.0.0.1:1, 3 at 127.0.0.2:1",
+        "2 at 127.0.0.1:1 (",
+        "3 at 127.0.0.2:1 (",
         "controller.quorum.voters",
     ] {
         assert!(told.contains(part), "{part}: {told}");

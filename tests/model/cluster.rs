@@ -29,7 +29,7 @@ pub type NodeId = i32;
 const CLIENT_PORT: u16 = 18092;
 const CONTROLLER_PORT: u16 = 18093;
 const HTTP_PORT: u16 = 18094;
-const STORE_URL: &str = "s3://bucket/model";
+const STORE_URL: &str = "s3://bucket/model~1";
 const LOG_DIRS: [&str; 2] = ["log-a", "log-b"];
 
 /// Settings that make minutes of a broker's life fit into seconds.
@@ -50,7 +50,6 @@ remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=100
 remote.log.manager.task.retry.backoff.ms=50
 remote.log.manager.task.retry.backoff.max.ms=500
-strandline.remote.store.access.key.id=id
 strandline.remote.store.secret.access.key=secret
 strandline.remote.store.create.bucket=true
 strandline.log.dir.reserved.bytes=1048576
@@ -97,7 +96,7 @@ impl Cluster {
     ) -> Result<Self> {
         let [.., high, low] = std::process::id().to_be_bytes();
         let mut cluster = Self {
-            store: Store::start()?,
+            store: Store::start(directory)?,
             security: None,
             binary: options.binary.clone(),
             directory: directory.to_owned(),
@@ -287,6 +286,10 @@ impl Cluster {
                 self.store.server.endpoint()
             ),
             format!("strandline.remote.store.url={STORE_URL}"),
+            format!(
+                "strandline.remote.store.access.key.id=${{file:{}}}",
+                self.store.key_file.display()
+            ),
             format!("offsets.topic.replication.factor={nodes}"),
             format!("transaction.state.log.replication.factor={nodes}"),
             format!("transaction.state.log.min.isr={}\n", nodes.min(2)),

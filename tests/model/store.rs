@@ -1,7 +1,7 @@
 //! The object store of one seed: the S3 server of the integration tests, on a thread of its own.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use anyhow::Result;
@@ -19,16 +19,21 @@ struct Faults {
 
 pub struct Store {
     pub server: S3Server,
+    /// Has the access key id.
+    pub key_file: PathBuf,
     faults: Mutex<Faults>,
     _runtime: Runtime,
 }
 
 impl Store {
-    pub fn start() -> Result<Self> {
+    pub fn start(directory: &Path) -> Result<Self> {
+        let key_file = directory.join("store-key");
+        fs::write(&key_file, "first")?;
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build()?;
         Ok(Self {
             server: runtime.block_on(S3Server::start()),
+            key_file,
             faults: Mutex::default(),
             _runtime: runtime,
         })
@@ -37,6 +42,14 @@ impl Store {
     /// Disturbs the next requests with a method (`*` is any), or no more requests.
     pub fn disturb_requests(&self, fault: Option<(&'static str, u32, Fault)>) {
         self.change(|faults| faults.of_requests = fault);
+    }
+
+    /// Issues a key. The older ones stay valid until the server is told to accept only this one.
+    pub fn issue_key(&self, id: &str) -> Result<()> {
+        self.server.accept_any();
+        let next = self.key_file.with_extension("next");
+        fs::write(&next, id)?;
+        Ok(fs::rename(next, &self.key_file)?)
     }
 
     pub fn disturb_deletions(&self, fault: Option<Fault>) {

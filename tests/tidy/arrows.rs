@@ -12,11 +12,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("coordinator", &["types", "wire"]),
     ("metadata", &["types"]),
     ("platform", &[]),
+    ("net", &[]),
     ("log", &["types", "wire", "platform"]),
     ("tiering", &["types", "metadata"]),
     ("security", &["types"]),
-    ("quorum", &["types", "metadata", "security"]),
-    ("client", &["types", "wire", "security"]),
+    ("quorum", &["types", "metadata", "security", "net"]),
+    ("client", &["types", "wire", "security", "net"]),
     (
         "tools",
         &[
@@ -44,13 +45,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "tiering",
             "client",
             "platform",
+            "net",
         ],
     ),
     (
         "cli",
         &[
             "types", "wire", "broker", "client", "metadata", "security", "tiering", "tools",
-            "platform",
+            "platform", "net",
         ],
     ),
 ];

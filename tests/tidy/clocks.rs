@@ -38,7 +38,7 @@ const READERS: &[(&str, &str)] = &[
         "timestamps of records, and dates that tools are given or print",
     ),
     (
-        "tiering/src/credentials.rs",
+        "tiering/src/credentials/aws.rs",
         "turns an expiry into a moment of the monotonic clock, once",
     ),
 ];

@@ -1,8 +1,9 @@
 //! Reading records of a remote segment: finds the batch, gathers whole batches as slices of cached chunks, and fetches
 //! ahead for sequential readers.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use futures::future::try_join_all;
@@ -53,6 +54,8 @@ struct Open<'a> {
     reader: &'a RemoteReader,
     segment: &'a RemoteLogSegmentMetadata,
     side: Arc<SideObject>,
+    /// The chunks from the first wanted batch on. A small cache may evict a chunk between two of its batches.
+    held: Mutex<BTreeMap<u64, Bytes>>,
 }
 
 impl RemoteReader {
@@ -153,6 +156,7 @@ impl RemoteReader {
             reader: self,
             segment,
             side,
+            held: Mutex::default(),
         })
     }
 
@@ -219,6 +223,8 @@ impl Open<'_> {
                 return Ok(Some((position, batch)));
             }
             position += batch.size;
+            let current = position / self.side.chunk_bytes;
+            self.held().retain(|chunk, _| *chunk >= current);
         }
         Ok(None)
     }
@@ -253,10 +259,18 @@ impl Open<'_> {
     }
 
     async fn chunk(&self, chunk: u64) -> Result<Bytes, FetchError> {
-        self.reader
-            .cache
-            .chunk(self.segment, &self.side, chunk)
-            .await
+        let held = self.held().get(&chunk).cloned();
+        if let Some(bytes) = held {
+            return Ok(bytes);
+        }
+        let cache = &self.reader.cache;
+        let bytes = cache.chunk(self.segment, &self.side, chunk).await?;
+        self.held().insert(chunk, bytes.clone());
+        Ok(bytes)
+    }
+
+    fn held(&self) -> MutexGuard<'_, BTreeMap<u64, Bytes>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// As many of the batches from `start` on, given their ends, as can be had without a gap, and at least the first: one

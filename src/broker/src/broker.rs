@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use strandline_metadata::config::BrokerConfig;
 use strandline_quorum::Quorum;
 use strandline_types::BrokerId;
 use tokio::sync::{Notify, mpsc};
@@ -30,7 +29,7 @@ use crate::http::Pages;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::open_listeners::OpenListeners;
-use crate::partition::{IsrRequest, LogDirs, PartitionManager};
+use crate::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
 use crate::producer_ids::ProducerIds;
 use crate::quotas::ClientQuotas;
 use crate::retention::retention;
@@ -55,16 +54,30 @@ pub(crate) struct Broker {
     tasks: Vec<JoinHandle<()>>,
 }
 
+/// The parts of the process that exist before its broker.
+pub(crate) struct BrokerParts {
+    pub settings: Settings,
+    pub incarnation: Uuid,
+    pub quorum: Arc<Quorum>,
+    pub log_dirs: UntouchedLogDirs,
+    pub listeners: Vec<Bound>,
+}
+
 impl Broker {
+    /// `None` if `cancel` has ended the start; the broker has then stopped cleanly.
     pub async fn start(
-        settings: Settings,
-        file: BrokerConfig,
-        incarnation: Uuid,
-        quorum: Arc<Quorum>,
-        log_dirs: LogDirs,
-        listeners: Vec<Bound>,
+        parts: BrokerParts,
         pages: &Pages,
-    ) -> Result<Self, StartError> {
+        cancel: &CancellationToken,
+    ) -> Result<Option<Self>, StartError> {
+        let BrokerParts {
+            settings,
+            incarnation,
+            quorum,
+            log_dirs,
+            listeners,
+        } = parts;
+        let file = settings.file();
         let token_secret = token_secret(&file)?;
         let audit = Arc::new(Audit::of(&file)?);
         let bound: Vec<_> = listeners
@@ -72,14 +85,16 @@ impl Broker {
             .map(|bound| (&bound.endpoint, bound.address))
             .collect();
         let advertised = advertised(&settings, &bound);
-        let lifecycle = Lifecycle::register(
+        let registering = Lifecycle::register(
             &settings,
             incarnation,
             quorum.clone(),
-            &log_dirs,
+            log_dirs.get(),
             &advertised,
-        )
-        .await?;
+        );
+        let Some(lifecycle) = cancel.run_until_cancelled(registering).await.transpose()? else {
+            return Ok(None);
+        };
         // The image has the registration, so it has every earlier change.
         let stored = node_config(&settings, &quorum.image());
         let of_file = listeners
@@ -88,13 +103,23 @@ impl Broker {
             .chain([&pages.security]);
         let of_file: Vec<_> = of_file.cloned().collect();
         let (dynamic_security, plan) = DynamicSecurity::at_start(&settings, &stored, &of_file)?;
-        let listeners = secure_bound(listeners, &plan).await;
-        pages.settle(&plan.config);
-        let (tier, prefix_keepers) = open_tier(&settings, &file, &quorum).await?;
+        let opening = cancel.run_until_cancelled(async {
+            let listeners = secure_bound(listeners, &plan).await;
+            pages.settle(&plan.config);
+            let tier = open_tier(&settings, &file, &quorum).await;
+            tier.map(|tier| (listeners, tier))
+        });
+        let Some((listeners, (tier, prefix_keepers))) = opening.await.transpose()? else {
+            return Ok(None);
+        };
         let (isr_requests, isr_wishes) = mpsc::unbounded_channel();
         let (outbox, effects) = mpsc::unbounded_channel();
-        let partitions =
-            PartitionManager::new(BrokerId(settings.node_id), log_dirs, shards(), isr_requests)?;
+        let partitions = PartitionManager::new(
+            BrokerId(settings.node_id),
+            log_dirs.take(),
+            shards(),
+            isr_requests,
+        )?;
         let context = Arc::new(BrokerContext {
             quorum,
             partitions: Arc::new(partitions),
@@ -145,15 +170,23 @@ impl Broker {
         apply_security(&context).await;
         tasks.push(tokio::spawn(follow_security(context.clone(), stop)));
         let addresses = context.listeners.addresses();
-        context.lifecycle.wait_until_unfenced().await;
-        let unfenced_at = context.quorum.image().applied_index;
-        context.partitions.wait_until_applied(unfenced_at).await;
-        Ok(Self {
+        let serving = cancel.run_until_cancelled(async {
+            context.lifecycle.wait_until_unfenced().await;
+            let unfenced_at = context.quorum.image().applied_index;
+            context.partitions.wait_until_applied(unfenced_at).await;
+        });
+        let is_serving = serving.await.is_some();
+        let broker = Self {
             context,
             addresses,
             stop_tasks,
             tasks,
-        })
+        };
+        if is_serving {
+            return Ok(Some(broker));
+        }
+        broker.shutdown().await;
+        Ok(None)
     }
 
     /// Returns when another process has this broker's id, with the reason.

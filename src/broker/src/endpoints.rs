@@ -1,6 +1,5 @@
 //! The addresses of a process: bound at its start, and as clients must see them.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use tokio::net::TcpListener;
 
 use crate::security::{ListenerSecurity, SecurityPlan, read_first_keys};
 use crate::settings::{Endpoint, Settings, host_name, is_unspecified};
+use crate::socket;
 use crate::start_error::StartError;
 
 /// A listener's socket, on which nothing is accepted yet, and what is demanded there.
@@ -22,10 +22,10 @@ pub(crate) struct Bound {
 }
 
 /// Binds the client listeners of a plan.
-pub(crate) async fn bind_all(plan: &SecurityPlan) -> Result<Vec<Bound>, StartError> {
+pub(crate) fn bind_all(plan: &SecurityPlan) -> Result<Vec<Bound>, StartError> {
     let mut bound = Vec::new();
     for (endpoint, security) in plan.settings.listeners.iter().zip(&plan.listeners) {
-        bound.push(bind_endpoint(endpoint, security.clone(), &plan.config).await?);
+        bound.push(bind_endpoint(endpoint, security.clone(), &plan.config)?);
     }
     Ok(bound)
 }
@@ -44,80 +44,42 @@ pub(crate) async fn secure_bound(mut bound: Vec<Bound>, plan: &SecurityPlan) -> 
     bound
 }
 
-pub(crate) async fn bind_endpoint(
+/// Blocks while it resolves a host name.
+pub(crate) fn bind_endpoint(
     endpoint: &Endpoint,
     security: Arc<ListenerSecurity>,
     config: &BrokerConfig,
 ) -> Result<Bound, StartError> {
-    let mut failure = None;
-    for address in endpoint.bind_addresses() {
-        match crate::listener::bind(&address, config).await {
-            Ok(socket) => {
-                return Ok(Bound {
-                    endpoint: endpoint.clone(),
-                    address: socket.local_addr()?,
-                    security,
-                    socket,
-                });
-            }
-            Err(source) => {
-                let other_family = lacks_family(&source);
-                failure = Some((address, source));
-                if !other_family {
-                    break;
-                }
-            }
-        }
-    }
-    Err(not_bound(failure, "listeners"))
+    let socket = socket::bind("listeners", endpoint, config)?;
+    Ok(Bound {
+        endpoint: endpoint.clone(),
+        address: socket.local_addr()?,
+        security,
+        socket: TcpListener::from_std(socket)?,
+    })
 }
 
 /// Binds a socket with the default options.
-pub(crate) fn bind_blocking(endpoint: &Endpoint) -> Result<std::net::TcpListener, StartError> {
-    let mut failure = None;
-    for address in endpoint.bind_addresses() {
-        match std::net::TcpListener::bind(&address) {
-            Ok(listener) => return Ok(listener),
-            Err(source) => {
-                let other_family = lacks_family(&source);
-                failure = Some((address, source));
-                if !other_family {
-                    break;
-                }
-            }
-        }
-    }
-    Err(not_bound(failure, "listeners"))
-}
-
-/// Whether the machine does not have the address's family: IPv6 is switched off, most likely.
-fn lacks_family(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    let code = Errno::from_io_error(error);
-    matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
-}
-
-fn not_bound(failure: Option<(String, io::Error)>, property: &'static str) -> StartError {
-    let none = || (String::new(), io::Error::from(io::ErrorKind::NotFound));
-    let (address, source) = failure.unwrap_or_else(none);
-    StartError::Bind {
-        property,
-        address,
-        source,
-    }
+pub(crate) fn bind_blocking(
+    endpoint: &Endpoint,
+    config: &BrokerConfig,
+) -> Result<std::net::TcpListener, StartError> {
+    let mut listeners = BrokerConfig::default();
+    listeners.file.extend(
+        config
+            .get("listeners")
+            .map(|text| ("listeners".to_owned(), text)),
+    );
+    socket::bind("listeners", endpoint, &listeners)
 }
 
 /// Binds the HTTP listener, if there is one.
-pub(crate) async fn bind_http(settings: &Settings) -> Result<Option<TcpListener>, StartError> {
-    let Some(address) = settings.http_listener.clone() else {
-        return Ok(None);
-    };
-    let bound = TcpListener::bind(&address).await;
-    bound.map(Some).map_err(|source| StartError::Bind {
-        property: "strandline.http.listener",
-        address,
-        source,
-    })
+pub(crate) fn bind_http(settings: &Settings) -> Result<Option<std::net::TcpListener>, StartError> {
+    let address = settings.http_listener.as_deref();
+    let endpoint = address.and_then(|address| Endpoint::at("HTTP", address));
+    let defaults = BrokerConfig::default();
+    let bound = endpoint.map(|at| socket::bind("strandline.http.listener", &at, &defaults));
+    bound.transpose()
 }
 
 /// Endpoints for clients: as configured, with the bound port where 0 was asked for, and a host where none was given. A listener that

@@ -1,13 +1,12 @@
-//! The listeners for clients: their sockets, and how many connections they take.
+//! The listeners for clients: how many connections they take.
 
 use std::collections::HashMap;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
-use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::connection;
@@ -21,47 +20,6 @@ use crate::security::ListenerSecurity;
 const MAX_CONNECTIONS: usize = 20_000;
 /// After an accept that failed: out of descriptors, most likely, so some connections must end first.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// A socket that listens, with the buffers and the backlog that `socket.*` asks for.
-pub async fn bind(address: &str, config: &BrokerConfig) -> io::Result<TcpListener> {
-    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in lookup_host(address).await? {
-        match bind_to(address, config) {
-            Ok(listener) => return Ok(listener),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-fn bind_to(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
-    socket.set_reuseaddr(true)?;
-    // −1 leaves the size to the operating system. Accepted connections inherit it.
-    let bytes = |key: &str| u32::try_from(config.number(key)).ok().filter(|n| *n > 0);
-    if config.is_set("socket.send.buffer.bytes")
-        && let Some(bytes) = bytes("socket.send.buffer.bytes")
-    {
-        socket.set_send_buffer_size(bytes)?;
-    }
-    if config.is_set("socket.receive.buffer.bytes")
-        && let Some(bytes) = bytes("socket.receive.buffer.bytes")
-    {
-        socket.set_recv_buffer_size(bytes)?;
-    }
-    socket.bind(address)?;
-    // Kafka's default of 50 is small for a thousand clients that come back at once.
-    let backlog = if config.is_set("socket.listen.backlog.size") {
-        bytes("socket.listen.backlog.size").unwrap_or(1)
-    } else {
-        1024
-    };
-    socket.listen(backlog)
-}
 
 /// How many connections each address has.
 #[derive(Default)]

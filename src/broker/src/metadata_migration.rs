@@ -17,7 +17,7 @@ pub(crate) fn migrate_metadata(settings: &Settings) -> Result<(), StartError> {
     // The old release may still run. A broker holds its log directories, and a controller its port.
     let controller = settings.controller_listener.as_ref();
     let _port = controller
-        .map(|(endpoint, _)| bind_blocking(endpoint))
+        .map(|(endpoint, _)| bind_blocking(endpoint, &settings.file()))
         .transpose()?;
     let mut locked = Vec::new();
     for path in settings.log_dirs.iter().filter(|_| settings.roles.broker) {

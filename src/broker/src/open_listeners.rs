@@ -114,7 +114,7 @@ impl OpenListeners {
                     || is_closing(serving) && serving.address.port() == endpoint.port
             });
             if !is_own_port {
-                bind_blocking(endpoint).map_err(|error| SettingsError::Property {
+                bind_blocking(endpoint, &next.file()).map_err(|error| SettingsError::Property {
                     property: endpoint.name.clone(),
                     reason: error.to_string(),
                 })?;
@@ -260,7 +260,11 @@ async fn secure_and_bind(
         .map_err(|e| e.to_string())?
         .map_err(|e| e.to_string())?;
     read_first_keys(&security).await;
-    bind_endpoint(endpoint, Arc::new(security), config)
+    let (endpoint, config) = (endpoint.clone(), config.clone());
+    let binding =
+        tokio::task::spawn_blocking(move || bind_endpoint(&endpoint, Arc::new(security), &config));
+    binding
         .await
+        .map_err(|e| e.to_string())?
         .map_err(|e| e.to_string())
 }

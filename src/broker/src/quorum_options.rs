@@ -27,7 +27,7 @@ pub(crate) fn quorum_options(
 ) -> Result<QuorumOptions, StartError> {
     let controller = settings.controller_listener.as_ref();
     let listener = controller.map(|(endpoint, address)| {
-        let listener = bind_blocking(endpoint)?;
+        let listener = bind_blocking(endpoint, config)?;
         Ok::<_, StartError>(ControllerListener {
             listener,
             address: address.clone(),

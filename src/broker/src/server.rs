@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use strandline_log::LogDir;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
 use strandline_quorum::Quorum;
@@ -13,31 +14,26 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, BrokerParts};
 use crate::cluster::controller;
 use crate::descriptors;
 use crate::endpoints::{Bound, bind_all, bind_blocking, bind_http};
 use crate::follow::reserve_bytes;
-use crate::founding::{Founding, first_records, forget_first_start, founding};
+use crate::founding::{Founding, first_records, forget_first_start};
 use crate::http::{self, Pages};
 use crate::metadata_migration::migrate_metadata;
 use crate::metadata_place::{MetadataPlace, note_cluster_id};
-use crate::partition::{LogDirs, SetApart};
+use crate::partition::{LogDirs, SetApart, UntouchedLogDirs};
 use crate::quorum_options::{metadata_parent, quorum_options};
-use crate::security::{
-    ControllerGuard, SecurityPlan, follow_controllers, read_first_keys, security_warnings,
-};
+use crate::security::{ControllerGuard, follow_controllers, read_first_keys, security_warnings};
 use crate::settings::Settings;
+use crate::start_check::Prepared;
 use crate::start_error::StartError;
 use crate::stop::{self, within};
+use crate::tier::cluster_of;
 
 /// The parts of a process that has started.
-type Started = (
-    Arc<Quorum>,
-    Option<Broker>,
-    MetadataPlace,
-    Vec<JoinHandle<()>>,
-);
+type Started = (Arc<Quorum>, Option<Broker>, MetadataPlace);
 
 /// A running process: a broker, a controller, or both.
 pub struct Server {
@@ -54,139 +50,75 @@ pub struct Server {
 impl Server {
     /// Starts the process; returns when a broker accepts connections.
     pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        let started = Self::start_unless(settings, &CancellationToken::new()).await?;
+        Ok(started.expect("nothing cancels the token"))
+    }
+
+    /// The same, but `cancel` ends every wait of the start. The process then stops cleanly, and the result is `None`.
+    pub async fn start_unless(
+        settings: Settings,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Self>, StartError> {
         descriptors::raise();
         strandline_log::limit_open_files(descriptors::segments());
-        let file = settings.file();
-        let plan = SecurityPlan::build(&settings, &file)?;
-        let guard = Arc::new(ControllerGuard::new(&settings, &first_records(&settings))?);
+        let Prepared {
+            plan,
+            guard,
+            founding,
+        } = Prepared::new(&settings)?;
         let warnings = security_warnings(&settings);
-        let founding = founding(&settings)??;
+        if let Some(warning) = settings.address_warning() {
+            tracing::warn!("{warning}");
+        }
         // Bind first: a port that another process has taken is reported before anything is changed on disk.
-        let listeners = bind_all(&plan).await?;
-        let http_listener = bind_http(&settings).await?;
+        let listeners = bind_all(&plan)?;
+        let http_listener = bind_http(&settings)?
+            .map(TcpListener::from_std)
+            .transpose()?;
         let http_address = http_listener
             .as_ref()
             .map(TcpListener::local_addr)
             .transpose()?;
-        let stop = CancellationToken::new();
-        let mut tasks = Vec::new();
-        let pages = Pages::new(&settings, plan.http);
+        let mut start = Start {
+            pages: Pages::new(&settings, plan.http),
+            cancel,
+            stop: CancellationToken::new(),
+            tasks: Vec::new(),
+            quorum: None,
+        };
         if let Some(listener) = http_listener {
-            read_first_keys(&pages.security).await;
-            let (pages, file) = (pages.clone(), file.clone());
-            let serving = http::serve(pages, listener, file, stop.clone());
-            tasks.push(tokio::spawn(serving));
+            cancel
+                .run_until_cancelled(read_first_keys(&start.pages.security))
+                .await;
+            let serving = http::serve(
+                start.pages.clone(),
+                listener,
+                settings.file(),
+                start.stop.clone(),
+            );
+            start.tasks.push(tokio::spawn(serving));
         }
-        let starting =
-            Self::start_behind_pages(settings, file, founding, guard, listeners, &pages, &stop);
-        let started = starting.await;
+        let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
         // At the end of the start, where they are seen.
         for warning in warnings {
             tracing::warn!("{}", warning.text);
         }
-        match started {
-            Ok((quorum, broker, metadata_dir, more)) => {
-                tasks.extend(more);
-                Ok(Self {
-                    quorum,
-                    broker,
-                    http_address,
-                    metadata_dir,
-                    stop: stop.drop_guard(),
-                    tasks,
-                })
-            }
-            Err(error) => {
-                stop.cancel();
-                stop::join(tasks).await;
-                Err(error)
-            }
-        }
-    }
-
-    /// The steps of the start behind the pages, which are served already.
-    async fn start_behind_pages(
-        settings: Settings,
-        file: BrokerConfig,
-        founding: Founding,
-        guard: Arc<ControllerGuard>,
-        listeners: Vec<Bound>,
-        pages: &Arc<Pages>,
-        stop: &CancellationToken,
-    ) -> Result<Started, StartError> {
-        migrate_metadata(&settings)?;
-        let log_dirs = if settings.roles.broker {
-            let journal_bytes = file.number("strandline.log.dir.journal.bytes");
-            let set_apart = SetApart {
-                reserved_bytes: reserve_bytes(&file),
-                journal_bytes: u64::try_from(journal_bytes).unwrap_or(0),
-            };
-            let cluster_id = settings.cluster_id.as_deref();
-            Some(LogDirs::open(
-                &settings.log_dirs,
-                settings.node_id,
-                cluster_id,
-                set_apart,
-                metadata_parent(&settings),
-            )?)
-        } else {
-            None
-        };
-        let metadata_directory = metadata_parent(&settings).to_path_buf();
-        let incarnation = Uuid::new_v4();
-        let options = quorum_options(&settings, &file, incarnation, &founding)?;
-        let further = settings
-            .further_controller_listeners
-            .iter()
-            .map(bind_blocking);
-        let further = further.collect::<Result<_, _>>()?;
-        guard.read_first_keys().await;
-        let quorum = Arc::new(Quorum::open_guarded(options, guard.clone(), further).await?);
-        let metadata_dir = MetadataPlace::of(&metadata_directory)?;
-        quorum.set_context(ControllerContext {
-            broker: file.clone(),
-            remote_enabled: file.boolean("remote.log.storage.system.enable"),
-            first_records: first_records(&settings),
-            ..ControllerContext::default()
-        });
-        pages.show_quorum(quorum.clone());
-        let following = follow_controllers(guard, settings.clone(), quorum.clone(), stop.clone());
-        let mut tasks = vec![tokio::spawn(following)];
-        if settings.roles.controller {
-            let duties = controller::run(quorum.clone(), file.clone(), stop.clone());
-            tasks.push(quorum.threads().spawn(duties));
-        }
-        let broker = if let Some(log_dirs) = log_dirs {
-            let starting = Broker::start(
-                settings,
-                file,
-                incarnation,
-                quorum.clone(),
-                log_dirs,
-                listeners,
-                pages,
-            );
-            match starting.await {
-                Ok(broker) => {
-                    forget_first_start(&metadata_directory);
-                    Some(broker)
-                }
-                Err(error) => {
-                    stop.cancel();
-                    stop::join(tasks).await;
-                    within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
-                    return Err(error);
-                }
-            }
-        } else {
-            let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
-            let noting = stop.clone().run_until_cancelled_owned(noting);
-            tasks.push(tokio::spawn(async move {
-                noting.await;
+        if let Ok(Some((quorum, broker, metadata_dir))) = started {
+            return Ok(Some(Self {
+                quorum,
+                broker,
+                http_address,
+                metadata_dir,
+                stop: start.stop.drop_guard(),
+                tasks: start.tasks,
             }));
-            None
-        };
-        Ok((quorum, broker, metadata_dir, tasks))
+        }
+        start.stop.cancel();
+        stop::join(start.tasks).await;
+        if let Some(quorum) = start.quorum {
+            within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
+        }
+        started.map(|_| None)
     }
 
     /// Addresses of the client listeners, in the order of `listeners`.
@@ -227,4 +159,99 @@ impl Server {
         stop::join(self.tasks).await;
         within(stop::QUORUM, "the metadata log", self.quorum.shutdown()).await;
     }
+}
+
+/// A start behind the HTTP pages, with the parts that must be stopped if it ends early.
+struct Start<'a> {
+    pages: Arc<Pages>,
+    cancel: &'a CancellationToken,
+    stop: CancellationToken,
+    tasks: Vec<JoinHandle<()>>,
+    quorum: Option<Arc<Quorum>>,
+}
+
+impl Start<'_> {
+    async fn run(
+        &mut self,
+        settings: Settings,
+        founding: Founding,
+        guard: Arc<ControllerGuard>,
+        listeners: Vec<Bound>,
+    ) -> Result<Option<Started>, StartError> {
+        let file = settings.file();
+        migrate_metadata(&settings)?;
+        let log_dirs = settings
+            .roles
+            .broker
+            .then(|| open_log_dirs(&settings, &file));
+        let log_dirs = log_dirs.transpose()?;
+        let metadata_directory = metadata_parent(&settings).to_path_buf();
+        let incarnation = Uuid::new_v4();
+        let options = quorum_options(&settings, &file, incarnation, &founding)?;
+        let further = settings.further_controller_listeners.iter();
+        let further = further.map(|endpoint| bind_blocking(endpoint, &file));
+        let further = further.collect::<Result<_, _>>()?;
+        if self
+            .cancel
+            .run_until_cancelled(guard.read_first_keys())
+            .await
+            .is_none()
+        {
+            return Ok(None);
+        }
+        let cluster_id =
+            LogDir::stored_cluster_id(&metadata_directory).or_else(|| cluster_of(&settings));
+        let quorum = Quorum::open_guarded(options, guard.clone(), further, cluster_id).await?;
+        let quorum = self.quorum.insert(Arc::new(quorum)).clone();
+        let metadata_dir = MetadataPlace::of(&metadata_directory)?;
+        quorum.set_context(ControllerContext {
+            broker: file.clone(),
+            remote_enabled: file.boolean("remote.log.storage.system.enable"),
+            first_records: first_records(&settings),
+            ..ControllerContext::default()
+        });
+        self.pages.show_quorum(quorum.clone());
+        let following =
+            follow_controllers(guard, settings.clone(), quorum.clone(), self.stop.clone());
+        self.tasks.push(tokio::spawn(following));
+        if settings.roles.controller {
+            let duties = controller::run(quorum.clone(), file, self.stop.clone());
+            self.tasks.push(quorum.threads().spawn(duties));
+        }
+        let Some(log_dirs) = log_dirs else {
+            let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
+            let noting = self.stop.clone().run_until_cancelled_owned(noting);
+            self.tasks.push(tokio::spawn(async move {
+                noting.await;
+            }));
+            return Ok(Some((quorum, None, metadata_dir)));
+        };
+        let parts = BrokerParts {
+            settings,
+            incarnation,
+            quorum: quorum.clone(),
+            log_dirs,
+            listeners,
+        };
+        let Some(broker) = Broker::start(parts, &self.pages, self.cancel).await? else {
+            return Ok(None);
+        };
+        forget_first_start(&metadata_directory);
+        Ok(Some((quorum, Some(broker), metadata_dir)))
+    }
+}
+
+fn open_log_dirs(settings: &Settings, file: &BrokerConfig) -> Result<UntouchedLogDirs, StartError> {
+    let journal_bytes = file.number("strandline.log.dir.journal.bytes");
+    let set_apart = SetApart {
+        reserved_bytes: reserve_bytes(file),
+        journal_bytes: u64::try_from(journal_bytes).unwrap_or(0),
+    };
+    Ok(UntouchedLogDirs::new(LogDirs::open(
+        &settings.log_dirs,
+        settings.node_id,
+        settings.cluster_id.as_deref(),
+        set_apart,
+        metadata_parent(settings),
+    )?))
 }

@@ -9,7 +9,6 @@ use strandline_security::ClientSecurity;
 use strandline_security::sasl::Mechanism;
 use strandline_tools::client_options;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 /// How long the listener may take to accept.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -72,12 +71,10 @@ impl Pages {
         };
         let late = |_| std::io::ErrorKind::TimedOut.into();
         let host = place.rsplit_once(':').map_or(place, |(host, _)| host);
-        let connecting = async {
-            let stream = TcpStream::connect(place).await?;
-            security.secure(stream, host).await
-        };
-        let connecting = tokio::time::timeout(CONNECT, connecting).await;
-        let mut stream = connecting.map_err(late).flatten().map_err(unreachable)?;
+        let stream = strandline_net::connect(place, CONNECT).await;
+        let securing = security.secure(stream.map_err(unreachable)?, host);
+        let secured = tokio::time::timeout(CONNECT, securing).await;
+        let mut stream = secured.map_err(late).flatten().map_err(unreachable)?;
         let login = security.login().await.map_err(|e| format!("{url}: {e}"))?;
         let login = login.map_or(String::new(), |(mechanism, login)| {
             let password = login.password.expose();

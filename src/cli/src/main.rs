@@ -4,6 +4,7 @@ mod commands;
 mod http_get;
 mod logging;
 mod service_manager;
+mod stop_signal;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::dev::Protection;
 use http_get::Pages;
+use stop_signal::StopSignal;
 use strandline_tools::migrate_groups::{self, MigrateGroups};
 
 /// A Kafka-compatible broker with built-in tiered storage.
@@ -210,6 +212,14 @@ fn main() -> ExitCode {
         return run_tool(tool, arguments);
     }
     let arguments = Arguments::parse();
+    let serves = matches!(
+        arguments.command,
+        Command::Dev { .. } | Command::Server { .. }
+    );
+    let signal = match serves.then(StopSignal::install).transpose() {
+        Ok(signal) => signal,
+        Err(error) => return failed(&format!("no signal handlers: {error}")),
+    };
     let levels = match arguments.command {
         Command::Dev { .. } => logging::QUIET_LEVELS,
         _ => logging::DEFAULT_LEVELS,
@@ -232,7 +242,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&format!("no runtime: {error}")),
     };
-    let result = runtime.block_on(run(arguments.command));
+    let result = runtime.block_on(run(arguments.command, signal));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
     match result {
@@ -291,7 +301,7 @@ fn failed(message: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn run(command: Command) -> Result<(), String> {
+async fn run(command: Command, signal: Option<StopSignal>) -> Result<(), String> {
     match command {
         Command::Dev {
             listen,
@@ -305,9 +315,11 @@ async fn run(command: Command) -> Result<(), String> {
             } else {
                 Protection::None
             };
-            commands::dev::run(&listen, &http, &data, remote, protection).await
+            commands::dev::run(&listen, &http, &data, remote, protection, signal).await
         }
-        Command::Server { config, overrides } => commands::server::run(&config, &overrides).await,
+        Command::Server { config, overrides } => {
+            commands::server::run(&config, &overrides, signal).await
+        }
         Command::Check {
             config,
             strict,

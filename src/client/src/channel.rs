@@ -77,12 +77,7 @@ impl Channel {
         client_id: &str,
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
-        let opening = opening::open(address, security);
-        let opened = tokio::time::timeout(CONNECT_TIMEOUT, opening).await;
-        let opened = opened.map_err(|_| ClientError::Io {
-            address: address.to_owned(),
-            source: io::ErrorKind::TimedOut.into(),
-        })??;
+        let opened = opening::open(address, security, CONNECT_TIMEOUT).await?;
         let (read, write) = opened.stream.into_split();
         let (outgoing, queue) = mpsc::channel(QUEUE);
         let closed = CancellationToken::new();

@@ -166,7 +166,7 @@ impl Cluster {
                 last = format!("{address}: not HOST:PORT");
                 continue;
             }
-            match tokio::net::lookup_host(address).await {
+            match strandline_net::resolve(address).await {
                 Ok(_) => return Ok(()),
                 Err(error) => last = format!("{address}: {error}"),
             }

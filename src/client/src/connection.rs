@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -14,6 +15,9 @@ use tokio::time::Instant;
 use crate::ClientError;
 use crate::framing::{decode_response, encode_request, read_frame};
 use crate::opening;
+
+/// Leaves time for a token endpoint.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Connection {
     reader: ReadHalf,
@@ -34,7 +38,16 @@ impl Connection {
         address: &str,
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
-        let opened = opening::open(address, security).await?;
+        Self::open_within(address, security, CONNECT_TIMEOUT).await
+    }
+
+    /// The same, with `limit` for the TCP handshake and again for TLS and SASL, but not for the look-up.
+    pub async fn open_within(
+        address: &str,
+        security: &ClientSecurity,
+        limit: Duration,
+    ) -> Result<Self, ClientError> {
+        let opened = opening::open(address, security, limit).await?;
         let (reader, writer) = opened.stream.into_split();
         Ok(Self {
             reader,

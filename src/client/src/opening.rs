@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_security::sasl::client::ClientExchange;
@@ -28,14 +29,29 @@ pub(crate) struct Opened {
     pub replace_at: Option<Instant>,
 }
 
-/// Connects to `host:port` and logs in.
-pub(crate) async fn open(address: &str, security: &ClientSecurity) -> Result<Opened, ClientError> {
+/// Connects to `host:port` and authenticates. TCP has `limit` for each address, and TLS and SASL
+/// have it once more. The look-up of the name has its own deadline.
+pub(crate) async fn open(
+    address: &str,
+    security: &ClientSecurity,
+    limit: Duration,
+) -> Result<Opened, ClientError> {
     let failed = |source| ClientError::Io {
         address: address.to_owned(),
         source,
     };
-    let stream = TcpStream::connect(address).await.map_err(failed)?;
-    let _ = stream.set_nodelay(true);
+    let stream = strandline_net::connect(address, limit).await;
+    // Boxed: the future holds a whole HTTP client for tokens.
+    let securing = secure(stream.map_err(failed)?, address, security).boxed();
+    let secured = tokio::time::timeout(limit, securing).await;
+    secured.map_err(|_| failed(io::ErrorKind::TimedOut.into()))?
+}
+
+async fn secure(
+    stream: TcpStream,
+    address: &str,
+    security: &ClientSecurity,
+) -> Result<Opened, ClientError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let stream = security.secure(stream, host).await;
     let stream = stream.map_err(|source| {
@@ -44,7 +60,8 @@ pub(crate) async fn open(address: &str, security: &ClientSecurity) -> Result<Ope
         if is_tls {
             refused(address, format!("TLS: {source}"))
         } else {
-            failed(source)
+            let address = address.to_owned();
+            ClientError::Io { address, source }
         }
     })?;
     let (stream, replace_at) = authenticate(stream, address, security).await?;

@@ -64,7 +64,7 @@ pub use flush::flush_segments;
 pub use freeing::remove_gently;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 pub use journal::FlushJournal;
-pub use log_dir::{DiskSpace, LogDir, LogDirError, identify, lock_directory};
+pub use log_dir::{DiskSpace, LogDir, LogDirError, check_identity, identify, lock_directory};
 pub use open_files::limit_open_files;
 pub use partition_directory::{PartitionDirectories, PartitionDirectory};
 pub use partition_log::{AppendInfo, OpenOptions, PartitionLog};

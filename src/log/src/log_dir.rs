@@ -300,28 +300,37 @@ fn check_cluster(
     }
 }
 
+/// Fails if a directory's `meta.properties` names another node or cluster. Writes nothing.
+pub fn check_identity(
+    path: &Path,
+    node_id: i32,
+    cluster_id: Option<&str>,
+) -> Result<(), LogDirError> {
+    let properties = read_properties(&path.join(META_PROPERTIES));
+    let wanted = node_id.to_string();
+    if let Some(found) = properties.get("node.id").filter(|found| **found != wanted) {
+        return Err(LogDirError::Foreign {
+            path: path.to_path_buf(),
+            what: "node.id",
+            found: found.clone(),
+            wanted,
+        });
+    }
+    check_cluster(path, &properties, cluster_id)
+}
+
 /// Checks or writes a directory's `meta.properties`; returns its `directory.id`.
 pub fn identify(path: &Path, node_id: i32, cluster_id: Option<&str>) -> Result<Uuid, LogDirError> {
+    check_identity(path, node_id, cluster_id)?;
     let file = path.join(META_PROPERTIES);
     let mut properties = read_properties(&file);
-    let foreign = |what, found: &str, wanted: &str| LogDirError::Foreign {
-        path: path.to_path_buf(),
-        what,
-        found: found.to_owned(),
-        wanted: wanted.to_owned(),
-    };
-    let node = node_id.to_string();
-    if let Some(found) = properties.get("node.id").filter(|found| **found != node) {
-        return Err(foreign("node.id", found, &node));
-    }
-    check_cluster(path, &properties, cluster_id)?;
     let directory_id = properties
         .get("directory.id")
         .and_then(|id| parse_base64_id(id))
         .unwrap_or_else(Uuid::new_v4);
     let before = properties.clone();
     properties.insert("version".into(), "1".into());
-    properties.insert("node.id".into(), node);
+    properties.insert("node.id".into(), node_id.to_string());
     properties.insert("directory.id".into(), base64_id(directory_id));
     if let Some(id) = cluster_id {
         properties.insert("cluster.id".into(), id.to_owned());

@@ -4,6 +4,7 @@
 //! slower. Flushes of single files are not here: on macOS, `File::sync_data` and `File::sync_all`
 //! use `F_FULLFSYNC`.
 
+mod cgroup;
 #[cfg(all(target_os = "linux", any(test, not(feature = "portable"))))]
 mod linux;
 #[cfg(any(test, feature = "portable", not(target_os = "linux")))]
@@ -11,6 +12,7 @@ mod portable;
 #[cfg(test)]
 mod tests;
 
+pub use cgroup::memory_limit;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;
 #[cfg(any(feature = "portable", not(target_os = "linux")))]

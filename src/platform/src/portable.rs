@@ -119,3 +119,10 @@ pub fn process_usage() -> Option<ProcessUsage> {
 pub fn open_file_descriptors() -> Option<usize> {
     Some(fs::read_dir("/dev/fd").ok()?.count())
 }
+
+/// Whether SIGHUP is ignored, as under `nohup`. A child inherits that, and then survives the signal.
+pub fn ignores_hangup() -> bool {
+    let mut child = std::process::Command::new("/bin/sh");
+    let ended = child.args(["-c", "kill -HUP $$"]).output();
+    ended.is_ok_and(|ended| ended.status.success())
+}

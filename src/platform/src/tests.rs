@@ -122,3 +122,22 @@ fn the_portable_flush_finds_a_file_that_is_renamed_all_the_time() {
         }
     });
 }
+
+#[test]
+fn an_ignored_hangup_is_noticed_on_both_paths() {
+    const EXPECTED: &str = "STRANDLINE_IGNORES_HANGUP";
+    if std::env::var_os(EXPECTED).is_some() {
+        assert!(crate::portable::ignores_hangup());
+        return assert!(crate::ignores_hangup());
+    }
+    assert_eq!(crate::portable::ignores_hangup(), crate::ignores_hangup());
+    let script =
+        r#"trap '' HUP; exec "$0" --exact tests::an_ignored_hangup_is_noticed_on_both_paths"#;
+    let mut child = std::process::Command::new("/bin/sh");
+    child
+        .args(["-c", script])
+        .arg(std::env::current_exe().unwrap())
+        .env(EXPECTED, "1");
+    let output = String::from_utf8(child.output().unwrap().stdout).unwrap();
+    assert!(output.contains(" 1 passed"), "{output}");
+}

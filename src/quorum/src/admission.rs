@@ -1,4 +1,4 @@
-//! Accepts connections, and closes those whose peer is not authorized, or is no longer.
+//! Accepts connections, and closes those whose peer is silent, of another cluster, or not authorized.
 //!
 //! An accepted connection serves nothing before its peer has introduced itself and was admitted.
 
@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use crate::guard::{CurrentImage, LinkAccess, LinkPeer};
+use crate::identity::{ANY_NODE, Mismatch};
 use crate::link::{Handler, Link};
 use crate::node::Node;
 use crate::rpc::{Hello, Request, Response};
@@ -19,19 +20,34 @@ use crate::rpc::{Hello, Request, Response};
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Between checks of an open connection.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection is closed after this many checks without a frame from an admitted peer. Peers send
+/// several a second. Checks are counted, not seconds, so a pause of this process closes nothing.
+const MAX_SILENT_CHECKS: u32 = 15;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The other side of a connection.
 pub(crate) struct Remote {
     peer: Arc<dyn LinkPeer>,
-    /// The first introduction that was admitted. Only a node that dials sends one.
+    /// The first introduction that was admitted.
     hello: OnceLock<Hello>,
+    is_dialled: bool,
 }
 
 impl Remote {
-    pub fn new(peer: Arc<dyn LinkPeer>) -> Arc<Self> {
-        let hello = OnceLock::new();
-        Arc::new(Self { peer, hello })
+    fn accepted(peer: Arc<dyn LinkPeer>) -> Arc<Self> {
+        Arc::new(Self {
+            peer,
+            hello: OnceLock::new(),
+            is_dialled: false,
+        })
+    }
+
+    pub fn dialled(peer: Arc<dyn LinkPeer>, hello: Hello) -> Self {
+        Self {
+            peer,
+            hello: hello.into(),
+            is_dialled: true,
+        }
     }
 }
 
@@ -55,11 +71,12 @@ impl Node {
 
     async fn take(self: Arc<Self>, stream: TcpStream, address: SocketAddr, index: usize) {
         let _ = stream.set_nodelay(true);
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let securing = self.guard.accept(stream, index, self.current_image());
         let securing = timeout(GREETING_TIMEOUT, securing);
         match self.stop.run_until_cancelled(securing).await {
             Some(Ok(Ok(secured))) => {
-                let remote = Remote::new(secured.peer);
+                let remote = Remote::accepted(secured.peer);
                 let (handler, refused) = (
                     self.accepted_handler(remote.clone()),
                     self.refused_links.clone(),
@@ -80,15 +97,24 @@ impl Node {
         }
     }
 
-    /// Returns when the connection has ended; closes it if its peer loses its access.
+    /// Returns when the connection has ended; closes it if its peer falls silent or loses its access.
     pub async fn watch(&self, link: &Link, remote: &Remote) {
+        let (mut frames, mut silent_checks) = (0, 0);
         while timeout(CHECK_INTERVAL, link.closed()).await.is_err() {
+            let hello = remote.hello.get();
+            let before = std::mem::replace(&mut frames, link.frames_received());
+            let is_heard = hello.is_some() && frames != before;
+            silent_checks = if is_heard { 0 } else { silent_checks + 1 };
             let access = remote.peer.access(&self.current_image());
-            if access == LinkAccess::Expired {
-                link.close();
-            } else if let Err(reason) = self.authorize(access, remote.hello.get()) {
+            if access == LinkAccess::Expired || silent_checks >= MAX_SILENT_CHECKS {
+                return link.close();
+            }
+            // This node may have learnt its cluster id since the introduction.
+            let same_cluster = hello.map_or(Ok(()), |hello| self.check_cluster(hello));
+            let authorized = self.authorize(access, hello.filter(|_| !remote.is_dialled));
+            if let Err(reason) = same_cluster.map_err(|e| e.to_string()).and(authorized) {
                 self.refused_links.note(link.peer(), &reason);
-                link.close();
+                return link.close();
             }
         }
     }
@@ -113,8 +139,20 @@ impl Node {
             self.refused_links.note(link.peer(), &reason);
             return Response::Unauthorized(reason);
         }
+        let wanted = hello.destination.as_ref().map_or(ANY_NODE, |(id, _)| *id);
+        if let Err(mismatch) = self.check_peer(hello, wanted, self.member.node_id) {
+            self.peers.connection_misdirected();
+            self.note_older_cluster(hello, &mismatch);
+            if mismatch != Mismatch::Loop {
+                self.refused_links.note(link.peer(), &mismatch);
+            }
+            return Response::Rejected(self.hello(), mismatch.to_string());
+        }
         if let Some(reason) = self.refuses(hello) {
-            return Response::Refused(reason);
+            return match hello.destination {
+                Some(_) => Response::Rejected(self.hello(), reason),
+                None => Response::Refused(reason),
+            };
         }
         if remote.hello.set(hello.clone()).is_ok() {
             self.peers.accepted(hello.id, link.clone());

@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::identity::Mismatch;
 use crate::node::Node;
-use crate::rpc::{Request, Response};
+use crate::rpc::{Hello, Request, Response};
 use crate::types::{Member, NodeId};
 
 /// Between checks of whether all voters are connected.
@@ -93,6 +94,19 @@ impl Node {
         Some(members)
     }
 
+    /// A founder that has started without a cluster id has made one up, so its former cluster looks
+    /// like a foreign one. The difference to a stale name: that cluster dials this node's own name.
+    pub fn note_older_cluster(&self, hello: &Hello, mismatch: &Mismatch) {
+        let own = (self.member.node_id, self.member.address.clone());
+        if let Mismatch::Cluster { found, .. } = mismatch
+            && self.initial_cluster_id.is_none()
+            && hello.initialized
+            && hello.destination == Some(own)
+        {
+            self.older_cluster.get_or_init(|| found.clone());
+        }
+    }
+
     /// Returns the reason when this process is the only voter of its quorum, and a connected
     /// controller leads another quorum in which this `node.id` votes. The founder then has come back
     /// empty while no member of its cluster could reach it.
@@ -103,6 +117,11 @@ impl Node {
             if !membership.voter_ids().eq([self.id]) {
                 continue;
             }
+            if let Some(cluster) = self.older_cluster.get() {
+                return self.founded_again(&format!(
+                    "the nodes of cluster {cluster} dial it for an older one"
+                ));
+            }
             for (id, link) in self.peers.controllers() {
                 if membership.membership().get_node(&id).is_none()
                     && let Ok(Response::Describe(Some(other))) =
@@ -112,14 +131,18 @@ impl Node {
                         .iter()
                         .any(|v| v.node_id == self.member.node_id)
                 {
-                    return format!(
-                        "metadata quorum: this node has founded a quorum of its own, but controller {} leads an older one in \
-                         which node.id {} is a voter. Set this node's metadata and log directories aside and start it again; \
-                         it then joins that quorum",
-                        other.leader, self.member.node_id
-                    );
+                    return self
+                        .founded_again(&format!("controller {} leads an older one", other.leader));
                 }
             }
         }
+    }
+
+    fn founded_again(&self, evidence: &str) -> String {
+        format!(
+            "metadata quorum: this node has founded a quorum of its own, but {evidence} in which node.id {} is a voter. Set this \
+             node's metadata and log directories aside and start it again; it then joins that quorum",
+            self.member.node_id
+        )
     }
 }

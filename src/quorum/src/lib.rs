@@ -7,7 +7,7 @@
 //! At first, the voters are the processes named by `controller.quorum.voters`. Later, they are those that an operator
 //! has added and not removed; all other processes follow as learners. `link` carries the messages between members,
 //! `peers` and `presence` know which of them are connected, `node` answers, `forming` begins the quorum, `voters` changes it.
-//! `guard` and `admission` authenticate and authorize peers.
+//! `dialling` opens connections, `guard` and `admission` authenticate and authorize peers, and `identity` checks their ids.
 //! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
 //! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
 //! `migration` converts the files of release 9169f6b.
@@ -16,11 +16,13 @@ mod admission;
 mod alive;
 #[cfg(test)]
 mod damage_tests;
+mod dialling;
 mod door;
 mod election_gate;
 mod forming;
 mod forms;
 mod guard;
+mod identity;
 mod link;
 mod log_store;
 mod migration;
@@ -47,6 +49,6 @@ pub use migration::Migration;
 pub use presence::{Presence, Presences};
 pub use quorum::{
     Change, ControllerListener, Quorum, QuorumError, QuorumOptions, SIGN_OF_LIFE, SubmitError,
-    is_new,
+    VoterConnection, is_new,
 };
 pub use rpc::{MemberProgress, QuorumDescription, VoterChange, VoterRefusal};

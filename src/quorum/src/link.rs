@@ -18,7 +18,7 @@ use strandline_security::{ReadHalf, Stream, WriteHalf};
 use strandline_types::{AdmittedLine, SharedLogWindow};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::rpc::{Request, Response};
 
@@ -98,6 +98,7 @@ pub(crate) struct Link {
     decided: Arc<Semaphore>,
     /// Of the last request that the peer answers without waiting for anything.
     round_trip_us: Arc<AtomicU64>,
+    frames_received: Arc<AtomicU64>,
 }
 
 /// Forgets a call when it ends, also when its caller is cancelled.
@@ -152,6 +153,7 @@ impl Link {
             closed: CancellationToken::new(),
             decided: Arc::new(Semaphore::new(DECIDED)),
             round_trip_us: Arc::default(),
+            frames_received: Arc::default(),
         };
         let ends = move |result: io::Result<()>| match result {
             Ok(()) => {}
@@ -185,6 +187,14 @@ impl Link {
 
     pub fn close(&self) {
         self.closed.cancel();
+    }
+
+    pub fn close_on_drop(&self) -> DropGuard {
+        self.closed.clone().drop_guard()
+    }
+
+    pub fn frames_received(&self) -> u64 {
+        self.frames_received.load(Ordering::Relaxed)
     }
 
     /// The peer's address; `None` if the connection had ended already.
@@ -259,7 +269,9 @@ impl Link {
         }
         let turns = Arc::new(Semaphore::new(CONCURRENT));
         loop {
-            match read_frame(&mut reader).await? {
+            let frame = read_frame(&mut reader).await?;
+            self.frames_received.fetch_add(1, Ordering::Relaxed);
+            match frame {
                 Frame::Response(id, response) => {
                     let waiting = self.waiting.lock().expect("no holder panics").remove(&id);
                     if let Some(waiting) = waiting {

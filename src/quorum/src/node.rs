@@ -1,9 +1,8 @@
-//! This process as a member: it dials the controllers, says that it lives, and answers what others ask. How it begins a
-//! quorum is in `forming`, and how it joins one is in `voters`.
+//! This process as a member: it says that it lives, and answers what others ask. How it reaches the controllers is in
+//! `dialling`, how it begins a quorum is in `forming`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex as StdMutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -11,17 +10,15 @@ use openraft::ServerState;
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide};
 use strandline_metadata::{ClusterImage, ConfigResource, features};
 use strandline_types::BrokerId;
-use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::admission::{GREETING_TIMEOUT, Remote};
 use crate::alive::{Alive, MAX_SUSPECTS};
 use crate::door::Door;
 use crate::guard::LinkGuard;
-use crate::link::{Handler, Link, RefusedLinks};
+use crate::link::{Link, RefusedLinks};
 use crate::log_store::LogStore;
 use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
@@ -31,14 +28,6 @@ use crate::rpc::{
 use crate::timers::SharedGate;
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between attempts to reach a controller.
-const REDIAL: Duration = Duration::from_millis(100);
-/// Between attempts that fail for their credentials or ACLs.
-const REDIAL_REFUSED: Duration = Duration::from_secs(1);
-/// Between looks at whether every controller is dialled.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// A link whose peer leaves this unanswered is dialled anew.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader whose majority has been silent for longer does not act as leader.
@@ -65,13 +54,17 @@ pub(crate) struct Node {
     pub read_indexes: ReadIndexes,
     /// Cancelled when a founder has met a member of an existing cluster, and founds nothing.
     pub found_cluster: CancellationToken,
+    /// The id of another cluster that has a controller with this node's `node.id` and address.
+    pub older_cluster: OnceLock<String>,
     pub id: NodeId,
     pub member: Member,
     pub incarnation: Uuid,
     /// `controller.quorum.voters`: address by `node.id`.
     pub voters: BTreeMap<i32, String>,
-    /// Controllers of the configuration, by address: a link to each is kept, whoever is a member.
-    pub contacts: BTreeSet<String>,
+    /// The addresses of controllers in the configuration, each with its `node.id` if that is given.
+    pub contacts: BTreeMap<String, Option<i32>>,
+    /// The cluster id of the directories or of the configuration.
+    pub initial_cluster_id: Option<String>,
     pub peers: Arc<Peers>,
     pub image: watch::Receiver<Arc<ClusterImage>>,
     pub context: ArcSwap<ControllerContext>,
@@ -102,15 +95,6 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Serves a controller that this process has dialled.
-    fn dialled_handler(self: &Arc<Self>) -> Handler {
-        let node = self.clone();
-        Arc::new(move |_: &Link, request: Request| {
-            let node = node.clone();
-            Box::pin(async move { node.answer(request).await })
-        })
-    }
-
     /// The reason why a process stays outside: another one that lives has its `node.id`, or its release does not support the
     /// cluster's levels.
     pub fn refuses(&self, hello: &Hello) -> Option<String> {
@@ -137,6 +121,8 @@ impl Node {
             member: self.member.clone(),
             incarnation: self.incarnation,
             initialized: self.remembers || self.log.has_history(),
+            cluster_id: self.cluster_id(),
+            destination: None,
         }
     }
 
@@ -206,6 +192,12 @@ impl Node {
             return Err(SubmitFailure::Refused(Refusal::DuplicateBroker(reason)));
         }
         let image = self.image.borrow().clone();
+        // The first broker names the cluster, unless the controller's directory has done so.
+        if let Command::RegisterBroker(new, _) = &command
+            && let Some(own) = self.cluster_id().filter(|own| *own != new.cluster_id)
+        {
+            return Err(SubmitFailure::Refused(Refusal::InconsistentClusterId(own)));
+        }
         let mut context = self.context.load_full();
         // A controller without the broker role follows no configuration by itself.
         let cluster_wide = image.configs(&ConfigResource::Broker(None));
@@ -332,133 +324,7 @@ impl Node {
         })
     }
 
-    /// Keeps a link to one controller until `stop`.
-    pub async fn dial(self: Arc<Self>, address: String, stop: CancellationToken) {
-        loop {
-            let pause = match self.connect(&address).await {
-                Ok((link, _)) if link.is_closed() => return,
-                Ok((link, renew_at)) => {
-                    self.say_alive(&link).await;
-                    let renewal =
-                        tokio::time::sleep_until(renew_at.unwrap_or_else(|| Instant::now().into()));
-                    tokio::select! {
-                        () = stop.cancelled() => return link.close(),
-                        () = link.closed() => self.read_indexes.invalidate(),
-                        // The old link serves its requests until the controller closes it.
-                        () = renewal, if renew_at.is_some() => self.read_indexes.invalidate(),
-                    }
-                    // A link that broke between two processes that live is there again at once.
-                    continue;
-                }
-                Err(pause) => pause,
-            };
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
-            }
-        }
-    }
-
-    /// Keeps links to the controllers that the configuration does not name: those that were added since.
-    pub async fn dial_controllers(self: Arc<Self>) {
-        let mut metrics = self.raft.metrics();
-        let mut dialling: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
-        loop {
-            let membership = metrics.borrow_and_update().membership_config.clone();
-            let address_of = |id: &NodeId| {
-                let member = membership.membership().get_node(id)?;
-                let address = Some(&member.address).filter(|a| !a.is_empty());
-                address.filter(|a| !self.contacts.contains(*a)).cloned()
-            };
-            dialling.retain(|id, (address, stop)| {
-                // While a controller moves to another listener, the configuration may name one
-                // address and the membership the other.
-                let is_redundant = self.peers.dialled_to(*id) && !self.peers.is_connected(address);
-                let stays = address_of(id).as_ref() == Some(address) && !is_redundant;
-                if !stays {
-                    stop.cancel();
-                }
-                stays
-            });
-            for (id, _) in membership.nodes() {
-                let Some(address) = address_of(id) else {
-                    continue;
-                };
-                let known = *id == self.id || self.peers.dialled_to(*id);
-                if known || dialling.contains_key(id) {
-                    continue;
-                }
-                let stop = self.stop.child_token();
-                tokio::spawn(self.clone().dial(address.clone(), stop.clone()));
-                dialling.insert(*id, (address, stop));
-            }
-            tokio::select! {
-                () = self.stop.cancelled() => return,
-                changed = metrics.wait_for(|m| m.membership_config != membership) => {
-                    if changed.is_err() {
-                        return;
-                    }
-                }
-                // A configured controller that is not there yet may be one of the members.
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
-            }
-        }
-    }
-
-    /// Returns the link and when to renew it, or the pause before the next attempt. A link that is closed at once leads to this
-    /// process itself.
-    async fn connect(
-        self: &Arc<Self>,
-        address: &str,
-    ) -> Result<(Link, Option<tokio::time::Instant>), Duration> {
-        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
-        let stream = connecting.await.ok().and_then(Result::ok).ok_or(REDIAL)?;
-        let _ = stream.set_nodelay(true);
-        let peer = stream.peer_addr().ok();
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let securing = tokio::time::timeout(GREETING_TIMEOUT, self.guard.connect(stream, host));
-        let secured = match securing.await {
-            Ok(Ok(secured)) => secured,
-            Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
-                self.refused_links.note(peer, &error);
-                let is_refused = error.kind() == io::ErrorKind::InvalidData;
-                return Err(if is_refused { REDIAL_REFUSED } else { REDIAL });
-            }
-            _ => return Err(REDIAL),
-        };
-        let link = Link::start(
-            secured.stream,
-            peer,
-            self.dialled_handler(),
-            self.refused_links.clone(),
-        );
-        let hello = Request::Hello(self.hello());
-        match link.call(hello, HELLO_TIMEOUT).await {
-            Ok(Response::Hello(other)) if other.id == self.id => link.close(),
-            Ok(Response::Hello(other)) => {
-                self.door.opened();
-                self.peers.dialled(address, other, link.clone());
-                let (node, link) = (self.clone(), link.clone());
-                tokio::spawn(async move { node.watch(&link, &Remote::new(secured.peer)).await });
-            }
-            answer => {
-                link.close();
-                match answer {
-                    Ok(Response::Refused(reason)) => self.door.refused(reason),
-                    Ok(Response::Unauthorized(reason)) => {
-                        let reason = format!("the controller refuses this node: {reason}");
-                        self.refused_links.note(peer, &reason);
-                        return Err(REDIAL_REFUSED);
-                    }
-                    _ => {}
-                }
-                return Err(REDIAL);
-            }
-        }
-        Ok((link, secured.renew_at))
-    }
-
-    async fn say_alive(&self, link: &Link) {
+    pub async fn say_alive(&self, link: &Link) {
         let alive = Alive {
             node_id: self.member.node_id,
             incarnation: self.incarnation,

@@ -4,7 +4,7 @@
 //! broker needs no listener for the quorum. A link that ends is the first sign that a process is gone: every controller
 //! notices at the same moment, no matter which of them leads or becomes the leader.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -22,16 +22,24 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct State {
-    /// Links by member: those this process dialled and those it accepted.
-    dialled: HashMap<NodeId, Link>,
+    /// By address: the process that has answered there last, and the link to it.
+    dialled: BTreeMap<String, (Hello, Link)>,
+    /// By address: why the last dial has failed, if none has succeeded since.
+    failures: HashMap<String, String>,
     accepted: HashMap<NodeId, Vec<Link>>,
     presences: Presences,
-    /// Introductions of those that were dialled, by address.
-    introduced: HashMap<String, Hello>,
     /// The last introduction of each member that has dialled this process and still has a presence.
     callers: HashMap<NodeId, Hello>,
     /// Accepted connections, less the introductions over them.
     unintroduced: usize,
+}
+
+impl State {
+    /// The open links that this process has dialled.
+    fn open(&self) -> impl Iterator<Item = (NodeId, &Link)> {
+        let dialled = self.dialled.values().map(|(hello, link)| (hello.id, link));
+        dialled.filter(|(_, link)| !link.is_closed())
+    }
 }
 
 #[derive(Default)]
@@ -48,13 +56,10 @@ impl Peers {
 
     pub fn link_to(&self, id: NodeId) -> Option<Link> {
         let state = self.lock();
-        let dialled = state.dialled.get(&id);
+        let dialled = state.open().filter(|(to, _)| *to == id);
         let accepted = state.accepted.get(&id).into_iter().flatten().rev();
-        dialled
-            .into_iter()
-            .chain(accepted)
-            .find(|l| !l.is_closed())
-            .cloned()
+        let mut links = dialled.map(|(_, link)| link).chain(accepted);
+        links.find(|link| !link.is_closed()).cloned()
     }
 
     /// Returns when requests to a member use another connection than `link`.
@@ -71,8 +76,7 @@ impl Peers {
     /// The slowest of the last round trips to the controllers.
     pub fn round_trip(&self) -> Duration {
         let state = self.lock();
-        let open = state.dialled.values().filter(|link| !link.is_closed());
-        let slowest = open.map(Link::round_trip).max();
+        let slowest = state.open().map(|(_, link)| link.round_trip()).max();
         slowest.unwrap_or_default().min(MAX_ROUND_TRIP)
     }
 
@@ -94,7 +98,8 @@ impl Peers {
     /// The `node.id` of a process that has introduced itself as part of some quorum's history.
     pub fn member_with_history(&self) -> Option<i32> {
         let state = self.lock();
-        let mut hellos = state.introduced.values().chain(state.callers.values());
+        let dialled = state.dialled.values().map(|(hello, _)| hello);
+        let mut hellos = dialled.chain(state.callers.values());
         hellos.find(|h| h.initialized).map(|h| h.member.node_id)
     }
 
@@ -104,7 +109,7 @@ impl Peers {
         let callers = state.callers.values();
         let callers = callers.filter(|hello| !hello.member.address.is_empty());
         let ids = callers.map(|hello| hello.id);
-        let ids: BTreeSet<NodeId> = ids.chain(state.dialled.keys().copied()).collect();
+        let ids: BTreeSet<NodeId> = ids.chain(state.open().map(|(id, _)| id)).collect();
         drop(state);
         let links = ids.into_iter().map(|id| Some((id, self.link_to(id)?)));
         links.flatten().collect()
@@ -115,6 +120,12 @@ impl Peers {
         state.unintroduced = state.unintroduced.saturating_add(1);
     }
 
+    /// An accepted connection was meant for another process.
+    pub fn connection_misdirected(&self) {
+        let mut state = self.lock();
+        state.unintroduced = state.unintroduced.saturating_sub(1);
+    }
+
     /// Whether an accepted connection has not introduced itself. A port check never does.
     pub fn awaits_introduction(&self) -> bool {
         self.lock().unintroduced > 0
@@ -122,33 +133,42 @@ impl Peers {
 
     /// Whether this process keeps a link of its own to a member.
     pub fn dialled_to(&self, id: NodeId) -> bool {
-        let state = self.lock();
-        state.dialled.get(&id).is_some_and(|l| !l.is_closed())
+        self.lock().open().any(|(to, _)| to == id)
     }
 
     pub fn links(&self) -> Vec<Link> {
-        self.lock().dialled.values().cloned().collect()
+        self.lock().open().map(|(_, link)| link.clone()).collect()
     }
 
     /// The introduction of the process that answered at `address`, now or before.
     pub fn introduced(&self, address: &str) -> Option<Hello> {
-        self.lock().introduced.get(address).cloned()
+        let state = self.lock();
+        state.dialled.get(address).map(|(hello, _)| hello.clone())
     }
 
     /// Whether this process keeps a link to the process that answered at `address`.
     pub fn is_connected(&self, address: &str) -> bool {
         let state = self.lock();
-        let id = state.introduced.get(address).map(|hello| hello.id);
-        let link = id.and_then(|id| state.dialled.get(&id));
-        link.is_some_and(|l| !l.is_closed())
+        state
+            .dialled
+            .get(address)
+            .is_some_and(|(_, link)| !link.is_closed())
     }
 
     pub fn dialled(&self, address: &str, hello: Hello, link: Link) {
         let mut state = self.lock();
-        state.dialled.insert(hello.id, link);
-        state.introduced.insert(address.to_owned(), hello);
+        state.dialled.insert(address.to_owned(), (hello, link));
+        state.failures.remove(address);
         drop(state);
         self.changed.notify_waiters();
+    }
+
+    pub fn dial_failed(&self, address: &str, reason: String) {
+        self.lock().failures.insert(address.to_owned(), reason);
+    }
+
+    pub fn dial_failure(&self, address: &str) -> Option<String> {
+        self.lock().failures.get(address).cloned()
     }
 
     /// A process has introduced itself over a link that it dialled.
@@ -221,7 +241,7 @@ impl Peers {
     /// Ends every link.
     pub fn close(&self) {
         let state = self.lock();
-        state.dialled.values().for_each(Link::close);
+        state.open().for_each(|(_, link)| link.close());
         let accepted = state.accepted.values().flatten();
         accepted.for_each(Link::close);
     }
@@ -281,6 +301,8 @@ mod tests {
             },
             incarnation: Uuid::from_u128(2),
             initialized: true,
+            cluster_id: None,
+            destination: None,
         };
         let peers = Peers::default();
         let is_gone = || {

@@ -27,6 +27,13 @@ pub(crate) struct Hello {
     /// The process is part of some quorum's history already.
     #[n(3)]
     pub initialized: bool,
+    /// `None` until the process knows its cluster.
+    #[n(4)]
+    pub cluster_id: Option<String>,
+    /// The `node.id` that the dialling side expects, or -1 for any, and the address that it has
+    /// dialled. Present in every request of a release that knows [`Response::Rejected`].
+    #[n(5)]
+    pub destination: Option<(i32, String)>,
 }
 
 #[derive(Encode, Decode)]
@@ -101,6 +108,9 @@ pub(crate) enum Response {
     /// The peer's principal may not join. Unlike `Refused`, this does not end the peer: an ACL may follow.
     #[n(11)]
     Unauthorized(#[n(0)] String),
+    /// A refused introduction: the process that refuses, and its reason.
+    #[n(12)]
+    Rejected(#[n(0)] Hello, #[n(1)] String),
 }
 
 /// The result of a committed command.

@@ -111,7 +111,7 @@ impl Node {
     }
 
     /// During a change of voters there are two sets, and an election needs a majority of each.
-    fn reaches_majority(&self, membership: &StoredMembership) -> bool {
+    pub fn reaches_majority(&self, membership: &StoredMembership) -> bool {
         let is_reached = |id: &&NodeId| **id == self.id || self.peers.link_to(**id).is_some();
         let mut sets = membership.membership().get_joint_config().iter();
         sets.all(|voters| voters.iter().filter(is_reached).count() > voters.len() / 2)

@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 
-use super::{Store, decode, query, serve, signed_region};
+use super::{Store, decode, is_signed_by, query, serve, signed_region};
 
 /// A fault of the next requests that match.
 #[derive(Clone, Debug)]
@@ -108,6 +108,14 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
         let mut store = store.lock().expect("no holder panics");
         store.requests.push((method.clone(), whole.clone()));
         store.regions.extend(signed_region(&request));
+        if store
+            .access_key_id
+            .as_ref()
+            .is_some_and(|id| !is_signed_by(&request, id))
+        {
+            let page = "<Error><Code>InvalidAccessKeyId</Code></Error>";
+            return (StatusCode::FORBIDDEN, page).into_response();
+        }
         let matching = store.faults.iter_mut().find(|injected| {
             injected.times > 0
                 && injected.method.as_ref().is_none_or(|m| *m == method)

@@ -35,6 +35,8 @@ struct Store {
     most_at_once: usize,
     requests: Vec<(Method, String)>,
     regions: BTreeSet<String>,
+    /// The only access key id that is accepted, and then only without a session token.
+    access_key_id: Option<String>,
 }
 
 /// The server; it ends with the value.
@@ -130,6 +132,26 @@ impl S3Server {
         self.lock().objects.get(key).cloned()
     }
 
+    /// From now on, other keys and requests with a session token are denied.
+    pub fn accept_only(&self, access_key_id: &str) {
+        self.lock().access_key_id = Some(access_key_id.to_owned());
+    }
+
+    pub fn accept_any(&self) {
+        self.lock().access_key_id = None;
+    }
+
+    /// Renames the objects whose keys begin with `from`.
+    pub fn rename(&self, from: &str, to: &str) {
+        let mut store = self.lock();
+        let objects = std::mem::take(&mut store.objects).into_iter();
+        let renamed = objects.map(|(key, bytes)| match key.strip_prefix(from) {
+            Some(rest) => (format!("{to}{rest}"), bytes),
+            None => (key, bytes),
+        });
+        store.objects = renamed.collect();
+    }
+
     pub fn heal(&self) {
         self.lock().faults.clear();
     }
@@ -188,6 +210,19 @@ fn signed_region(request: &Request) -> Option<String> {
         .ok()?;
     let (_, scope) = signature.split_once("Credential=")?;
     scope.split('/').nth(2).map(str::to_owned)
+}
+
+/// Whether a request is signed with this key, in a header or in its URL, and has no session token.
+fn is_signed_by(request: &Request, access_key_id: &str) -> bool {
+    let (headers, query) = (request.headers(), query(request));
+    let header = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.to_str().ok());
+    let scope = header.and_then(|header| Some(header.split_once("Credential=")?.1));
+    let scope = scope.or(query.get("X-Amz-Credential").map(String::as_str));
+    let has_token =
+        headers.contains_key("x-amz-security-token") || query.contains_key("X-Amz-Security-Token");
+    !has_token && scope.and_then(|scope| scope.split('/').next()) == Some(access_key_id)
 }
 
 fn query(request: &Request) -> HashMap<String, String> {

@@ -131,6 +131,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),
+    operation!(Store, 1, rotate_store_key),
     operation!(Users, 1, rotate_password, |options| options.secured),
 ];
 

@@ -52,3 +52,18 @@ impl Worker<'_> {
         self.event("store: healed");
     }
 }
+
+impl Worker<'_> {
+    /// The old key may be revoked before the brokers have read the new one.
+    pub(super) fn rotate_store_key(&mut self) -> Result<()> {
+        let (store, id) = (
+            &self.run.cluster.store,
+            format!("key{}", self.rng.random::<u32>()),
+        );
+        store.issue_key(&id)?;
+        pause(&mut self.rng, 3_000);
+        store.server.accept_only(&id);
+        self.event(format!("store: only {id} is valid"));
+        Ok(())
+    }
+}

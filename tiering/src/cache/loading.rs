@@ -84,9 +84,11 @@ impl Inner {
             if from < to {
                 let name = entry.object_of(extent, wanted);
                 let store = self.store.named(name.store.as_deref());
-                let store = store.ok_or_else(|| FetchError::Store {
+                let store = store.ok_or_else(|| RemoteStore::unknown(&name));
+                let store = store.and_then(|store| store.require_prefix().map(|()| store));
+                let store = store.map_err(|reason| FetchError::Store {
                     key: name.key.clone(),
-                    reason: RemoteStore::unknown(&name),
+                    reason,
                 })?;
                 pieces.push(Piece {
                     store,

@@ -59,6 +59,16 @@ pub async fn rebuild(
 ) -> Result<ManifestPage, RebuildError> {
     let prefix = store.keys.topic(entry.partition.topic_id);
     let prefix = prefix.join(entry.partition.partition.to_string());
+    store.require_prefix().map_err(|reason| {
+        let source = reason.into();
+        failed(
+            &prefix,
+            object_store::Error::Generic {
+                store: "object store",
+                source,
+            },
+        )
+    })?;
     let offsets = entry.base_offset..entry.end_offset;
     let mut listing = store.reads.list(Some(&prefix));
     let mut found = Vec::new();

@@ -139,7 +139,7 @@ fn parse_uploads(page: &str) -> Vec<OpenUpload> {
         .filter_map(|upload| {
             let initiated = element(upload, "Initiated");
             Some(OpenUpload {
-                key: Path::from(unescape(element(upload, "Key")?)),
+                key: Path::parse(unescape(element(upload, "Key")?)).ok()?,
                 id: unescape(element(upload, "UploadId")?),
                 initiated: initiated
                     .and_then(|text| chrono::DateTime::parse_from_rfc3339(text).ok())

@@ -28,7 +28,7 @@ use super::timeouts::{COMPLETION, Timeouts};
 use super::transport::{Connector, checksum_of, failure, request};
 use super::{Clients, RemoteStoreConfig, StoreError, certificates};
 use crate::address::{check_endpoint, check_header_value, check_host};
-use crate::credentials::CheckedTokens;
+use crate::credentials::{Renewed, Tokens};
 
 const DEFAULT_ENDPOINT: &str = "https://storage.googleapis.com";
 const PROJECT: &str = "GOOGLE_CLOUD_PROJECT";
@@ -52,7 +52,7 @@ pub(super) fn connect(
         reason: one_line(&error.to_string()),
     })?;
     // All clients share one token.
-    let credentials: GcpCredentialProvider = Arc::new(CheckedTokens(chain.credentials().clone()));
+    let credentials: GcpCredentialProvider = Renewed::start(Tokens(chain.credentials().clone()));
     let base_url = endpoint.as_deref().unwrap_or(DEFAULT_ENDPOINT);
     let build = |timeouts: Timeouts, connector: &Connector| {
         let builder = GoogleCloudStorageBuilder::new()

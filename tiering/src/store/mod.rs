@@ -7,9 +7,11 @@ mod certificates;
 mod completion;
 mod config;
 mod deletes;
+mod earlier_places;
 mod environment;
 mod google;
 mod lying;
+mod pool;
 mod probe;
 mod proof;
 mod s3;
@@ -29,6 +31,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use strandline_types::ObjectName;
 use thiserror::Error;
 
+pub use crate::credentials::KeyReader;
 use crate::keys::KeySpace;
 use crate::meter::{Meter, MeteredStore};
 pub use bucket::OpenUpload;
@@ -84,6 +87,14 @@ impl StoreError {
         }
     }
 
+    /// Names the store if it has an id.
+    pub fn of_any_store(self, id: Option<&str>) -> Self {
+        match id {
+            Some(id) => self.of_store(id),
+            None => self,
+        }
+    }
+
     /// Whether it may pass by itself: the store does not answer, or not yet. Forbidden calls and wrong names do not.
     pub fn is_transient(&self) -> bool {
         match self {
@@ -113,6 +124,8 @@ pub struct RemoteStore {
     /// Absent for a directory and for memory.
     bucket: Option<Arc<Bucket>>,
     creates_bucket: bool,
+    /// The same bucket at `AWS_ENDPOINT_URL_S3`, where the property names another endpoint.
+    at_variable: Option<Arc<RemoteStoreConfig>>,
     /// Further stores, by their ids: segments may lie there.
     others: Arc<BTreeMap<String, RemoteStore>>,
 }
@@ -134,21 +147,40 @@ struct Clients {
 impl RemoteStore {
     /// Builds the clients. The store is not asked for anything yet; see [`RemoteStore::prepare`].
     pub async fn connect(config: &RemoteStoreConfig) -> Result<Self, StoreError> {
-        Self::connect_metered(config, Arc::default()).await
+        Self::connect_metered(config, None, Arc::default()).await
+    }
+
+    /// Builds the clients of a store and of the `others`. `keys` says, by a store's id, how keys
+    /// that may change are read again.
+    pub async fn connect_all(
+        config: &RemoteStoreConfig,
+        others: &BTreeMap<String, RemoteStoreConfig>,
+        keys: impl Fn(Option<&str>) -> Option<KeyReader>,
+    ) -> Result<Self, StoreError> {
+        let first = Self::connect_metered(config, keys(None), Arc::default()).await?;
+        first.with_others(others, keys).await
     }
 
     async fn connect_metered(
         config: &RemoteStoreConfig,
+        keys: Option<KeyReader>,
         meter: Arc<Meter>,
     ) -> Result<Self, StoreError> {
         config.check()?;
         let (scheme, rest) = split_url(&config.url)?;
         let (bucket, prefix) = split_bucket(rest);
         let in_cloud = |clients| Self::in_cloud(config, prefix, clients, meter.clone());
+        let environment = Environment::of_process();
         match scheme {
-            "s3" | "s3a" => s3::connect(config, bucket).await.map(in_cloud),
-            "gs" => google::connect(config, bucket, &Environment::of_process()).map(in_cloud),
-            "az" => azure::connect(config, bucket, &Environment::of_process()).map(in_cloud),
+            "s3" | "s3a" => {
+                let variable = environment.get(s3::ENDPOINT_VARIABLE);
+                Ok(Self {
+                    at_variable: earlier_places::at_variable(config, variable).map(Arc::new),
+                    ..in_cloud(Box::pin(s3::connect(config, bucket, &environment, keys)).await?)
+                })
+            }
+            "gs" => google::connect(config, bucket, &environment).map(in_cloud),
+            "az" => azure::connect(config, bucket, &environment, keys).map(in_cloud),
             "file" => {
                 let directory = std::path::Path::new(rest);
                 let failed =
@@ -204,18 +236,27 @@ impl RemoteStore {
             is_owned: Arc::default(),
             bucket: None,
             creates_bucket: false,
+            at_variable: None,
             others: Arc::default(),
         }
     }
 
     /// This store with others that entries may name, by their ids.
     pub async fn connect_others(
+        self,
+        configs: &BTreeMap<String, RemoteStoreConfig>,
+    ) -> Result<Self, StoreError> {
+        self.with_others(configs, |_| None).await
+    }
+
+    async fn with_others(
         mut self,
         configs: &BTreeMap<String, RemoteStoreConfig>,
+        keys: impl Fn(Option<&str>) -> Option<KeyReader>,
     ) -> Result<Self, StoreError> {
         let mut others = BTreeMap::new();
         for (id, config) in configs {
-            let store = Self::connect_metered(config, self.meter.clone()).await;
+            let store = Self::connect_metered(config, keys(Some(id)), self.meter.clone()).await;
             others.insert(id.clone(), store.map_err(|e| e.of_store(id))?);
         }
         self.others = Arc::new(others);
@@ -247,6 +288,7 @@ impl RemoteStore {
     pub async fn size(&self, object: &ObjectName) -> Result<u64, String> {
         let store = self.named(object.store.as_deref());
         let store = store.ok_or_else(|| Self::unknown(object))?;
+        store.require_prefix()?;
         let head = store.reads.head(&store.keys.object(&object.key)).await;
         let head = head.map_err(|e| format!("{object}: {}", describe(&e)))?;
         Ok(head.size)
@@ -280,6 +322,7 @@ impl RemoteStore {
             copies: Arc::new(Copies::remote(store.uploads.clone(), ways.collect())),
             deletes: Arc::new(Deletes::new(store.reads.clone(), single_deletes)),
             bucket: Some(Arc::new(bucket)),
+            keys: KeySpace::of_bucket(prefix),
             url: config.url.clone(),
             creates_bucket: config.create_bucket,
             ..store

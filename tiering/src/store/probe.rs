@@ -37,10 +37,17 @@ impl ProbeKeys {
 impl RemoteStore {
     /// Creates the bucket where that is asked for, and probes it.
     pub async fn prepare(&self) -> Result<(), StoreError> {
-        if let Some(bucket) = self.bucket.as_ref().filter(|_| self.creates_bucket) {
-            bucket.create(&self.place).await?;
-        }
+        self.create_bucket().await?;
+        self.find_prefix(false).await?;
         self.probe().await
+    }
+
+    /// Does nothing unless `create.bucket` is set.
+    pub async fn create_bucket(&self) -> Result<(), StoreError> {
+        match self.bucket.as_ref().filter(|_| self.creates_bucket) {
+            Some(bucket) => bucket.create(&self.place).await,
+            None => Ok(()),
+        }
     }
 
     /// The error of a call that failed; where the store forbids the call, with the permission that is missing.

@@ -9,22 +9,54 @@ use object_store::path::Path;
 use object_store::signer::{Method, SignedUrlOptions, Signer};
 
 use super::bucket::BucketApi;
+use super::certificates::{self, CaBundle};
 use super::config::{DEFAULT_REGION, check_environment};
+use super::environment::Environment;
 use super::lying::lying;
 use super::proof::Way;
 use super::timeouts::{COMPLETION_SILENCE, Timeouts};
 use super::transport::{Connector, request};
-use super::{Clients, RemoteStoreConfig, StoreError, certificates};
-use crate::credentials::CachedCredentials;
+use super::{Clients, RemoteStoreConfig, StoreError};
+use crate::credentials::{AwsChain, KeyReader, ReferencedKeys, Renewed, aws_credential};
 
+pub(super) const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL_S3";
 /// The signature of a URL is good for this long.
 const SIGNED_FOR: Duration = Duration::from_secs(60);
+
+/// The options of the `AWS_…` variables, less those that the properties replace.
+fn configure(config: &RemoteStoreConfig, environment: &Environment) -> AmazonS3Builder {
+    use AmazonS3ConfigKey as Key;
+    let mut builder = AmazonS3Builder::new();
+    for (key, value) in environment.options("AWS_") {
+        let is_replaced = match key {
+            Key::Endpoint | Key::S3Endpoint => config.endpoint.is_some(),
+            Key::AccessKeyId | Key::SecretAccessKey | Key::Token => config.access_key_id.is_some(),
+            _ => false,
+        };
+        if !is_replaced {
+            builder = builder.with_config(key, value);
+        }
+    }
+    if let Some(endpoint) = &config.endpoint {
+        builder = builder
+            .with_endpoint(endpoint)
+            .with_virtual_hosted_style_request(false);
+    }
+    if let (Some(id), Some(secret)) = (&config.access_key_id, &config.secret_access_key) {
+        builder = builder
+            .with_access_key_id(id)
+            .with_secret_access_key(secret.expose());
+    }
+    builder
+}
 
 pub(super) async fn connect(
     config: &RemoteStoreConfig,
     bucket: &str,
+    environment: &Environment,
+    keys: Option<KeyReader>,
 ) -> Result<Clients, StoreError> {
-    let mut common = AmazonS3Builder::from_env()
+    let mut common = configure(config, environment)
         .with_bucket_name(bucket)
         // Copies carry checksums of their own; hashing every payload again only costs CPU.
         .with_unsigned_payload(true);
@@ -32,28 +64,31 @@ pub(super) async fn connect(
     let region = region.or_else(|| common.get_config_value(&AmazonS3ConfigKey::Region));
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
     common = common.with_region(&region);
-    if let Some(endpoint) = &config.endpoint {
-        common = common
-            .with_endpoint(endpoint)
-            .with_virtual_hosted_style_request(false);
-    }
-    if let (Some(id), Some(secret)) = (&config.access_key_id, &config.secret_access_key) {
-        common = common
-            .with_access_key_id(id)
-            .with_secret_access_key(secret.expose());
-    }
     check_environment(&common)?;
     // The order in which the builder chooses.
     let endpoint = common.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
     let endpoint = endpoint.or_else(|| common.get_config_value(&AmazonS3ConfigKey::Endpoint));
-    certificates::check(config, endpoint.as_deref())?;
-    if config.access_key_id.is_none()
-        && let Some(credentials) = CachedCredentials::from_environment().await
-    {
-        common = common.with_credentials(Arc::new(credentials));
+    let bundle = environment
+        .get(CaBundle::VARIABLE)
+        .map(CaBundle::read)
+        .transpose()?;
+    let (pem, roots) = bundle.map(|bundle| (bundle.pem, bundle.roots)).unzip();
+    if roots.is_none() {
+        certificates::check(config, endpoint.as_deref())?;
+    }
+    if let Some(read) = keys {
+        let convert = |id: &str, secret: &str| aws_credential(id, secret, None);
+        common = common.with_credentials(Renewed::start(ReferencedKeys { read, convert }));
+    } else if config.access_key_id.is_none() {
+        common = common.with_credentials(Renewed::start(AwsChain::new(pem).await));
     }
     let failed = |error| config.unusable(&error);
-    let connector = Connector::new(endpoint.as_deref(), COMPLETION_SILENCE).map_err(failed)?;
+    let connector = Connector::trusting(
+        roots.unwrap_or_default(),
+        endpoint.as_deref(),
+        COMPLETION_SILENCE,
+    );
+    let connector = connector.map_err(failed)?;
     let build = |builder: &AmazonS3Builder, timeouts: Timeouts, connector: &Connector| {
         let builder = builder
             .clone()

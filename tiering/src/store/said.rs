@@ -81,12 +81,22 @@ fn hint_without_answer(text: &str) -> Option<&'static str> {
              and AWS_SECRET_ACCESS_KEY, or the role of this machine: there are no credentials",
         );
     }
+    if is_of_certificate(text) {
+        return Some(
+            "the store's TLS certificate is not accepted: check its names and dates, and trust its CA with AWS_CA_BUNDLE or \
+             SSL_CERT_FILE",
+        );
+    }
     if text.contains("error sending request") {
         return Some(
             "look at strandline.remote.store.endpoint, its host, port and scheme: no object store responds there",
         );
     }
     None
+}
+
+fn is_of_certificate(text: &str) -> bool {
+    text.contains("invalid peer certificate")
 }
 
 /// Whether the request for an access token failed, so that the store was never asked.
@@ -117,7 +127,7 @@ pub(crate) fn is_transient(error: &object_store::Error) -> bool {
         Some(404 | 410) => is_of_token(&text),
         Some(408 | 429) => true,
         Some(400..500) => matches!(error_of_s3(&text), Some(("RequestTimeout", _))),
-        _ => true,
+        _ => !is_of_certificate(&text),
     }
 }
 

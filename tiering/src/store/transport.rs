@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use object_store::client::{
-    HttpClient, HttpConnector, HttpRequest, HttpResponseBody, ReqwestConnector,
-};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpResponseBody};
 use object_store::signer::Method;
-use object_store::{ClientOptions, HeaderValue};
+use object_store::{Certificate, ClientOptions, HeaderValue};
 
 use super::completion::Completions;
+use super::pool::{Pool, PoolGeneration};
 use super::timeouts::Timeouts;
 
 /// The longest response to a request of [`send`]: a page of a listing, or an error.
@@ -24,6 +23,9 @@ type Layer = Arc<dyn Fn(HttpClient) -> HttpClient + Send + Sync>;
 #[derive(Clone)]
 pub(super) struct Connector {
     allow_http: bool,
+    /// Trusted beside the system's certificates.
+    roots: Vec<Certificate>,
+    pools: PoolGeneration,
     /// The layer nearest to the network comes first.
     layers: Vec<Layer>,
 }
@@ -31,7 +33,17 @@ pub(super) struct Connector {
 impl Connector {
     /// `silence` is how long the store may send nothing while it completes a multipart upload.
     pub(super) fn new(endpoint: Option<&str>, silence: Duration) -> object_store::Result<Self> {
+        Self::trusting(Vec::new(), endpoint, silence)
+    }
+
+    pub(super) fn trusting(
+        roots: Vec<Certificate>,
+        endpoint: Option<&str>,
+        silence: Duration,
+    ) -> object_store::Result<Self> {
         let plain = Self {
+            roots,
+            pools: PoolGeneration::default(),
             allow_http: is_plain_http(endpoint),
             layers: Vec::new(),
         };
@@ -57,7 +69,11 @@ impl Connector {
     }
 
     pub(super) fn options(&self, timeouts: &Timeouts) -> ClientOptions {
-        timeouts.client(self.allow_http)
+        let roots = self.roots.iter().cloned();
+        roots.fold(
+            timeouts.client(self.allow_http),
+            ClientOptions::with_root_certificate,
+        )
     }
 
     /// The client for [`send`].
@@ -68,7 +84,7 @@ impl Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let network = ReqwestConnector::default().connect(options)?;
+        let network = HttpClient::new(Pool::new(options, self.pools.clone())?);
         Ok(self
             .layers
             .iter()

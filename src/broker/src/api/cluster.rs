@@ -13,6 +13,7 @@ use strandline_wire::api::{SUPPORTED, SupportedApi};
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
 use super::{Call, operations, text};
+use crate::cluster::with_node_id;
 use crate::refusal_codes::submit_error;
 
 fn advertise(api: SupportedApi) -> ApiVersion {
@@ -177,5 +178,5 @@ pub async fn describe_cluster(
             described
         })
     });
-    response.with_brokers(brokers.collect())
+    with_node_id(response, &request, call.context.node_id()).with_brokers(brokers.collect())
 }

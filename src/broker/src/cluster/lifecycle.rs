@@ -107,7 +107,8 @@ async fn submit_registration(
             Err(SubmitError::Unavailable(reason)) => {
                 if complained.elapsed() > COMPLAIN {
                     complained = Instant::now();
-                    tracing::warn!(%reason, "waiting for the controllers (controller.quorum.voters)");
+                    let unreachable = quorum.missing_voters().join(", ");
+                    tracing::warn!(%reason, unreachable, "waiting for the controllers (controller.quorum.voters)");
                 }
                 tokio::time::sleep(RETRY).await;
             }

@@ -2,30 +2,48 @@
 //! once.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_client::{ClientError, Connection};
-use strandline_types::BrokerId;
+use strandline_types::{BrokerId, SharedLogWindow};
 use strandline_wire::ApiKey;
 
+use super::identity::confirm;
 use crate::context::BrokerContext;
 
+/// For each step of a connection's opening. TCP's own retries come ever more rarely.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// TCP, TLS, ApiVersions and SASL together take up to this many round trips.
+/// TLS and SASL together take up to this many round trips.
 const CONNECT_ROUND_TRIPS: u32 = 8;
 /// Connections to one broker that are kept for the next requests.
 const MOST_IDLE: usize = 8;
+/// A NAT may have forgotten a connection that was idle for longer, so it is checked before its next use.
+const TRUSTED_IDLE: Duration = Duration::from_millis(500);
 
-/// Idle connections by broker.
-#[derive(Default)]
+/// The deadline of that check. A wrong verdict only costs a new connection.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Idle connections by broker, each with the time of its last response, the newest last.
 pub struct BrokerLinks {
-    idle: Mutex<HashMap<BrokerId, Vec<Connection>>>,
+    idle: Mutex<HashMap<BrokerId, Vec<(Connection, Instant)>>>,
+    /// Limits the log lines about addresses that lead to another broker.
+    misdirected: SharedLogWindow,
+}
+
+impl Default for BrokerLinks {
+    fn default() -> Self {
+        Self {
+            idle: Mutex::default(),
+            misdirected: SharedLogWindow::new(5, Duration::from_secs(60)),
+        }
+    }
 }
 
 impl BrokerLinks {
-    fn idle(&self) -> MutexGuard<'_, HashMap<BrokerId, Vec<Connection>>> {
+    fn idle(&self) -> MutexGuard<'_, HashMap<BrokerId, Vec<(Connection, Instant)>>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -38,8 +56,7 @@ impl BrokerLinks {
         request: &impl Encodable,
         limit: Duration,
     ) -> Result<T, ClientError> {
-        let kept = self.idle().get_mut(&broker).and_then(Vec::pop);
-        if let Some(mut kept) = kept.filter(|connection| !connection.is_old()) {
+        if let Some(mut kept) = self.take(context, broker).await {
             // The broker may have closed the connection, or begun again.
             let answered = tokio::time::timeout(limit, kept.call(key, version, request)).await;
             if let Ok(Ok(answer)) = answered {
@@ -52,23 +69,36 @@ impl BrokerLinks {
         let answer = answered.unwrap_or_else(|_| {
             Err(ClientError::Io {
                 address: open.address().to_owned(),
-                source: std::io::ErrorKind::TimedOut.into(),
+                source: ErrorKind::TimedOut.into(),
             })
         })?;
         self.keep(broker, open);
         Ok(answer)
     }
 
+    /// An idle connection that has responded just now.
+    async fn take(&self, context: &BrokerContext, broker: BrokerId) -> Option<Connection> {
+        let (mut connection, used_at) = self.idle().get_mut(&broker)?.pop()?;
+        if used_at.elapsed() > TRUSTED_IDLE {
+            // The others are older: one check decides about all.
+            self.idle().remove(&broker);
+            identify(context, &mut connection, broker, CHECK_TIMEOUT)
+                .await
+                .ok()?;
+        }
+        (!connection.is_old()).then_some(connection)
+    }
+
     fn keep(&self, broker: BrokerId, connection: Connection) {
         let mut idle = self.idle();
         let kept = idle.entry(broker).or_default();
         if kept.len() < MOST_IDLE {
-            kept.push(connection);
+            kept.push((connection, Instant::now()));
         }
     }
 }
 
-/// Connects to another broker by `inter.broker.listener.name`.
+/// Connects to another broker by `inter.broker.listener.name`, and confirms who has answered.
 pub(super) async fn connect(
     context: &BrokerContext,
     broker: BrokerId,
@@ -80,21 +110,50 @@ pub(super) async fn connect(
         return Err(ClientError::Io {
             address: format!("broker {broker}"),
             source: std::io::Error::new(
-                std::io::ErrorKind::NotFound,
+                ErrorKind::NotFound,
                 format!("it has no listener {listener} (inter.broker.listener.name)"),
             ),
         });
     };
-    // TCP's own retries come ever more rarely.
     let security = context.inter_broker.load_full();
-    let opening = Connection::open_secured(&address, &security);
+    let mut connection = Connection::open_within(
+        &address,
+        &security,
+        with_round_trips(context, CONNECT_TIMEOUT),
+    )
+    .await?;
+    let identified = identify(context, &mut connection, broker, CONNECT_TIMEOUT).await;
+    if let Err(error @ ClientError::Io { source, .. }) = &identified
+        && source.kind() == ErrorKind::InvalidData
+        && context.links.misdirected.admit().is_some()
+    {
+        tracing::warn!(%broker, %error, "a broker's address leads to another process");
+    }
+    identified.map(|()| connection)
+}
+
+async fn identify(
+    context: &BrokerContext,
+    connection: &mut Connection,
+    broker: BrokerId,
+    limit: Duration,
+) -> Result<(), ClientError> {
+    let cluster_id = context
+        .quorum
+        .image()
+        .cluster_id
+        .clone()
+        .unwrap_or_default();
+    confirm(
+        connection,
+        &cluster_id,
+        broker,
+        with_round_trips(context, limit),
+    )
+    .await
+}
+
+fn with_round_trips(context: &BrokerContext, limit: Duration) -> Duration {
     let round_trip = context.quorum.round_trip();
-    let limit = CONNECT_TIMEOUT.saturating_add(round_trip.saturating_mul(CONNECT_ROUND_TRIPS));
-    let opening = tokio::time::timeout(limit, opening);
-    opening.await.unwrap_or_else(|_| {
-        Err(ClientError::Io {
-            address,
-            source: std::io::ErrorKind::TimedOut.into(),
-        })
-    })
+    limit.saturating_add(round_trip.saturating_mul(CONNECT_ROUND_TRIPS))
 }

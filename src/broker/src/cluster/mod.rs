@@ -4,6 +4,7 @@
 mod attention;
 pub mod controller;
 mod fetcher;
+mod identity;
 mod isr;
 mod leadership_check;
 mod lifecycle;
@@ -12,6 +13,7 @@ mod standing;
 mod verdict;
 
 pub use fetcher::ReplicaFetchers;
+pub use identity::with_node_id;
 pub use isr::forward_isr_requests;
 pub use leadership_check::{
     Freshness, LeaderClaim, LeadershipCheck, check_coordinators, still_leads, unconfirmed,

@@ -1,23 +1,29 @@
-//! The sockets of the HTTP listener. Handshakes of TLS run side by side, so a client that is slow holds up no other.
+//! The connections of the HTTP listener. Each has a task of its own, so a slow client holds up no other.
 
-use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::extract::connect_info::Connected;
-use axum::serve::IncomingStream;
+use axum::extract::ConnectInfo;
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
 use strandline_security::tls::ClientCertificate;
 use strandline_security::{Principal, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::Pages;
 use crate::disconnects::{Cause, Disconnect, Disconnects};
 
-/// Handshakes at the same time. More clients wait in the socket's backlog.
-const MOST_HANDSHAKES: usize = 1024;
+/// More clients wait in the socket's backlog.
+const MAX_CONNECTIONS: usize = 4096;
+/// A connection is closed if the head of its first or next request takes longer.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// After an accept that failed: out of descriptors, most likely.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -36,49 +42,62 @@ pub(super) struct HttpListener {
     pub listener: TcpListener,
     pub pages: Arc<Pages>,
     pub disconnects: Arc<Disconnects>,
-    pub handshakes: JoinSet<Option<(Stream, Caller)>>,
 }
 
-impl axum::serve::Listener for HttpListener {
-    type Io = Stream;
-    type Addr = Caller;
-
-    async fn accept(&mut self) -> (Stream, Caller) {
+impl HttpListener {
+    /// Serves until `stop`, and then completes the requests that have begun.
+    pub async fn serve(self, router: Router, stop: CancellationToken) {
+        let mut connections = JoinSet::new();
         loop {
-            tokio::select! {
-                accepted = self.listener.accept(), if self.handshakes.len() < MOST_HANDSHAKES => match accepted {
-                    Ok((stream, from)) => {
-                        let address = SocketAddr::new(from.ip().to_canonical(), from.port());
-                        let (pages, disconnects) = (self.pages.clone(), self.disconnects.clone());
-                        self.handshakes.spawn(secure(pages, disconnects, stream, address));
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "a connection to the HTTP listener was not accepted");
-                        tokio::time::sleep(PAUSE).await;
-                    }
-                },
-                Some(done) = self.handshakes.join_next(), if !self.handshakes.is_empty() => {
-                    if let Ok(Some(ready)) = done {
-                        return ready;
-                    }
+            let accepted = tokio::select! {
+                () = stop.cancelled() => break,
+                Some(_) = connections.join_next() => continue,
+                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
+            };
+            match accepted {
+                Ok((stream, from)) => {
+                    let address = SocketAddr::new(from.ip().to_canonical(), from.port());
+                    let securing = secure(
+                        self.pages.clone(),
+                        self.disconnects.clone(),
+                        stream,
+                        address,
+                    );
+                    connections.spawn(serve_connection(securing, router.clone(), stop.clone()));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "a connection to the HTTP listener was not accepted");
+                    tokio::time::sleep(PAUSE).await;
                 }
             }
         }
-    }
-
-    fn local_addr(&self) -> io::Result<Caller> {
-        Ok(Caller {
-            address: self.listener.local_addr()?,
-            principal: None,
-            certificate: None,
-            is_settled: false,
-        })
+        drop(self.listener);
+        while connections.join_next().await.is_some() {}
     }
 }
 
-impl Connected<IncomingStream<'_, HttpListener>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
-        stream.remote_addr().clone()
+async fn serve_connection(
+    securing: impl Future<Output = Option<(Stream, Caller)>>,
+    router: Router,
+    stop: CancellationToken,
+) {
+    let Some((stream, caller)) = stop.run_until_cancelled(securing).await.flatten() else {
+        return;
+    };
+    let service = TowerToHyperService::new(router.layer(Extension(ConnectInfo(caller))));
+    let mut builder = http1::Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    // An error ends only this connection.
+    if stop
+        .run_until_cancelled(connection.as_mut())
+        .await
+        .is_none()
+    {
+        connection.as_mut().graceful_shutdown();
+        let _ = connection.await;
     }
 }
 

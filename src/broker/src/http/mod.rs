@@ -21,11 +21,10 @@ use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::SweepError;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::access::Door;
-use self::listener::{Caller, HttpListener};
+use self::listener::HttpListener;
 use crate::context::BrokerContext;
 use crate::disconnects::Disconnects;
 use crate::home::{self, Home};
@@ -76,6 +75,18 @@ impl Pages {
         let _ = self.broker.set(broker);
     }
 
+    /// Faults that do not keep clients from being served.
+    fn warnings(&self) -> Vec<String> {
+        let missing = self
+            .quorum
+            .get()
+            .into_iter()
+            .flat_map(|quorum| quorum.missing_voters());
+        missing
+            .map(|voter| format!("a voter is unreachable: {voter}"))
+            .collect()
+    }
+
     /// Everything that keeps clients from being served.
     fn reasons(&self) -> Vec<String> {
         if let Some(broker) = self.broker.get() {
@@ -119,7 +130,6 @@ pub(crate) async fn serve(
         listener,
         pages: pages.clone(),
         disconnects,
-        handshakes: JoinSet::new(),
     };
     let router = Router::new()
         .route("/", get(home_page))
@@ -132,14 +142,8 @@ pub(crate) async fn serve(
         .route("/upgrade/status", get(upgrade))
         .layer(from_fn_with_state(door.clone(), access::admit))
         .with_state(pages);
-    let service = router.into_make_service_with_connect_info::<Caller>();
-    let serving = axum::serve(listener, service).with_graceful_shutdown(stop.cancelled_owned());
     tokio::select! {
-        served = serving.into_future() => {
-            if let Err(error) = served {
-                tracing::error!(%error, "the HTTP listener exited");
-            }
-        }
+        () = listener.serve(router, stop) => {}
         // A broker follows the files of all its listeners.
         () = follow_files(&door), if door.pages.is_controller_only => {}
         () = follow_keys(&security) => {}
@@ -190,7 +194,11 @@ async fn page(State(pages): State<Arc<Pages>>) -> Response {
 
 async fn ready(State(pages): State<Arc<Pages>>) -> Response {
     if pages.reasons().is_empty() {
-        Json(json!({"status": "ready"})).into_response()
+        let body = match pages.warnings() {
+            warnings if warnings.is_empty() => json!({"status": "ready"}),
+            warnings => json!({"status": "ready", "warnings": warnings}),
+        };
+        Json(body).into_response()
     } else {
         not_yet(&pages)
     }

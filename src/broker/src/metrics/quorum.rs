@@ -37,4 +37,14 @@ pub(super) fn render(page: &mut Page, quorum: &Quorum) {
         page.family(name, "gauge", help);
         page.sample(name, &[], value);
     }
+    let name = "strandline_quorum_voter_reachable";
+    page.family(
+        name,
+        "gauge",
+        "1 if this process has a connection to the voter, for each voter but itself.",
+    );
+    for voter in quorum.voter_connections() {
+        let id = voter.node_id.to_string();
+        page.sample(name, &[("voter", &id)], u8::from(voter.failure.is_none()));
+    }
 }

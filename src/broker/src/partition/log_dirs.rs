@@ -160,6 +160,35 @@ impl LogDirs {
     }
 }
 
+/// Log directories in which no log is open yet. If the start ends before it takes them, those that
+/// were clean are marked clean again: the next start then recovers nothing, and keeps its replicas in the ISR.
+pub struct UntouchedLogDirs(Option<LogDirs>);
+
+impl UntouchedLogDirs {
+    pub fn new(dirs: LogDirs) -> Self {
+        Self(Some(dirs))
+    }
+
+    pub fn get(&self) -> &LogDirs {
+        self.0.as_ref().expect("only `take` empties the value")
+    }
+
+    pub fn take(mut self) -> LogDirs {
+        self.0.take().expect("only `take` empties the value")
+    }
+}
+
+impl Drop for UntouchedLogDirs {
+    fn drop(&mut self) {
+        let usable = self.0.iter().flat_map(LogDirs::usable);
+        for (_, dir) in usable.filter(|(_, dir)| dir.clean) {
+            if let Err(error) = dir.mark_clean() {
+                tracing::warn!(directory = %dir.path.display(), %error, "the clean shutdown marker was not written; the next start recovers the logs");
+            }
+        }
+    }
+}
+
 fn open_one(
     path: &Path,
     node_id: i32,

@@ -46,7 +46,7 @@ pub use handle::{
 };
 pub use housekeeping::Look;
 pub use leadership::IsrRequest;
-pub use log_dirs::{LogDirs, SetApart};
+pub use log_dirs::{LogDirs, SetApart, UntouchedLogDirs};
 pub use open_transactions::{OpenTransaction, Trust};
 pub use owned::OwnedPartition;
 pub use read::read_batches;

@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::config::BrokerConfig;
+use strandline_net::LocalHost;
 use strandline_security::authority::Authority;
 use strandline_security::tls::{OWN_AUTHORITY, OWN_CHAIN, OWN_KEY};
 use strandline_types::Secret;
@@ -111,7 +112,7 @@ fn hosts(config: &BrokerConfig) -> BTreeSet<String> {
     // A dynamic change of listeners must not take a name out of the certificate.
     let text = |key: &str| config.file.get(key).cloned().unwrap_or_default();
     let mut hosts: BTreeSet<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
-    hosts.insert(host_name());
+    hosts.extend([host_name(), LocalHost::get().name.clone()]);
     for key in ["listeners", "advertised.listeners"] {
         let named = endpoints(key, &text(key)).unwrap_or_default();
         hosts.extend(named.into_iter().map(|endpoint| endpoint.host));

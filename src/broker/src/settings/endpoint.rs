@@ -1,5 +1,7 @@
 //! `listeners` and `advertised.listeners`: names, hosts and ports.
 
+use strandline_net::LocalHost;
+
 use super::{SettingsError, invalid};
 
 /// One endpoint of `listeners`.
@@ -23,11 +25,16 @@ impl Endpoint {
         })
     }
 
-    /// The addresses to bind: the first that works. Without a host all interfaces of both families, as in Java, or those of
-    /// IPv4 where the machine has no IPv6.
+    /// A listener at `host:port`.
+    pub(crate) fn at(name: &str, address: &str) -> Option<Self> {
+        Self::parse(&format!("{name}://{address}"))
+    }
+
+    /// The addresses to bind: the first that works. Without a host, and for `0.0.0.0`, all interfaces of both families, as in
+    /// Java, or those of IPv4 where the machine has no IPv6.
     pub fn bind_addresses(&self) -> Vec<String> {
         let with = |host: &str| format!("{host}:{}", self.port);
-        if self.host.is_empty() {
+        if matches!(self.host.as_str(), "" | "0.0.0.0") {
             vec![with("[::]"), with("0.0.0.0")]
         } else if self.host.contains(':') {
             vec![with(&format!("[{}]", self.host))]
@@ -94,15 +101,8 @@ pub fn is_unspecified(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }
 
-/// This machine's name if it resolves; else the loopback address.
+/// This machine's canonical name; the loopback address if its name does not resolve.
 pub fn host_name() -> String {
-    use std::net::ToSocketAddrs;
-    let name = rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
-    let resolves = (name.as_str(), 0)
-        .to_socket_addrs()
-        .is_ok_and(|mut found| found.next().is_some());
-    if resolves { name } else { "127.0.0.1".into() }
+    let canonical = LocalHost::get().canonical.clone();
+    canonical.unwrap_or_else(|| "127.0.0.1".into())
 }

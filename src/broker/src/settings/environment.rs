@@ -27,6 +27,29 @@ const PASSWORDS: [(&str, &str); 3] = [
     ),
 ];
 
+/// Whether Kubernetes has set the variable for a service whose name begins with `kafka`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let words: Vec<&str> = name.split('_').collect();
+    let is_port = |word: &str| word.parse::<u16>().is_ok();
+    let has_scheme = ["tcp://", "udp://", "sctp://"]
+        .iter()
+        .any(|s| value.starts_with(s));
+    match words[..] {
+        [.., "SERVICE", "HOST"] => true,
+        [.., "PORT"] if has_scheme => true,
+        [.., "PORT", port, "TCP" | "UDP" | "SCTP"]
+        | [
+            ..,
+            "PORT",
+            port,
+            "TCP" | "UDP" | "SCTP",
+            "PROTO" | "PORT" | "ADDR",
+        ] => is_port(port),
+        // The name of the port may follow.
+        _ => is_port(value) && words.windows(2).any(|pair| pair == ["SERVICE", "PORT"]),
+    }
+}
+
 /// The variables that begin with `KAFKA_`.
 pub(super) struct Environment(BTreeMap<String, String>);
 
@@ -35,7 +58,7 @@ impl Environment {
         let variables = variables.into_iter();
         Self(
             variables
-                .filter(|(name, _)| name.starts_with("KAFKA_"))
+                .filter(|(name, value)| name.starts_with("KAFKA_") && !is_service_link(name, value))
                 .collect(),
         )
     }

@@ -8,6 +8,7 @@ mod bitnami;
 mod dynamic_listeners;
 mod endpoint;
 mod environment;
+mod memory_defaults;
 mod paths;
 mod properties;
 mod protocols;
@@ -22,6 +23,7 @@ use std::path::PathBuf;
 
 use strandline_metadata::METADATA_TOPIC;
 use strandline_metadata::config::BrokerConfig;
+use strandline_net::LocalHost;
 use strandline_security::SecurityProtocol;
 use strandline_tiering::store::RemoteStoreConfig;
 use thiserror::Error;
@@ -29,6 +31,7 @@ use thiserror::Error;
 pub use endpoint::{Endpoint, host_name, is_unspecified};
 use endpoint::{advertised_within, check_address, endpoints};
 pub use environment::key_of_variable;
+pub use memory_defaults::memory_defaults;
 pub use properties::{Properties, PropertySource};
 use protocols::{
     DEFAULT_CONTROLLER, all_listeners, controller_names, inter_broker_listener, listener_protocols,
@@ -39,6 +42,7 @@ pub(crate) use review::{KeyReview, concerns, listener_of};
 pub use secrets::authorities;
 use secrets::keeps_reference;
 pub(crate) use secrets::with_secrets;
+pub use store::open_stores;
 
 /// A property that the broker cannot start with.
 #[derive(Debug, Error)]
@@ -142,6 +146,32 @@ impl Settings {
         controller_names(&self.file()).contains(&name.to_uppercase())
     }
 
+    /// The warning of a node that advertises the loopback address because its name does not resolve.
+    pub fn address_warning(&self) -> Option<String> {
+        let needs_name = |endpoint: &Endpoint| is_unspecified(&endpoint.host);
+        let of_broker = self.roles.broker && self.advertised.iter().any(needs_name);
+        let of_controller = self
+            .controller_listener
+            .as_ref()
+            .is_some_and(|(own, announced)| {
+                needs_name(own) && self.voters.is_empty() && announced.starts_with("127.0.0.1:")
+            });
+        let host = (of_broker || of_controller).then(LocalHost::get)?;
+        host.canonical.is_none().then(|| {
+            format!(
+                "advertised.listeners: the host name {} does not resolve, so a listener without a host is advertised as 127.0.0.1, \
+                 which other machines cannot reach",
+                host.name
+            )
+        })
+    }
+
+    /// Whether a listener has an IPv6 address and this port, so that `0.0.0.0` there means IPv4 alone (KIP-797).
+    pub(crate) fn has_ipv6_listener(config: &BrokerConfig, port: u16) -> bool {
+        let mut all = all_listeners(config).unwrap_or_default().into_iter();
+        port != 0 && all.any(|other| other.port == port && other.host.contains(':'))
+    }
+
     fn remote_stores(&self) -> impl Iterator<Item = &RemoteStoreConfig> {
         self.remote.iter().chain(self.remote_others.values())
     }
@@ -164,6 +194,7 @@ impl Settings {
                 .into_iter()
                 .filter(|(key, _)| keeps_reference(key)),
         );
+        map.extend(memory_defaults(&map, strandline_platform::memory_limit()));
         let config = BrokerConfig {
             file: map.clone(),
             ..BrokerConfig::default()
@@ -214,7 +245,8 @@ impl Settings {
         let metadata_dir = text("metadata.log.dir")
             .map_or_else(|| first.clone(), PathBuf::from)
             .join(METADATA_TOPIC);
-        let cache_dir = paths::cache_dir(text("strandline.remote.cache.dir"), &first);
+        let cache_dir = text("strandline.remote.cache.dir")
+            .map_or_else(|| paths::default_cache_dir(&first), PathBuf::from);
         let revealed = with_secrets(&config)?;
         // A controller-only node admits tiered topics, and never uses the store itself.
         let (remote, remote_others) =
@@ -226,7 +258,7 @@ impl Settings {
             } else {
                 Default::default()
             };
-        if remote.is_some() {
+        if remote.is_some() && !paths::is_inner_cache(&cache_dir, &first) {
             let property = "strandline.remote.cache.dir";
             paths::set_apart(property, &cache_dir, &log_dirs, &metadata_dir)?;
         }

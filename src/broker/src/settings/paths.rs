@@ -1,7 +1,10 @@
 //! The places of log directories, metadata and the disk cache. No two of them may share a directory, because each
 //! deletes files that it does not know.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
 
 use super::{SettingsError, invalid};
 
@@ -21,15 +24,34 @@ pub(super) fn log_dirs(text: &str) -> Result<Vec<PathBuf>, SettingsError> {
     Ok(dirs)
 }
 
-/// Beside the first log directory, where none is named.
-pub(super) fn cache_dir(named: Option<String>, first: &Path) -> PathBuf {
-    named.map_or_else(
-        || {
-            let name = first.file_name().and_then(|n| n.to_str());
-            first.with_file_name(format!("{}-remote-cache", name.unwrap_or("log")))
-        },
-        PathBuf::from,
-    )
+/// The default cache directory inside a log directory. The name is no partition's.
+const INNER_CACHE: &str = "remote-cache";
+
+/// The default cache directory: beside the first log directory, or inside it if the place beside it
+/// cannot be written or lies on another file system. An existing cache stays where it is.
+pub(super) fn default_cache_dir(first: &Path) -> PathBuf {
+    let name = first.file_name().and_then(|n| n.to_str());
+    let beside = first.with_file_name(format!("{}-remote-cache", name.unwrap_or("log")));
+    let inside = first.join(INNER_CACHE);
+    let is_writable = |path: &Path| access(path, Access::WRITE_OK).is_ok();
+    let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
+    let absolute = plain(first);
+    let parent = absolute.parent().unwrap_or(&absolute);
+    let fits_beside = if beside.exists() {
+        is_writable(&beside)
+    } else {
+        !first.exists() || is_writable(parent) && device(parent) == device(first)
+    };
+    if fits_beside && !inside.exists() {
+        beside
+    } else {
+        inside
+    }
+}
+
+/// Whether `cache` is the place that `log_dir` keeps for it.
+pub(super) fn is_inner_cache(cache: &Path, log_dir: &Path) -> bool {
+    cache == log_dir.join(INNER_CACHE)
 }
 
 /// `place`, which `property` names, must not lie in a directory of the logs or of the metadata, nor hold one.
@@ -81,6 +103,21 @@ fn plain(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cache_stays_on_the_file_system_of_the_log_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = directory.path().join("logs");
+        let beside = directory.path().join("logs-remote-cache");
+        assert_eq!(default_cache_dir(&logs), beside);
+        std::fs::create_dir(&logs).unwrap();
+        assert_eq!(default_cache_dir(&logs), beside);
+        // A mount point on every Unix system.
+        assert_eq!(
+            default_cache_dir(Path::new("/dev")),
+            Path::new("/dev/remote-cache")
+        );
+    }
 
     #[test]
     fn a_symbolic_link_hides_no_overlap() {

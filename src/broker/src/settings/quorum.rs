@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use strandline_net::LocalHost;
+
 use super::endpoint::{Endpoint, check_address, host_name, is_unspecified};
 use super::{SettingsError, invalid};
 
@@ -131,14 +133,20 @@ pub(super) fn controller_listener(
         .cloned()
         .or_else(|| {
             let endpoint = advertised.iter().find(|e| e.name == endpoint.name)?;
-            Some(format!("{}:{}", endpoint.host, endpoint.port))
+            Some(announced(endpoint))
         })
-        .unwrap_or_else(|| {
-            let named = !is_unspecified(&endpoint.host);
-            let host = named.then(|| endpoint.host.clone());
-            format!("{}:{}", host.unwrap_or_else(host_name), endpoint.port)
-        });
+        .unwrap_or_else(|| announced(&endpoint));
     Ok(Some((endpoint, address)))
+}
+
+fn announced(Endpoint { host, port, .. }: &Endpoint) -> String {
+    if is_unspecified(host) {
+        format!("{}:{port}", host_name())
+    } else if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }
 
 /// Whether an entry of `controller.quorum.bootstrap.servers` is this process's own controller listener.
@@ -151,6 +159,7 @@ pub(super) fn is_own(contact: &str, listener: Option<&(Endpoint, String)>) -> bo
     };
     let local = matches!(host, "localhost" | "127.0.0.1" | "[::1]")
         || host == endpoint.host
+        || host == LocalHost::get().name
         || host == host_name();
     contact == address || (port == endpoint.port.to_string() && local)
 }

@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::Secret;
-use strandline_tiering::store::RemoteStoreConfig;
+use strandline_tiering::store::{KeyReader, RemoteStore, RemoteStoreConfig, StoreError};
 
-use super::{SettingsError, invalid};
+use super::secrets::resolve_references;
+use super::{Settings, SettingsError, invalid};
 
 const PREFIX: &str = "strandline.remote.store.";
 /// The settings that each store can have.
@@ -63,6 +65,40 @@ pub(super) fn other_stores(
         }
         _ => Ok(stores),
     }
+}
+
+/// Builds the clients of all stores, if tiered storage is on. Keys behind references are read again
+/// for as long as the clients exist.
+pub async fn open_stores(settings: &Settings) -> Result<Option<RemoteStore>, StoreError> {
+    let Some(remote) = &settings.remote else {
+        return Ok(None);
+    };
+    let keys = |id: Option<&str>| key_reader(&settings.properties, id);
+    let stores = RemoteStore::connect_all(remote, &settings.remote_others, keys);
+    stores.await.map(Some)
+}
+
+/// `None` if neither key of the store is a reference.
+fn key_reader(file: &BTreeMap<String, String>, id: Option<&str>) -> Option<KeyReader> {
+    let prefix = id.map_or_else(|| PREFIX.to_owned(), |id| format!("{PREFIX}{id}."));
+    let keys = ["access.key.id", "secret.access.key"].map(|name| format!("{prefix}{name}"));
+    let is_reference = |key: &String| file.get(key).is_some_and(|value| value.contains("${"));
+    let file = keys.iter().any(is_reference).then(|| file.clone())?;
+    Some(Arc::new(move || {
+        let resolved = resolve_references(&file, |key| keys.iter().any(|own| own == key));
+        let resolved = resolved.map_err(|error| error.to_string())?;
+        let value = |key: &String| {
+            let value = resolved
+                .get(key)
+                .or(file.get(key))
+                .filter(|v| !v.is_empty());
+            value
+                .cloned()
+                .ok_or_else(|| format!("{key}: the value is empty"))
+        };
+        let [id, secret] = &keys;
+        Ok((value(id)?, Secret::new(value(secret)?)))
+    }))
 }
 
 /// Reads the properties that begin with `prefix`.

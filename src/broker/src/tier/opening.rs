@@ -26,7 +26,7 @@ use super::ownership::OwnershipError;
 use super::prefix_keeper::PrefixKeeper;
 use super::{Tier, switched_off};
 use crate::background_threads::BackgroundThreads;
-use crate::settings::Settings;
+use crate::settings::{Settings, open_stores};
 
 /// How long a start waits for stores that are slow but have not failed.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -75,27 +75,33 @@ pub async fn open_tier(
     config: &BrokerConfig,
     quorum: &Arc<Quorum>,
 ) -> Result<(Option<Arc<Tier>>, PrefixKeepers), OpenTierError> {
-    let Some(remote) = &settings.remote else {
+    if settings.remote.is_none() {
         return match switched_off::refusal(&quorum.image()) {
             Some(reason) => Err(OpenTierError::TieredTopics(reason)),
             None => Ok((None, PrefixKeepers::default())),
         };
-    };
+    }
     let mut known = other_remote_stores(&quorum.image()).into_iter();
     if let Some(id) = known.find(|id| !settings.remote_others.contains_key(id)) {
         return Err(OpenTierError::Forgotten(id));
     }
     let processors = available_parallelism().map_or(1, usize::from);
     let threads = BackgroundThreads::start("cold", processors, FILE_THREADS)?;
-    let (remote, others) = (remote.clone(), settings.remote_others.clone());
+    let (own, cluster_id) = (settings.clone(), quorum.image().cluster_id.clone());
     let patience = config.number("strandline.remote.store.startup.timeout.ms");
     let patience = Duration::from_millis(patience.max(0) as u64);
     // Connections to the store belong to the threads that opened them.
     let opening = threads.handle().spawn(async move {
-        let store = RemoteStore::connect(&remote).await?;
-        store.connect_others(&others).await
+        let stores = open_stores(&own).await?;
+        for (id, store) in stores.iter().flat_map(RemoteStore::all) {
+            let checked = store.check_endpoint_variable(cluster_id.as_deref()).await;
+            checked.map_err(|error| error.of_any_store(id))?;
+        }
+        Ok::<_, StoreError>(stores)
     });
-    let store = opening.await.map_err(io::Error::other)??;
+    let Some(store) = opening.await.map_err(io::Error::other)?? else {
+        return Ok((None, PrefixKeepers::default()));
+    };
     let mut keepers = PrefixKeepers::default();
     let mut verdicts = Vec::new();
     for (id, store) in store.all() {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_quorum::Quorum;
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::store::{RemoteStore, StoreError};
@@ -98,6 +99,7 @@ impl PrefixKeeper {
 
     /// The store must pass the probe before the cluster claims it.
     async fn claim(&self) -> Result<(), OpenTierError> {
+        self.find_prefix().await?;
         if !self.is_probed.load(Ordering::Relaxed) {
             self.prepare().await?;
         }
@@ -109,6 +111,7 @@ impl PrefixKeeper {
     /// A refusal does not wait for the probe. Uploads do: until the probe has found a checksum that
     /// the store verifies, each upload would be read back.
     async fn reopen(&self) -> Result<(), OpenTierError> {
+        self.find_prefix().await?;
         let checked = self.check().await;
         if !matches!(checked, Err(OwnershipError::Refused { .. }))
             && !self.is_probed.load(Ordering::Relaxed)
@@ -124,10 +127,25 @@ impl PrefixKeeper {
     async fn prepare(&self) -> Result<(), StoreError> {
         let prepared = self.store.prepare().await;
         self.is_probed.store(prepared.is_ok(), Ordering::Relaxed);
-        prepared.map_err(|error| match &self.id {
-            None => error,
-            Some(id) => error.of_store(id),
-        })
+        prepared.map_err(|error| error.of_any_store(self.id.as_deref()))
+    }
+
+    /// Below level 3, a node of release 6b1f8dc may have to find the prefix.
+    async fn find_prefix(&self) -> Result<(), StoreError> {
+        if self.store.keys.is_settled() {
+            return Ok(());
+        }
+        let image = self.quorum.image();
+        let finding = async {
+            if !self.is_used(&image) {
+                self.store.create_bucket().await?;
+            }
+            let keeps_old_format = image.feature_level(STRANDLINE_VERSION) < LEVEL_3;
+            self.store.find_prefix(keeps_old_format).await
+        };
+        finding
+            .await
+            .map_err(|error| error.of_any_store(self.id.as_deref()))
     }
 
     async fn check(&self) -> Result<(), OwnershipError> {

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use strandline_broker::settings::{Properties, PropertySource, Settings};
-use strandline_broker::{check_founding, check_security, cluster_of, security_warnings};
+use strandline_broker::settings::{
+    Properties, PropertySource, Settings, memory_defaults, open_stores,
+};
+use strandline_broker::{check_start, cluster_of, security_warnings};
 use strandline_metadata::config::ConfigSource;
-use strandline_tiering::cache::DiskCache;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::RemoteStore;
 
@@ -16,30 +17,24 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         .map_err(|e| e.to_string())?;
     let settings = super::resolve(&properties)?;
     print_values(&properties, &settings);
-    for directory in &settings.log_dirs {
-        check_directory(directory)?;
+    println!("resources: {}", super::resources());
+    for line in check_start(&settings).map_err(|e| e.to_string())? {
+        println!("{line}");
     }
-    check_founding(&settings)?;
-    check_security(&settings).map_err(|e| e.to_string())?;
     let security = security_warnings(&settings);
     if let Some(error) = security.iter().find(|warning| warning.is_error) {
         return Err(error.text.clone());
     }
-    match &settings.remote {
+    match open_stores(&settings).await.map_err(|e| e.to_string())? {
         None if settings.file().boolean("remote.log.storage.system.enable") => {
             println!("tiered storage: on; only brokers use the store");
         }
         None => println!("tiered storage: off (remote.log.storage.system.enable)"),
-        Some(remote) => {
-            if settings.file().number("strandline.remote.cache.bytes") > 0 {
-                DiskCache::check(&settings.cache_dir).map_err(|e| e.to_string())?;
-            }
-            let store = RemoteStore::connect(remote)
-                .await
-                .map_err(|e| e.to_string())?;
-            let store = store.connect_others(&settings.remote_others).await;
-            let store = store.map_err(|e| e.to_string())?;
+        Some(store) => {
             for (_, store) in store.all() {
+                let cluster_id = cluster_of(&settings);
+                let checked = store.check_endpoint_variable(cluster_id.as_deref());
+                checked.await.map_err(|e| e.to_string())?;
                 store.prepare().await.map_err(|e| e.to_string())?;
                 println!(
                     "tiered storage: {} supports put, get, ranged get, list and delete",
@@ -50,14 +45,13 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         }
     }
     // At the end, where they are seen: there are hundreds of values.
-    for warning in properties
-        .warnings
-        .iter()
-        .chain(security.iter().map(|w| &w.text))
-    {
+    let mut warnings = properties.warnings.clone();
+    warnings.extend(settings.address_warning());
+    warnings.extend(security.into_iter().map(|warning| warning.text));
+    for warning in &warnings {
         println!("warning: {warning}");
     }
-    let found = match properties.warnings.len() + security.len() {
+    let found = match warnings.len() {
         0 => None,
         1 => Some("1 warning".to_owned()),
         count => Some(format!("{count} warnings")),
@@ -94,12 +88,14 @@ async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), Str
 }
 
 fn print_values(properties: &Properties, settings: &Settings) {
+    let scaled = memory_defaults(&properties.to_map(), strandline_platform::memory_limit());
     for entry in settings.file().describe_all() {
         let source = match properties.values.get(&entry.def.name) {
+            _ if scaled.contains_key(&entry.def.name) => "default for the memory limit",
             Some((_, PropertySource::File)) => "file",
             Some((_, PropertySource::Environment)) => "environment",
             Some((_, PropertySource::Override)) => "override",
-            None if entry.source == ConfigSource::StaticBroker => "file, by another key",
+            None if entry.source == ConfigSource::StaticBroker => "file, by a synonym",
             None => "default",
         };
         let value = match entry.value {
@@ -117,19 +113,4 @@ fn print_values(properties: &Properties, settings: &Settings) {
         };
         println!("{}={value} ({source})", entry.def.name);
     }
-}
-
-/// A directory that can be written, or could be made.
-fn check_directory(directory: &Path) -> Result<(), String> {
-    let failed = |e: std::io::Error| format!("log.dirs: {}: {e}", directory.display());
-    let absolute = std::path::absolute(directory).map_err(failed)?;
-    let existing = absolute
-        .ancestors()
-        .find(|d| d.exists())
-        .unwrap_or(Path::new("/"));
-    let probe = existing.join(format!(".strandline-check-{}", std::process::id()));
-    std::fs::write(&probe, b"probe").map_err(failed)?;
-    std::fs::remove_file(&probe).map_err(failed)?;
-    println!("log directory: {} can be written", directory.display());
-    Ok(())
 }

@@ -4,10 +4,10 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use strandline_broker::Server;
 use strandline_broker::settings::{Properties, PropertySource, Settings};
 
 use super::dev_security::Secured;
+use crate::stop_signal::StopSignal;
 
 /// The demands of a developer's broker on its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,7 @@ pub async fn run(
     data: &Path,
     remote: Option<String>,
     protection: Protection,
+    signal: Option<StopSignal>,
 ) -> Result<(), String> {
     std::fs::create_dir_all(data).map_err(|e| format!("--data {}: {e}", data.display()))?;
     let data = data
@@ -87,7 +88,9 @@ pub async fn run(
     }
     super::tell_oddities(&properties);
     let settings = Settings::resolve_for_dev(&properties).map_err(|e| e.to_string())?;
-    let broker = Server::start(settings).await.map_err(|e| e.to_string())?;
+    let Some((broker, stop)) = super::start(settings, signal).await? else {
+        return Ok(());
+    };
     let address = *broker
         .addresses()
         .first()
@@ -109,7 +112,7 @@ pub async fn run(
     );
     // The broker runs on when nobody reads its output.
     let _ = writeln!(std::io::stdout(), "{welcome}");
-    super::serve(broker).await
+    super::serve(broker, stop).await
 }
 
 /// The bare name if the PATH leads to this binary.

@@ -19,9 +19,10 @@ use std::ffi::OsString;
 
 use strandline_broker::Server;
 use strandline_broker::settings::{Properties, Settings};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use crate::service_manager;
+use crate::stop_signal::StopSignal;
 
 /// An error includes the warnings about its key, such as that about quotes, which may explain it.
 fn resolve(properties: &Properties) -> Result<Settings, String> {
@@ -61,20 +62,39 @@ fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(text)
 }
 
+/// The CPUs and the memory that the defaults follow.
+fn resources() -> String {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let memory = strandline_platform::memory_limit();
+    let memory = memory.map_or("none".to_owned(), |bytes| format!("{} MiB", bytes >> 20));
+    format!("CPUs: {cpus}, memory limit: {memory}")
+}
+
 fn tell_oddities(properties: &Properties) {
     for warning in &properties.warnings {
         tracing::warn!("{warning}");
     }
 }
 
-/// Runs until SIGTERM or SIGINT, then stops cleanly; or until the process has lost its part in the cluster's metadata.
-async fn serve(server: Server) -> Result<(), String> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
+/// Starts a server, and returns it with the token that a signal cancels. `None` if a signal has ended the start.
+async fn start(
+    settings: Settings,
+    signal: Option<StopSignal>,
+) -> Result<Option<(Server, CancellationToken)>, String> {
+    let stop = signal.map(StopSignal::defer).unwrap_or_default();
+    let started = Server::start_unless(settings, &stop).await;
+    let started = started.map_err(|e| e.to_string())?;
+    if started.is_none() {
+        tracing::info!("stopped cleanly during the start");
+    }
+    Ok(started.map(|server| (server, stop)))
+}
+
+/// Runs until `stop`, then stops cleanly; or until the process has lost its part in the cluster's metadata.
+async fn serve(server: Server, stop: CancellationToken) -> Result<(), String> {
     service_manager::tell("READY=1");
     tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        () = stop.cancelled() => {}
         reason = server.failed() => {
             // Do not wait for flushes: other brokers lead, and the next start recovers.
             return Err(reason);

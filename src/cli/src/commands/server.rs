@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
-use strandline_broker::Server;
 use strandline_broker::settings::Properties;
+
+use crate::stop_signal::StopSignal;
 
 /// The numbers of threads in the properties; without them there is one for each processor.
 pub struct Threads {
@@ -26,7 +27,11 @@ pub fn threads(config: &Path, overrides: &[String]) -> Result<Threads, String> {
     })
 }
 
-pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
+pub async fn run(
+    config: &Path,
+    overrides: &[String],
+    signal: Option<StopSignal>,
+) -> Result<(), String> {
     let overrides = super::parse_overrides(overrides)?;
     let properties = Properties::load(Some(config), super::environment(), &overrides)
         .map_err(|e| e.to_string())?;
@@ -37,15 +42,17 @@ pub async fn run(config: &Path, overrides: &[String]) -> Result<(), String> {
         })?;
     }
     let node_id = settings.node_id;
-    let started = Server::start(settings).await;
+    let started = super::start(settings, signal).await;
     // At the end of the start, where they are seen.
     super::tell_oddities(&properties);
-    let broker = started.map_err(|e| e.to_string())?;
+    let Some((broker, stop)) = started? else {
+        return Ok(());
+    };
     let http = broker
         .http_address()
         .map_or("none".to_owned(), |address| address.to_string());
-    tracing::info!(node_id, listeners = ?broker.addresses(), %http, "started");
-    super::serve(broker).await
+    tracing::info!(node_id, listeners = ?broker.addresses(), %http, resources = super::resources(), "started");
+    super::serve(broker, stop).await
 }
 
 /// The memory of a server holds keys and passwords. The limit alone would stop neither a `core_pattern` with a pipe nor a debugger.

@@ -33,6 +33,7 @@ pub async fn run(
     let store = RemoteStore::connect(&remote)
         .await
         .map_err(|e| e.to_string())?;
+    store.find_prefix(false).await.map_err(|e| e.to_string())?;
     let objects: Vec<_> = store
         .reads
         .list(Some(&store.keys.all_segments()))

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+
+use crate::node::eventually;
 
 const CLUSTER: &str = "q1Sh3rWmT0aVn5cXk8LzPw";
 
@@ -33,17 +34,6 @@ fn strandline(arguments: &[&str]) -> Option<String> {
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     output.status.success().then_some(text)
-}
-
-fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 impl Cluster {
@@ -243,9 +233,20 @@ fn a_founder_that_names_only_itself_restarts_as_a_follower_and_never_founds_besi
 
 #[test]
 fn a_founder_that_has_founded_again_while_the_others_were_down_exits_when_they_return() {
-    let mut cluster = Cluster::start(3, 1);
+    founds_again(Cluster::start(3, 1), false);
+}
+
+#[test]
+fn a_founder_that_has_founded_again_with_the_same_cluster_id_exits_too() {
+    founds_again(Cluster::start(4, 1), true);
+}
+
+fn founds_again(mut cluster: Cluster, is_formatted: bool) {
     (2..=3).for_each(|id| cluster.kill(id));
     cluster.lose(&["metadata", "data"]);
+    if is_formatted {
+        cluster.format(1, "--standalone");
+    }
     cluster.launch(1);
     eventually("a second quorum", || cluster.voters(1));
     (2..=3).for_each(|id| cluster.launch(id));

@@ -2,12 +2,15 @@
 
 mod check;
 mod clouds;
+mod container;
 mod dev;
 mod dump_log;
 mod founder;
 mod guide;
 mod inputs;
 mod mistakes;
+mod node;
 mod secured;
 mod storage;
+mod store_environment;
 mod surface;

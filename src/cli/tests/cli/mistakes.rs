@@ -149,6 +149,7 @@ fn a_bucket_that_cannot_be_reached_or_without_credentials_names_the_property() {
             // A system without CA certificates.
             .env("SSL_CERT_FILE", "/dev/null")
             .env_remove("SSL_CERT_DIR")
+            .env_remove("AWS_CA_BUNDLE")
             .env_remove("AWS_ACCESS_KEY_ID")
             .env_remove("AWS_PROFILE")
             .env("AWS_EC2_METADATA_DISABLED", "true")

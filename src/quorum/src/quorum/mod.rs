@@ -3,6 +3,7 @@
 mod options;
 mod start;
 mod submit;
+mod voter_connections;
 
 use std::io;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ use crate::types::NodeId;
 pub use self::options::{ControllerListener, QuorumOptions, SIGN_OF_LIFE};
 pub use self::start::is_new;
 pub use self::submit::{Change, SubmitError};
+pub use self::voter_connections::VoterConnection;
 
 /// How long a quorum of one may take to lead and apply its log.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,15 +65,16 @@ impl Quorum {
     /// Opens the metadata log, replays it, and begins to find the other members. A quorum of one leads when this returns.
     pub async fn open(options: QuorumOptions) -> Result<Self, QuorumError> {
         let guard = options.security.clone();
-        Self::open_guarded(options, guard, Vec::new()).await
+        Self::open_guarded(options, guard, Vec::new(), None).await
     }
 
     /// The same with `guard` in place of `options.security`. The guard knows `options.listener` by
-    /// the index 0, and `further_listeners` by the following ones.
+    /// the index 0, and `further_listeners` by the following ones. `cluster_id` counts until the metadata has one.
     pub async fn open_guarded(
         options: QuorumOptions,
         guard: Arc<dyn LinkGuard>,
         further_listeners: Vec<std::net::TcpListener>,
+        cluster_id: Option<String>,
     ) -> Result<Self, QuorumError> {
         let directory = options.directory.clone();
         let io = move |source| QuorumError::Io {
@@ -88,7 +91,7 @@ impl Quorum {
         let alone = options.voters.len() <= 1 && options.founds && !options.remembers;
         let handle = threads.handle().clone();
         let threads = Threads(Some(threads));
-        let opening = handle.spawn(start(options, guard, further_listeners));
+        let opening = handle.spawn(start(options, guard, further_listeners, cluster_id));
         let quorum = Self {
             node: opening.await.expect("opening the quorum does not panic")?,
             handle,
@@ -247,28 +250,6 @@ impl Quorum {
         if changed && is_silent {
             self.announce();
         }
-    }
-
-    /// Voters that are not connected to this process, each with its address.
-    pub fn missing_voters(&self) -> Vec<String> {
-        let membership = self.node.raft.metrics().borrow().membership_config.clone();
-        let membership = membership.membership();
-        let mut missing = Vec::new();
-        for id in membership.voter_ids().filter(|id| *id != self.node.id) {
-            if let Some(voter) = membership.get_node(&id)
-                && self.node.peers.link_to(id).is_none()
-            {
-                missing.push(format!("{} at {}", voter.node_id, voter.address));
-            }
-        }
-        if membership.voter_ids().next().is_none() {
-            // There is no quorum yet: the configuration names the voters.
-            let own = self.node.member.node_id;
-            let named = self.node.voters.iter().filter(|(id, _)| **id != own);
-            let unknown = named.filter(|(_, a)| !self.node.peers.is_connected(a));
-            missing.extend(unknown.map(|(id, address)| format!("{id} at {address}")));
-        }
-        missing
     }
 
     /// Returns the reason when the controllers refuse this process: another one that lives has its `node.id`, or its release

@@ -1,8 +1,8 @@
 //! Opens the log, the snapshot and the links, and begins the tasks of a member.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex as StdMutex};
+use std::sync::{Arc, Mutex as StdMutex, OnceLock};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -43,6 +43,7 @@ pub(super) async fn start(
     options: QuorumOptions,
     guard: Arc<dyn LinkGuard>,
     further_listeners: Vec<std::net::TcpListener>,
+    initial_cluster_id: Option<String>,
 ) -> Result<Arc<Node>, QuorumError> {
     let io = |source| QuorumError::Io {
         path: options.directory.clone(),
@@ -86,21 +87,22 @@ pub(super) async fn start(
     };
     let own = options.node_id.0;
     let others = options.voters.iter().filter(|(id, _)| **id != own);
-    let contacts: BTreeSet<String> = others
-        .map(|(_, address)| address.clone())
-        .chain(options.contacts)
-        .collect();
+    let voters = others.map(|(id, address)| (address.clone(), Some(*id)));
+    let bootstrap = options.contacts.into_iter().map(|address| (address, None));
+    let contacts: BTreeMap<String, Option<i32>> = bootstrap.chain(voters).collect();
     let node = Arc::new(Node {
         raft,
         log,
         gate,
         read_indexes: ReadIndexes::default(),
         found_cluster: CancellationToken::new(),
+        older_cluster: OnceLock::new(),
         id,
         member,
         incarnation: options.incarnation,
         voters: options.voters,
         contacts,
+        initial_cluster_id,
         peers,
         image,
         context: ArcSwap::default(),
@@ -126,8 +128,12 @@ pub(super) async fn start(
             .map(|listener| node.listening.spawn(node.clone().accept(listener, index)))
             .map_err(io)?;
     }
-    for address in &node.contacts {
-        tokio::spawn(node.clone().dial(address.clone(), node.stop.child_token()));
+    let others = node.contacts.iter();
+    for (address, id) in others.filter(|(address, _)| **address != node.member.address) {
+        tokio::spawn(
+            node.clone()
+                .dial(address.clone(), *id, node.stop.child_token()),
+        );
     }
     if options.founds && !options.remembers {
         tokio::spawn(node.clone().form());

@@ -74,6 +74,8 @@ pub(super) async fn remote(
 ) -> Result<Vec<Source>, Failure> {
     let store = RemoteStore::connect(&store_config(config, id)?).await;
     let store = Arc::new(store.map_err(|e| Failure::stderr(e.to_string()))?);
+    let found = store.find_prefix(false).await;
+    found.map_err(|e| Failure::stderr(e.to_string()))?;
     let mut sources = Vec::new();
     for key in keys {
         let path = store.keys.object(&relative_key(&store.keys, key));

@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use crc_fast::CrcAlgorithm;
 use object_store::azure::{
-    AzureAuthorizer, AzureConfigKey, AzureCredential, AzureCredentialProvider,
+    AzureAccessKey, AzureAuthorizer, AzureConfigKey, AzureCredential, AzureCredentialProvider,
 };
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -31,7 +31,7 @@ use super::proof::Way;
 use super::timeouts::{COMPLETION_SILENCE, Timeouts};
 use super::transport::{Connector, checksum_of, failure, request};
 use super::{Clients, RemoteStoreConfig, StoreError, certificates};
-use crate::credentials::CheckedTokens;
+use crate::credentials::{KeyReader, ReferencedKeys, Renewed, Tokens};
 use account::Account;
 use deletes::SingleDeletes;
 
@@ -39,6 +39,7 @@ pub(super) fn connect(
     config: &RemoteStoreConfig,
     container: &str,
     environment: &Environment,
+    keys: Option<KeyReader>,
 ) -> Result<Clients, StoreError> {
     let account = Account::find(config, environment)?;
     let endpoint = Some(account.endpoint.as_str());
@@ -51,13 +52,19 @@ pub(super) fn connect(
         if is_true(common.get_config_value(&AzureConfigKey::SkipSignature)) {
             let anonymous = AzureCredential::SASToken(Vec::new());
             Arc::new(StaticCredentialProvider::new(anonymous))
+        } else if let Some(read) = keys {
+            let convert = |_account: &str, key: &str| {
+                let key = AzureAccessKey::try_new(key).map(AzureCredential::AccessKey);
+                key.map_err(|_| "the account key is not Base64".to_owned())
+            };
+            Renewed::start(ReferencedKeys { read, convert })
         } else {
             let chain = common
                 .clone()
                 .with_retry(Timeouts::reads().retry())
                 .with_client_options(connector.options(&Timeouts::reads()));
             let chain = chain.build().map_err(failed)?;
-            Arc::new(CheckedTokens(chain.credentials().clone()))
+            Renewed::start(Tokens(chain.credentials().clone()))
         };
     let common = common
         .with_use_emulator(false)

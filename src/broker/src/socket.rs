@@ -1,0 +1,85 @@
+//! Listening sockets of all listeners.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+use strandline_metadata::config::BrokerConfig;
+
+use crate::settings::{Endpoint, Settings};
+use crate::start_error::StartError;
+
+/// Kafka's default of 50 is small for a thousand clients that come back at once.
+const BACKLOG: i32 = 1024;
+
+/// A non-blocking socket for a listener of `property`, with the buffers and the backlog of `socket.*`.
+/// Blocks while it resolves a host name.
+pub(crate) fn bind(
+    property: &'static str,
+    endpoint: &Endpoint,
+    config: &BrokerConfig,
+) -> Result<TcpListener, StartError> {
+    let mut candidates = endpoint.bind_addresses();
+    if endpoint.host == "0.0.0.0" && Settings::has_ipv6_listener(config, endpoint.port) {
+        candidates.retain(|address| !address.starts_with('['));
+    }
+    let is_dual_stack = candidates.len() > 1;
+    let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in &candidates {
+        bound = bind_first(address, is_dual_stack, config);
+        if !bound.as_ref().is_err_and(lacks_family) {
+            break;
+        }
+    }
+    bound.map_err(|source| StartError::Bind {
+        property,
+        address: candidates.pop().unwrap_or_default(),
+        source,
+    })
+}
+
+/// Whether the machine does not have the address's family: IPv6 is switched off, most likely.
+fn lacks_family(error: &io::Error) -> bool {
+    let code = Errno::from_io_error(error);
+    matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
+}
+
+/// Binds the first of a name's addresses that this machine has.
+fn bind_first(name: &str, is_dual_stack: bool, config: &BrokerConfig) -> io::Result<TcpListener> {
+    let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in name.to_socket_addrs()? {
+        bound = bind_to(address, is_dual_stack, config);
+        if bound.is_ok() {
+            break;
+        }
+    }
+    bound
+}
+
+fn bind_to(
+    address: SocketAddr,
+    is_dual_stack: bool,
+    config: &BrokerConfig,
+) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    if is_dual_stack && address.is_ipv6() {
+        // Overrides `net.ipv6.bindv6only`.
+        socket.set_only_v6(false)?;
+    }
+    // −1 leaves a size to the operating system. Accepted connections inherit it.
+    let given = |key: &str| config.is_set(key).then(|| config.number(key));
+    let bytes = |key: &str| usize::try_from(given(key)?).ok().filter(|n| *n > 0);
+    if let Some(bytes) = bytes("socket.send.buffer.bytes") {
+        socket.set_send_buffer_size(bytes)?;
+    }
+    if let Some(bytes) = bytes("socket.receive.buffer.bytes") {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    socket.bind(&address.into())?;
+    let backlog = given("socket.listen.backlog.size");
+    socket.listen(backlog.map_or(BACKLOG, |n| i32::try_from(n).unwrap_or(i32::MAX).max(1)))?;
+    Ok(socket.into())
+}

@@ -1,0 +1,166 @@
+//! One server process with its own directory and environment.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+pub const BINARY: &str = env!("CARGO_BIN_EXE_strandline");
+
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        if let Some(value) = attempt() {
+            return value;
+        }
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+pub struct Node {
+    directory: TempDir,
+    /// A loopback address that no other test has.
+    pub host: String,
+    pub variables: Vec<(String, String)>,
+    child: Option<Child>,
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+impl Node {
+    pub fn new() -> Self {
+        static NODES: AtomicU8 = AtomicU8::new(100);
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let node = Self {
+            directory: tempfile::tempdir().unwrap(),
+            host: format!(
+                "127.{}.{low}.{}",
+                high | 0x80,
+                NODES.fetch_add(1, Ordering::Relaxed)
+            ),
+            variables: Vec::new(),
+            child: None,
+        };
+        node.configure("");
+        node
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Writes the properties of a single node, and then `more`.
+    pub fn configure(&self, more: &str) {
+        let (host, logs) = (&self.host, self.path("logs"));
+        let text = format!(
+            "node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
+             listeners=PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093\ncontroller.quorum.voters=1@{host}:9093\n\
+             strandline.http.listener={host}:9644\nlog.dirs={}\n{more}",
+            logs.display()
+        );
+        fs::write(self.path("server.properties"), text).unwrap();
+    }
+
+    pub fn set_variable(&mut self, name: &str, value: impl ToString) {
+        self.variables.push((name.to_owned(), value.to_string()));
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        command
+            .env_clear()
+            .env("HOME", self.directory.path())
+            .env("AWS_EC2_METADATA_DISABLED", "true")
+            .envs(self.variables.iter().cloned())
+            .current_dir(self.directory.path())
+            .stdin(Stdio::null());
+        command
+    }
+
+    /// The output of a command; an error if it has failed.
+    pub fn run(&self, arguments: &[&str]) -> Result<String, String> {
+        let output = self.command(BINARY).args(arguments).output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    }
+
+    pub fn check(&self) -> Result<String, String> {
+        self.run(&["check", "server.properties"])
+    }
+
+    pub fn launch(&mut self) {
+        self.launch_after(":");
+    }
+
+    /// Starts the server from a shell that runs `setup` first.
+    pub fn launch_after(&mut self, setup: &str) {
+        let log = fs::File::create(self.path("log")).unwrap();
+        let script = format!("{setup}; exec \"$0\" server server.properties");
+        let mut command = self.command("/bin/sh");
+        command
+            .args(["-c", &script, BINARY])
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
+        self.child = Some(command.spawn().unwrap());
+    }
+
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    pub fn wait_for_log(&mut self, text: &str) {
+        eventually(text, || {
+            let ended = self.child.as_mut().unwrap().try_wait().unwrap();
+            let log = self.log();
+            assert!(ended.is_none() || log.contains(text), "{log}");
+            log.contains(text).then_some(())
+        });
+    }
+
+    pub fn start(&mut self) {
+        self.launch();
+        self.wait_for_log("started");
+    }
+
+    pub fn signal(&self, name: &str) {
+        let kill = format!("kill -{name} {}", self.child.as_ref().unwrap().id());
+        assert!(
+            Command::new("/bin/sh")
+                .args(["-c", &kill])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    /// The log, once the process has ended; an error if it has failed.
+    pub fn exit(&mut self) -> Result<String, String> {
+        let child = self.child.as_mut().unwrap();
+        let status = eventually("the process ends", || child.try_wait().unwrap());
+        if status.success() {
+            Ok(self.log())
+        } else {
+            Err(self.log())
+        }
+    }
+
+    pub fn stop(&mut self) {
+        self.signal("TERM");
+        self.exit().unwrap();
+    }
+}

@@ -1,0 +1,114 @@
+//! Connects to a name's addresses with staggered attempts (RFC 8305).
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::resolver::resolve;
+
+/// The head start of one attempt over the next (RFC 8305, section 5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Connects to `host:port`, with `TCP_NODELAY`. `limit` applies to each address, and does not
+/// include the look-up. Only a TCP handshake fails with the kind `TimedOut`.
+pub async fn connect(address: &str, limit: Duration) -> io::Result<TcpStream> {
+    let addresses = interleave(resolve(address).await?);
+    let stream = race(addresses, limit, TcpStream::connect).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Alternates the address families, beginning with the resolver's first choice.
+fn interleave(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let first_is_v6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
+    let (preferred, others): (Vec<_>, Vec<_>) = addresses
+        .into_iter()
+        .partition(|address| address.is_ipv6() == first_is_v6);
+    let mut others = others.into_iter();
+    let mut all = Vec::new();
+    for address in preferred {
+        all.push(address);
+        all.extend(others.next());
+    }
+    all.extend(others);
+    all
+}
+
+/// The first attempt that succeeds. A failure starts the next attempt at once.
+async fn race<T, F: Future<Output = io::Result<T>>>(
+    addresses: Vec<SocketAddr>,
+    limit: Duration,
+    attempt: impl Fn(SocketAddr) -> F,
+) -> io::Result<T> {
+    let mut waiting = addresses.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    loop {
+        running.extend(waiting.next().map(|next| timeout(limit, attempt(next))));
+        tokio::select! {
+            ended = running.next() => match ended {
+                Some(Ok(Ok(connected))) => return Ok(connected),
+                Some(Ok(Err(error))) => failure = error,
+                Some(Err(_)) => failure = io::ErrorKind::TimedOut.into(),
+                None => return Err(failure),
+            },
+            () = sleep(ATTEMPT_DELAY), if waiting.len() > 0 => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const DROPS: u16 = 1;
+    const REFUSES: u16 = 2;
+    const ACCEPTS: u16 = 3;
+    const ACCEPTS_LATE: u16 = 4;
+
+    /// The port that has connected, and the milliseconds until the result.
+    async fn raced(ports: &[u16]) -> (Result<u16, io::ErrorKind>, u128) {
+        let attempt = |address: SocketAddr| async move {
+            match address.port() {
+                DROPS => std::future::pending().await,
+                REFUSES => return Err(io::ErrorKind::ConnectionRefused.into()),
+                ACCEPTS_LATE => sleep(Duration::from_millis(900)).await,
+                _ => {}
+            }
+            Ok(address.port())
+        };
+        let addresses = ports.iter().map(|port| ([127, 0, 0, 1], *port).into());
+        let began = Instant::now();
+        let result = race(addresses.collect(), Duration::from_secs(1), attempt).await;
+        (result.map_err(|e| e.kind()), began.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_that_drops_packets_only_delays_the_next() {
+        use io::ErrorKind::{ConnectionRefused, NotFound, TimedOut};
+        assert_eq!(raced(&[ACCEPTS, DROPS]).await, (Ok(ACCEPTS), 0));
+        assert_eq!(raced(&[REFUSES, ACCEPTS]).await, (Ok(ACCEPTS), 0));
+        assert_eq!(raced(&[DROPS, ACCEPTS]).await, (Ok(ACCEPTS), 250));
+        let many = [DROPS, DROPS, DROPS, DROPS, DROPS, ACCEPTS];
+        assert!(matches!(raced(&many).await, (Ok(ACCEPTS), ..=1250)));
+        assert_eq!(raced(&[ACCEPTS_LATE, DROPS]).await, (Ok(ACCEPTS_LATE), 900));
+        assert_eq!(raced(&[DROPS, DROPS]).await, (Err(TimedOut), 1250));
+        assert_eq!(raced(&[REFUSES]).await, (Err(ConnectionRefused), 0));
+        assert_eq!(raced(&[]).await, (Err(NotFound), 0));
+    }
+
+    #[test]
+    fn the_families_alternate() {
+        let parse = |text: &str| text.split(' ').map(|a| a.parse().unwrap()).collect();
+        let given = parse("[::1]:1 [::2]:1 1.0.0.1:1 1.0.0.2:1 1.0.0.3:1");
+        let expected: Vec<SocketAddr> = parse("[::1]:1 1.0.0.1:1 [::2]:1 1.0.0.2:1 1.0.0.3:1");
+        assert_eq!(interleave(given), expected);
+    }
+}
