@@ -157,7 +157,8 @@ def read_only_root(machine):
     node.setup = f"mount --rbind {node.directory} {node.directory}; mount -o remount,bind,ro {node.directory}; mount -o remount,bind,ro /"
     assert f"disk cache: {volume}/remote-cache" in node.check()
     values = node.start().offload("t")
-    assert node.read("t", len(values)) == values
+    # The disk cache takes a chunk that is fetched twice.
+    assert node.read("t", len(values)) == node.read("t", len(values)) == values
     wait_for("a cached chunk", lambda: any(path.is_file() for path in (volume / "remote-cache").rglob("*")))
     node.stop()
     assert node.start().read("t", len(values)) == values
