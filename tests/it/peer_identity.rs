@@ -249,3 +249,21 @@ async fn a_broker_without_a_cluster_id_takes_that_of_its_controller() {
     );
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_is_ready_only_while_a_leader_has_a_majority() {
+    let mut cluster = TestCluster::prepare_apart(3, &[]);
+    cluster.resume_together(&[101, 102, 103]).await;
+    until_status_says(&cluster, 101, "\"ready\"").await;
+    for id in [102, 103] {
+        cluster.stop(id).await;
+    }
+    until_status_says(&cluster, 101, "has no leader").await;
+    cluster.stop(101).await;
+    cluster.resume(101).await;
+    let status = cluster.http_get(101, "/readyz").await;
+    assert!(status.contains("has no leader"), "{status}");
+    cluster.resume(102).await;
+    until_status_says(&cluster, 101, "\"ready\"").await;
+    cluster.stop_all().await;
+}

@@ -74,14 +74,14 @@ async fn total_retention_removes_cold_data_and_its_objects() {
     client.create_topic("t", 1, &configs).await.unwrap();
     produce(&mut client, "t", 1000, 200).await;
     let client = tokio::sync::Mutex::new(client);
-    let start = eventually("the log start moves up", || async {
+    eventually("the log start moves up", || async {
         let start = client
             .lock()
             .await
             .list_offset("t", 0, EARLIEST)
             .await
             .unwrap();
-        (start > 500).then_some(start)
+        (start > 500).then_some(())
     })
     .await;
     let mut client = client.into_inner();
@@ -95,7 +95,8 @@ async fn total_retention_removes_cold_data_and_its_objects() {
             ..
         })
     ));
-    assert!(!read_all(&mut client, "t", start).await.is_empty());
+    // The log start may still move, but never into the last 60 000 bytes.
+    assert_eq!(read_all(&mut client, "t", 750).await.len(), 250);
     let remote = broker.path().join("remote");
     eventually("few objects are left", || async {
         (files(&remote) <= 10).then_some(())

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from confluent_kafka import Producer
-from machine import STRANDLINE, Machine, drop, sh, store_properties, wait_for
+from machine import STRANDLINE, Machine, Node, drop, sh, store_properties, wait_for
 
 CASES = {}
 NO_CACHE = "strandline.remote.cache.bytes=0\nstrandline.remote.cache.memory.bytes=0\n"
@@ -52,6 +52,82 @@ def first_address_drops_packets(machine):
     measured("a tool has its result", time.monotonic() - began, 5)
 
 
+def node_at(machine, number, ip, properties):
+    """A node with the usual ports at an address of its own."""
+    text = f"""
+process.roles=broker,controller
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093
+strandline.http.listener=127.0.0.1:{9640 + number}
+log.dirs={machine.directory}/node{number}/logs
+{properties}
+"""
+    node = Node(number, machine.directory / f"node{number}", text)
+    node.address = f"{ip}:9092"
+    machine.nodes.append(node)
+    return node
+
+
+@case
+def bootstrap_name_leads_to_nodes_that_do_not_lead(machine):
+    machine.set_hosts(*(f"127.0.1.{number} controllers" for number in (9, 3, 2, 1)), "127.0.1.2 follower")
+    node_at(machine, 9, "127.0.1.9", "node.id=1\nstrandline.cluster.id=other").start()
+    joining = "strandline.cluster.id=own\ncontroller.quorum.bootstrap.servers=controllers:9093\n"
+    nodes = [node_at(machine, number, f"127.0.1.{number}", f"{joining}node.id={number}") for number in (2, 3)]
+    broker = "process.roles=broker\nlisteners=PLAINTEXT://127.0.1.4:9092\ncontroller.quorum.bootstrap.servers=follower:9093"
+    nodes.append(node_at(machine, 4, "127.0.1.4", f"{joining}node.id=4\n{broker}"))
+    for node in nodes:
+        node.launch()
+    wait_for("connections among the joining nodes", lambda: "127.0.1.2:9093" in sh("ss -Htn state established"))
+    founder = node_at(machine, 1, "127.0.1.1", "node.id=1\nstrandline.cluster.id=own").start()
+    measured("all have joined", wait_for("all nodes", lambda: all(node.status() for node in nodes)), 20)
+    founder.create_topic("t", "--replication-factor 4")
+    assert founder.write("t", 100) == nodes[-1].read("t", 100)
+
+
+@case
+def stale_names_lead_to_a_cluster_of_the_last_release(machine):
+    def name(own, old):
+        machine.set_hosts(*(f"127.0.{net}.{n} {prefix}{n}" for prefix, net in (("own", own), ("old", old)) for n in (1, 2, 3)))
+
+    def member(prefix, net, n):
+        voters = ",".join(f"{n}@{prefix}{n}:9093" for n in (1, 2, 3))
+        more = f"node.id={n}\nstrandline.cluster.id={prefix}\ncontroller.quorum.voters={voters}"
+        return node_at(machine, 10 * net + n, f"127.0.{net}.{n}", more)
+
+    def until_whole():
+        wait_for("both clusters", lambda: all(node.status() == '{"status":"ready"}' for node in own + old), 30)
+
+    name(own=1, old=2)
+    own, old = ([member(prefix, net, n) for n in (1, 2, 3)] for prefix, net in (("own", 1), ("old", 2)))
+    for node in own + old:
+        node.binary = os.environ["RELEASE"]
+        node.launch()
+    until_whole()
+    # An upgraded cluster stays at the level that the last release supports.
+    for node in own[1:]:
+        node.stop()
+        node.binary = STRANDLINE
+        node.start()
+    # Its first start with the new release, at which it asks a leader to record that release.
+    own[0].binary = STRANDLINE
+    until_whole()
+    for stray, absent, net in ((own[0], old[0], 2), (old[0], own[0], 1)):
+        stray.stop(), absent.stop()
+        name(own=net, old=net)
+        stray.launch()
+        reporter = stray if stray in own else own[1]
+        wait_for("a report", lambda reporter=reporter: "not a member of this node's quorum" in reporter.log(), 20)
+        if absent in own:
+            absent.start()
+        name(own=1, old=2)
+        wait_for("the return", stray.status, 30)
+        if absent in old:
+            absent.start()
+        until_whole()
+    replicates(own[0])
+
+
 def advertised_host(node):
     return Producer({"bootstrap.servers": node.address}).list_topics(timeout=10).brokers[1].host
 
@@ -74,14 +150,23 @@ def unresolvable_name_is_reported(machine):
 
 @case
 def wildcard_listeners_accept_ipv6(machine):
-    Path("/proc/sys/net/ipv6/bindv6only").write_text("1")
-    listeners = "CLIENT://0.0.0.0:9091,INTERNAL://0.0.0.0:9101,SIX://[::1]:9101,CONTROLLER://0.0.0.0:9201"
+    listeners = "CLIENT://0.0.0.0:9091,INTERNAL://0.0.0.0:9101,SIX://[::]:9101,CONTROLLER://0.0.0.0:9201"
     protocols = ",".join(f"{name}:PLAINTEXT" for name in ("CLIENT", "INTERNAL", "SIX", "CONTROLLER"))
     more = f"listeners={listeners}\nlistener.security.protocol.map={protocols}\nstrandline.http.listener=0.0.0.0:9641"
-    machine.node(properties=more).start()
-    for host in ("127.0.0.1", "::1"):
-        for port in (9091, 9101, 9201, 9641):
-            socket.create_connection((host, port)).close()
+    for default in "01":
+        Path("/proc/sys/net/ipv6/bindv6only").write_text(default)
+        node = machine.node(properties=more).start()
+        for host in ("127.0.0.1", "::1"):
+            for port in (9091, 9101, 9201, 9641):
+                socket.create_connection((host, port)).close()
+        node.stop()
+
+
+@case
+def a_name_with_both_families_is_bound_on_ipv4(machine):
+    machine.set_hosts("::1 localhost")
+    listeners = "listeners=CLIENT://localhost:9091,INTERNAL://localhost:9101,CONTROLLER://localhost:9201"
+    replicates(machine.node(properties=f"{listeners}\nstrandline.http.listener=localhost:9641").start())
 
 
 @case
@@ -222,9 +307,9 @@ def main(name, directory):
     try:
         CASES[name](machine)
     except Exception:
-        for node in machine.nodes[-3:]:
+        for node in machine.nodes[-6:]:
             if node.process:
-                print(*node.log().splitlines()[-12:], sep="\n", flush=True)
+                print(*node.log().splitlines()[-8:], sep="\n", flush=True)
         raise
 
 

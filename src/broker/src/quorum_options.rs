@@ -5,18 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
-use strandline_quorum::{ControllerListener, QuorumOptions};
+use strandline_quorum::{ControllerListener, QuorumOptions, is_new};
 use strandline_types::BrokerId;
 use uuid::Uuid;
 
 use crate::endpoints::bind_blocking;
 use crate::founding::Founding;
-use crate::settings::Settings;
+use crate::settings::{Settings, invalid};
 use crate::start_error::StartError;
 
 /// The log directory that holds the metadata.
 pub(crate) fn metadata_parent(settings: &Settings) -> &Path {
     settings.metadata_dir.parent().unwrap_or(Path::new("."))
+}
+
+/// The property that names that directory.
+pub(crate) fn metadata_property(settings: &Settings) -> &'static str {
+    if settings.file().is_set("metadata.log.dir") {
+        "metadata.log.dir"
+    } else {
+        "log.dirs"
+    }
 }
 
 pub(crate) fn quorum_options(
@@ -35,10 +44,16 @@ pub(crate) fn quorum_options(
     });
     let heartbeat = config.number("broker.heartbeat.interval.ms").max(1) as u64;
     let directory = metadata_parent(settings);
-    std::fs::create_dir_all(directory)?;
+    std::fs::create_dir_all(directory).map_err(|error| {
+        invalid(
+            metadata_property(settings),
+            format!("{}: {error}", directory.display()),
+        )
+    })?;
     let directory_id = strandline_log::identify(directory, settings.node_id, None)?;
     let founds = founding.founds(settings);
-    if settings.roles.controller && !founds && *founding != Founding::OnlyJoin {
+    let is_joining = !founds && *founding != Founding::OnlyJoin;
+    if settings.roles.controller && is_joining && is_new(&settings.metadata_dir)? {
         tracing::info!(
             node_id = settings.node_id,
             "this controller votes once it is added to the quorum (kafka-metadata-quorum add-controller)"

@@ -21,13 +21,19 @@ pub(crate) fn bind(
     config: &BrokerConfig,
 ) -> Result<TcpListener, StartError> {
     let mut candidates = endpoint.bind_addresses();
-    if endpoint.host == "0.0.0.0" && Settings::has_ipv6_listener(config, endpoint.port) {
+    let shares_port = Settings::shares_port_across_families(config, endpoint);
+    if endpoint.host == "0.0.0.0" && shares_port {
         candidates.retain(|address| !address.starts_with('['));
     }
-    let is_dual_stack = candidates.len() > 1;
+    // `None` leaves it to `net.ipv6.bindv6only`.
+    let only_v6 = if candidates.len() > 1 {
+        Some(false)
+    } else {
+        shares_port.then_some(true)
+    };
     let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
     for address in &candidates {
-        bound = bind_first(address, is_dual_stack, config);
+        bound = bind_first(address, only_v6, config);
         if !bound.as_ref().is_err_and(lacks_family) {
             break;
         }
@@ -45,11 +51,13 @@ fn lacks_family(error: &io::Error) -> bool {
     matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
-/// Binds the first of a name's addresses that this machine has.
-fn bind_first(name: &str, is_dual_stack: bool, config: &BrokerConfig) -> io::Result<TcpListener> {
+/// Binds the first of a name's addresses that this machine has, IPv4 before IPv6 as in Java.
+fn bind_first(name: &str, only_v6: Option<bool>, config: &BrokerConfig) -> io::Result<TcpListener> {
     let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in name.to_socket_addrs()? {
-        bound = bind_to(address, is_dual_stack, config);
+    let mut addresses: Vec<_> = name.to_socket_addrs()?.collect();
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    for address in addresses {
+        bound = bind_to(address, only_v6, config);
         if bound.is_ok() {
             break;
         }
@@ -59,15 +67,14 @@ fn bind_first(name: &str, is_dual_stack: bool, config: &BrokerConfig) -> io::Res
 
 fn bind_to(
     address: SocketAddr,
-    is_dual_stack: bool,
+    only_v6: Option<bool>,
     config: &BrokerConfig,
 ) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
-    if is_dual_stack && address.is_ipv6() {
-        // Overrides `net.ipv6.bindv6only`.
-        socket.set_only_v6(false)?;
+    if let Some(only_v6) = only_v6.filter(|_| address.is_ipv6()) {
+        socket.set_only_v6(only_v6)?;
     }
     // −1 leaves a size to the operating system. Accepted connections inherit it.
     let given = |key: &str| config.is_set(key).then(|| config.number(key));

@@ -10,7 +10,7 @@ use strandline_tiering::cache::DiskCache;
 
 use crate::endpoints::{bind_blocking, bind_http};
 use crate::founding::{Founding, first_records, founding};
-use crate::quorum_options::metadata_parent;
+use crate::quorum_options::{metadata_parent, metadata_property};
 use crate::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
 use crate::settings::{Settings, invalid};
 use crate::start_error::StartError;
@@ -55,15 +55,7 @@ fn check_directories(settings: &Settings) -> Result<Vec<String>, StartError> {
     let mut directories: Vec<_> = logs.map(|path| ("log.dirs", path.as_path())).collect();
     let metadata = metadata_parent(settings);
     if directories.iter().all(|(_, path)| *path != metadata) {
-        let is_named = settings.file().is_set("metadata.log.dir");
-        directories.push((
-            if is_named {
-                "metadata.log.dir"
-            } else {
-                "log.dirs"
-            },
-            metadata,
-        ));
+        directories.push((metadata_property(settings), metadata));
     }
     // A controller's directory may name another cluster than its metadata, which counts.
     let cluster_id = cluster_of(settings).filter(|_| settings.roles.broker);

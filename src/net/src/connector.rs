@@ -17,10 +17,46 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Connects to `host:port`, with `TCP_NODELAY`. `limit` applies to each address, and does not
 /// include the look-up. Only a TCP handshake fails with the kind `TimedOut`.
 pub async fn connect(address: &str, limit: Duration) -> io::Result<TcpStream> {
-    let addresses = interleave(resolve(address).await?);
-    let stream = race(addresses, limit, TcpStream::connect).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    Rotation::default().connect(address, limit).await
+}
+
+/// Takes a name's addresses in turn, for a caller that may reach the wrong peer at some of them.
+#[derive(Debug, Default)]
+pub struct Rotation {
+    /// The current addresses that have accepted a connection, the latest last.
+    used: Vec<SocketAddr>,
+    has_untried: bool,
+}
+
+impl Rotation {
+    /// Like [`connect`], beginning with the address that was used least recently.
+    pub async fn connect(&mut self, address: &str, limit: Duration) -> io::Result<TcpStream> {
+        self.has_untried = false;
+        let addresses = self.order(interleave(resolve(address).await?));
+        let attempt = |address| async move { Ok((TcpStream::connect(address).await?, address)) };
+        let (stream, reached) = race(addresses.clone(), limit, attempt).await?;
+        self.note(reached, &addresses);
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+
+    /// Whether the last connection was the first to its address, and the name has further ones.
+    pub fn has_untried(&self) -> bool {
+        self.has_untried
+    }
+
+    fn order(&self, mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        addresses.sort_by_key(|address| self.used.iter().position(|used| used == address));
+        addresses
+    }
+
+    fn note(&mut self, reached: SocketAddr, addresses: &[SocketAddr]) {
+        let is_first = !self.used.contains(&reached);
+        self.used
+            .retain(|used| *used != reached && addresses.contains(used));
+        self.used.push(reached);
+        self.has_untried = is_first && self.used.len() < addresses.len();
+    }
 }
 
 /// Alternates the address families, beginning with the resolver's first choice.
@@ -102,6 +138,24 @@ mod tests {
         assert_eq!(raced(&[DROPS, DROPS]).await, (Err(TimedOut), 1250));
         assert_eq!(raced(&[REFUSES]).await, (Err(ConnectionRefused), 0));
         assert_eq!(raced(&[]).await, (Err(NotFound), 0));
+    }
+
+    #[test]
+    fn a_rotation_takes_each_address_in_turn_whatever_the_resolvers_order() {
+        let mut resolved: Vec<SocketAddr> =
+            (1..=3).map(|port| ([127, 0, 0, 1], port).into()).collect();
+        let mut rotation = Rotation::default();
+        let mut turns = Vec::new();
+        for _ in 0..5 {
+            let first = rotation.order(resolved.clone())[0];
+            rotation.note(first, &resolved);
+            turns.push((first.port(), rotation.has_untried()));
+            resolved.rotate_right(1);
+        }
+        assert_eq!(
+            turns,
+            [(1, true), (3, true), (2, false), (1, false), (3, false)]
+        );
     }
 
     #[test]

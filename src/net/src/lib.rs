@@ -4,6 +4,6 @@ mod connector;
 mod local_host;
 mod resolver;
 
-pub use connector::connect;
+pub use connector::{Rotation, connect};
 pub use local_host::LocalHost;
 pub use resolver::resolve;

@@ -23,6 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection is closed after this many checks without a frame from an admitted peer. Peers send
 /// several a second. Checks are counted, not seconds, so a pause of this process closes nothing.
 const MAX_SILENT_CHECKS: u32 = 15;
+/// An unidentified caller has this many checks to become a member.
+const MAX_UNIDENTIFIED_CHECKS: u32 = 3;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The other side of a connection.
@@ -99,7 +101,7 @@ impl Node {
 
     /// Returns when the connection has ended; closes it if its peer falls silent or loses its access.
     pub async fn watch(&self, link: &Link, remote: &Remote) {
-        let (mut frames, mut silent_checks) = (0, 0);
+        let (mut frames, mut silent_checks, mut unidentified_checks) = (0, 0, 0);
         while timeout(CHECK_INTERVAL, link.closed()).await.is_err() {
             let hello = remote.hello.get();
             let before = std::mem::replace(&mut frames, link.frames_received());
@@ -109,8 +111,19 @@ impl Node {
             if access == LinkAccess::Expired || silent_checks >= MAX_SILENT_CHECKS {
                 return link.close();
             }
+            let is_unidentified =
+                !remote.is_dialled && hello.is_some_and(|h| self.is_unidentified(h));
+            unidentified_checks = if is_unidentified {
+                unidentified_checks + 1
+            } else {
+                0
+            };
             // This node may have learnt its cluster id since the introduction.
-            let same_cluster = hello.map_or(Ok(()), |hello| self.check_cluster(hello));
+            let same_cluster = match hello {
+                _ if unidentified_checks >= MAX_UNIDENTIFIED_CHECKS => Err(Mismatch::Outsider),
+                Some(hello) => self.check_cluster(hello),
+                None => Ok(()),
+            };
             let authorized = self.authorize(access, hello.filter(|_| !remote.is_dialled));
             if let Err(reason) = same_cluster.map_err(|e| e.to_string()).and(authorized) {
                 self.refused_links.note(link.peer(), &reason);

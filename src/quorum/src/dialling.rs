@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_net::Rotation;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,8 @@ const REDIAL_REFUSED: Duration = Duration::from_secs(1);
 const REDIAL_LOOP: Duration = Duration::from_secs(5);
 /// Between checks that every controller is dialled, and that each address has the right node.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How long a connection may lead to no member, or a joining node to no leader.
+const PROBATION: Duration = Duration::from_secs(2);
 
 /// A failed attempt.
 struct Failure {
@@ -45,6 +48,7 @@ impl Failure {
 
 struct Connected {
     link: Link,
+    id: NodeId,
     node_id: i32,
     /// When the SASL session must be replaced.
     renew_at: Option<Instant>,
@@ -64,8 +68,9 @@ impl Node {
                 .or_else(|| self.node_at(&address))
                 .unwrap_or(ANY_NODE)
         };
+        let mut rotation = Rotation::default();
         while let Some(attempt) = stop
-            .run_until_cancelled(self.connect(&address, wanted()))
+            .run_until_cancelled(self.connect(&address, wanted(), &mut rotation))
             .await
         {
             let connected = match attempt {
@@ -75,12 +80,17 @@ impl Node {
                     redial_after,
                 }) => {
                     self.peers.dial_failed(&address, reason);
-                    stop.run_until_cancelled(sleep(redial_after)).await;
+                    let pause = if rotation.has_untried() {
+                        REDIAL
+                    } else {
+                        redial_after
+                    };
+                    stop.run_until_cancelled(sleep(pause)).await;
                     continue;
                 }
             };
             let Connected { link, renew_at, .. } = &connected;
-            self.say_alive(link).await;
+            self.say_alive(connected.id, link).await;
             let misdirected = async {
                 while [ANY_NODE, connected.node_id].contains(&wanted()) {
                     sleep(LOOK_AGAIN).await;
@@ -91,11 +101,44 @@ impl Node {
                 () = stop.cancelled() => return link.close(),
                 () = link.closed() => {}
                 () = misdirected => link.close(),
+                () = self.until_outsider(connected.id) => {
+                    link.close();
+                    let reason = Mismatch::Outsider.to_string();
+                    self.refused_links.note(link.peer(), &format!("{address}: {reason}"));
+                    self.peers.dial_failed(&address, reason);
+                    stop.run_until_cancelled(sleep(REDIAL_REFUSED)).await;
+                }
+                // Another address of a bootstrap name may know the leader.
+                () = self.until_leaderless(), if node_id.is_none() => link.close(),
                 // The old connection serves its requests until the controller closes it.
                 () = renewal, if renew_at.is_some() => {}
             }
             // No pause: a controller soon takes a closed connection for the death of this process.
             self.read_indexes.invalidate();
+        }
+    }
+
+    /// Returns when a peer has been no member at two checks in a row.
+    async fn until_outsider(&self, id: NodeId) {
+        loop {
+            let was_outsider = self.is_outsider(id);
+            sleep(PROBATION).await;
+            if was_outsider && self.is_outsider(id) {
+                return;
+            }
+        }
+    }
+
+    /// Returns when this node is no member yet and hears from no leader.
+    async fn until_leaderless(&self) {
+        loop {
+            sleep(PROBATION).await;
+            let is_led = self
+                .leader_silence()
+                .is_some_and(|silence| silence < PROBATION);
+            if !is_led && !self.is_member(self.id) {
+                return;
+            }
         }
     }
 
@@ -108,14 +151,21 @@ impl Node {
         (first != self.member.node_id && ids.all(|id| id == first)).then_some(first)
     }
 
-    /// Dials the controllers that the configuration does not name: those that were added or have moved.
+    /// Dials the controllers that the configuration does not name: those that were added or have
+    /// moved, and before this node has joined, the leader that a bootstrap server names.
     pub async fn dial_controllers(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         let mut dialling: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
         loop {
             let membership = metrics.borrow_and_update().membership_config.clone();
+            let is_joining = self.voters.is_empty() && !self.is_member(self.id);
+            let mut members = BTreeMap::new();
+            if is_joining {
+                members = self.peers.named_leaders();
+            }
+            members.extend(membership.nodes().map(|(id, member)| (*id, member.clone())));
             let address_of = |id: &NodeId| {
-                let member = membership.membership().get_node(id)?;
+                let member = members.get(id)?;
                 let configured = self.contacts.get(&member.address);
                 let is_configured =
                     configured.is_some_and(|id| id.is_none_or(|id| id == member.node_id));
@@ -131,7 +181,7 @@ impl Node {
                 }
                 stays
             });
-            for (id, member) in membership.nodes() {
+            for (id, member) in &members {
                 let Some(address) = address_of(id) else {
                     continue;
                 };
@@ -151,14 +201,19 @@ impl Node {
                     }
                 }
                 // A configured controller that is not there yet may be one of the members.
-                () = sleep(LOOK_AGAIN) => {}
+                () = sleep(if is_joining { REDIAL } else { LOOK_AGAIN }) => {}
             }
         }
     }
 
     /// Cancel safe: an unfinished connection is closed.
-    async fn connect(self: &Arc<Self>, address: &str, wanted: i32) -> Result<Connected, Failure> {
-        let stream = strandline_net::connect(address, CONNECT_TIMEOUT).await;
+    async fn connect(
+        self: &Arc<Self>,
+        address: &str,
+        wanted: i32,
+        rotation: &mut Rotation,
+    ) -> Result<Connected, Failure> {
+        let stream = rotation.connect(address, CONNECT_TIMEOUT).await;
         let stream = stream.map_err(|error| Failure::new(error, REDIAL))?;
         let peer = stream.peer_addr().ok();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -182,6 +237,7 @@ impl Node {
         self.peers.dialled(address, other.clone(), link.clone());
         let connected = Connected {
             link: link.clone(),
+            id: other.id,
             node_id: other.member.node_id,
             renew_at: secured.renew_at,
         };

@@ -19,6 +19,8 @@ pub(crate) enum Mismatch {
     Node { found: i32, wanted: i32 },
     #[error("the address leads to this process")]
     Loop,
+    #[error("the peer is not a member of this node's quorum")]
+    Outsider,
 }
 
 impl Node {
@@ -32,6 +34,19 @@ impl Node {
         let metrics = self.raft.metrics();
         let membership = metrics.borrow().membership_config.clone();
         membership.membership().get_node(&id).is_some()
+    }
+
+    /// Whether this node is a member, and `id` is neither a member nor the leader. A legitimate peer
+    /// is that only until it has joined, or until this node has caught up.
+    pub fn is_outsider(&self, id: NodeId) -> bool {
+        let is_leader = self.raft.metrics().borrow().current_leader == Some(id);
+        self.is_member(self.id) && !self.is_member(id) && !is_leader
+    }
+
+    /// An outsider with a history and no cluster id: most likely a node of another cluster that
+    /// runs release 6b1f8dc.
+    pub fn is_unidentified(&self, peer: &Hello) -> bool {
+        peer.cluster_id.is_none() && peer.initialized && self.is_outsider(peer.id)
     }
 
     /// A member belongs to this quorum whatever its directory was formatted with. A peer without

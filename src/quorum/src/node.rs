@@ -75,8 +75,9 @@ pub(crate) struct Node {
     pub joining: Mutex<()>,
     /// Operators change one voter at a time.
     pub changing_voter: Mutex<()>,
+    pub started_at: Instant,
     /// When an active controller answered last.
-    pub last_contact: StdMutex<Instant>,
+    pub last_contact: StdMutex<Option<Instant>>,
     /// The pause between two signs of life.
     pub speaks_every: Duration,
     /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
@@ -111,11 +112,16 @@ impl Node {
     }
 
     fn rival(&self, node_id: i32, incarnation: Uuid) -> Option<String> {
-        let place = self.peers.rival(node_id, incarnation)?;
+        let mut rivals = self.peers.rivals(node_id, incarnation).into_iter();
+        let (place, _) =
+            rivals.find(|(_, hello)| !hello.as_ref().is_some_and(|h| self.is_unidentified(h)))?;
         Some(taken(node_id, &place))
     }
 
     pub fn hello(&self) -> Hello {
+        let metrics = self.raft.metrics().borrow().clone();
+        let membership = metrics.membership_config.membership();
+        let leader = metrics.current_leader;
         Hello {
             id: self.id,
             member: self.member.clone(),
@@ -123,6 +129,7 @@ impl Node {
             initialized: self.remembers || self.log.has_history(),
             cluster_id: self.cluster_id(),
             destination: None,
+            leader: leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
         }
     }
 
@@ -160,6 +167,15 @@ impl Node {
             && metrics
                 .millis_since_quorum_ack
                 .is_some_and(|ms| ms <= limit.as_millis() as u64)
+    }
+
+    /// The time since a leader with a majority last responded; `None` if none has since the start.
+    pub fn leader_silence(&self) -> Option<Duration> {
+        if self.leads_with_majority() {
+            return Some(Duration::ZERO);
+        }
+        let last_contact = *self.last_contact.lock().expect("no holder panics");
+        last_contact.map(|at| at.elapsed())
     }
 
     /// An estimate from this member's own disk and connections: two flushes and a round trip.
@@ -324,7 +340,7 @@ impl Node {
         })
     }
 
-    pub async fn say_alive(&self, link: &Link) {
+    pub async fn say_alive(&self, peer: NodeId, link: &Link) {
         let alive = Alive {
             node_id: self.member.node_id,
             incarnation: self.incarnation,
@@ -333,8 +349,8 @@ impl Node {
             every_ms: u32::try_from(self.speaks_every.as_millis()).unwrap_or(u32::MAX),
         };
         match link.call(Request::Alive(alive), ALIVE_TIMEOUT).await {
-            Ok(Response::Alive { leads: true }) => {
-                *self.last_contact.lock().expect("no holder panics") = Instant::now();
+            Ok(Response::Alive { leads: true }) if !self.is_outsider(peer) => {
+                *self.last_contact.lock().expect("no holder panics") = Some(Instant::now());
             }
             Ok(_) => {}
             // A connection that lost packets for a while is tried again by TCP after pauses that grow; a new one is
@@ -355,9 +371,9 @@ impl Node {
     /// Reports to every controller that this process lives, at intervals and whenever there is news.
     pub async fn keep_alive(self: Arc<Self>) {
         loop {
-            for link in self.peers.links() {
+            for (peer, link) in self.peers.links() {
                 let node = self.clone();
-                tokio::spawn(async move { node.say_alive(&link).await });
+                tokio::spawn(async move { node.say_alive(peer, &link).await });
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,

@@ -15,7 +15,7 @@ use crate::alive::Alive;
 use crate::link::Link;
 use crate::presence::{Presence, Presences};
 use crate::rpc::Hello;
-use crate::types::NodeId;
+use crate::types::{Member, NodeId};
 
 /// A slower response says that the peer was paused, not that the network is slow.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
@@ -136,8 +136,17 @@ impl Peers {
         self.lock().open().any(|(to, _)| to == id)
     }
 
-    pub fn links(&self) -> Vec<Link> {
-        self.lock().open().map(|(_, link)| link.clone()).collect()
+    /// The open links that this process has dialled.
+    pub fn links(&self) -> Vec<(NodeId, Link)> {
+        let state = self.lock();
+        state.open().map(|(id, link)| (id, link.clone())).collect()
+    }
+
+    /// The leaders that the dialled controllers named in their last introductions.
+    pub fn named_leaders(&self) -> BTreeMap<NodeId, Member> {
+        let state = self.lock();
+        let hellos = state.dialled.values().map(|(hello, _)| hello);
+        hellos.filter_map(|hello| hello.leader.clone()).collect()
     }
 
     /// The introduction of the process that answered at `address`, now or before.
@@ -229,13 +238,15 @@ impl Peers {
         self.lock().presences.clone()
     }
 
-    /// The place of another process that lives and has this `node.id`.
-    pub fn rival(&self, node_id: i32, incarnation: Uuid) -> Option<String> {
+    /// Other processes that live and have this `node.id`: their places and introductions.
+    pub fn rivals(&self, node_id: i32, incarnation: Uuid) -> Vec<(String, Option<Hello>)> {
         let state = self.lock();
-        let rival = state
-            .presences
-            .rival(node_id, incarnation, Instant::now())?;
-        Some(rival.place.clone())
+        let hello_of = |rival: &Presence| {
+            let mut hellos = state.callers.values();
+            hellos.find(|h| h.incarnation == rival.incarnation).cloned()
+        };
+        let rivals = state.presences.rivals(node_id, incarnation, Instant::now());
+        rivals.map(|p| (p.place.clone(), hello_of(p))).collect()
     }
 
     /// Ends every link.
@@ -267,7 +278,6 @@ mod tests {
     use super::*;
     use crate::link::RefusedLinks;
     use crate::rpc::Response;
-    use crate::types::Member;
 
     #[tokio::test]
     async fn a_process_lives_on_when_the_first_of_its_links_was_accepted_last_and_ends() {
@@ -303,6 +313,7 @@ mod tests {
             initialized: true,
             cluster_id: None,
             destination: None,
+            leader: None,
         };
         let peers = Peers::default();
         let is_gone = || {

@@ -113,11 +113,15 @@ impl Presences {
         all.push(presence);
     }
 
-    /// Another process that lives and has this `node.id`.
-    pub(crate) fn rival(&self, node_id: i32, incarnation: Uuid, now: Instant) -> Option<&Presence> {
-        let all = self.0.get(&node_id)?;
-        all.iter()
-            .find(|p| p.incarnation != incarnation && p.lives(now))
+    /// Other processes that live and have this `node.id`.
+    pub(crate) fn rivals(
+        &self,
+        node_id: i32,
+        incarnation: Uuid,
+        now: Instant,
+    ) -> impl Iterator<Item = &Presence> {
+        let all = self.0.get(&node_id).into_iter().flatten();
+        all.filter(move |p| p.incarnation != incarnation && p.lives(now))
     }
 }
 
@@ -136,14 +140,17 @@ mod tests {
         let (old, new) = (first.incarnation, second.incarnation);
         let now = first.last_heard;
         all.came(7, first);
-        assert!(all.rival(7, old, now).is_none());
-        assert_eq!(all.rival(7, new, now).map(|p| p.incarnation), Some(old));
+        assert!(all.rivals(7, old, now).next().is_none());
+        assert_eq!(
+            all.rivals(7, new, now).next().map(|p| p.incarnation),
+            Some(old)
+        );
         all.came(7, second);
         assert!(all.of(7, old).is_some() && all.of(7, new).is_some());
-        assert!(all.rival(8, new, now).is_none());
-        assert!(all.rival(7, new, now + LIVES * 2).is_none());
+        assert!(all.rivals(8, new, now).next().is_none());
+        assert!(all.rivals(7, new, now + LIVES * 2).next().is_none());
         all.of_mut(7, old).unwrap().gone_since = Some(now);
-        assert!(all.rival(7, new, now).is_none());
+        assert!(all.rivals(7, new, now).next().is_none());
         all.came(7, process(1));
         assert!(all.of(7, old).unwrap().gone_since.is_none());
     }

@@ -34,6 +34,9 @@ pub(crate) struct Hello {
     /// dialled. Present in every request of a release that knows [`Response::Rejected`].
     #[n(5)]
     pub destination: Option<(i32, String)>,
+    /// The leader that the process knows. A node that is no member yet dials it.
+    #[n(6)]
+    pub leader: Option<(NodeId, Member)>,
 }
 
 #[derive(Encode, Decode)]

@@ -126,7 +126,11 @@ impl Node {
                 }
                 continue;
             }
-            for (_, link) in self.peers.controllers() {
+            for (id, link) in self.peers.controllers() {
+                // Another cluster would give this node a seat, and overwrite its log.
+                if self.is_outsider(id) {
+                    continue;
+                }
                 let request = Request::Join(self.id, self.member.clone());
                 match link.call(request, JOIN_TIMEOUT).await {
                     Ok(Response::Join(Ok(()))) => break,

@@ -2,10 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use async_trait::async_trait;
 use aws_config::BehaviorVersion;
+use aws_config::profile::ProfileFileCredentialsProvider;
+use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
 use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
@@ -40,13 +43,19 @@ pub(crate) struct AwsChain {
     ca_bundle: Option<Vec<u8>>,
     /// With the checksums of the shared files as they were before it was built.
     chain: Mutex<(Vec<Option<u32>>, Option<SharedCredentialsProvider>)>,
+    /// Whether the last credentials were keys without an expiry.
+    has_static_keys: AtomicBool,
 }
 
 impl AwsChain {
     pub async fn new(ca_bundle: Option<Vec<u8>>) -> Self {
         let chain = (shared_files().await, build(ca_bundle.as_deref()).await);
         let chain = Mutex::new(chain);
-        Self { ca_bundle, chain }
+        Self {
+            ca_bundle,
+            chain,
+            has_static_keys: AtomicBool::new(false),
+        }
     }
 }
 
@@ -71,6 +80,12 @@ async fn build(ca_bundle: Option<&[u8]>) -> Option<SharedCredentialsProvider> {
         ));
     }
     loader.load().await.credentials_provider()
+}
+
+async fn profile_is_empty() -> bool {
+    let profile = ProfileFileCredentialsProvider::builder().build();
+    let loaded = profile.provide_credentials().await;
+    matches!(loaded, Err(CredentialsError::CredentialsNotLoaded(_)))
 }
 
 /// The checksums of the shared credentials file and of the shared config file.
@@ -106,6 +121,14 @@ impl Source for AwsChain {
             .ok_or_else(|| failure("there is no provider"))?;
         drop(chain);
         let fresh = provider.provide_credentials().await.map_err(failure)?;
+        // While a file is rewritten, the chain falls through to the machine's role.
+        let replaces_keys =
+            fresh.expiry().is_some() && self.has_static_keys.load(Ordering::Relaxed);
+        if replaces_keys && profile_is_empty().await {
+            return Err(failure("the shared files no longer hold credentials"));
+        }
+        self.has_static_keys
+            .store(fresh.expiry().is_none(), Ordering::Relaxed);
         let credential = aws_credential(
             fresh.access_key_id(),
             fresh.secret_access_key(),

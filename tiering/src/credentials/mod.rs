@@ -134,7 +134,7 @@ impl<S: Source> Renewed<S> {
             let renewed = this.fetch().await;
             if let Some(error) = renewed.as_ref().err().filter(|_| !has_failed) {
                 let error = one_line(&error.to_string());
-                tracing::warn!(%error, "the credentials of the object store were not renewed; the current ones stay in use until they expire");
+                tracing::warn!(%error, "the credentials of the object store were not renewed; the current ones stay in use unless they have expired");
             }
             has_failed = renewed.is_err();
             pause = if has_failed { RETRY } else { POLL };

@@ -111,7 +111,14 @@ impl RemoteStore {
                     ),
                 })
             }
-            _ => Ok(()),
+            _ => {
+                tracing::warn!(
+                    place = self.place,
+                    variable = config.endpoint,
+                    "the cluster's data is not found at the property's endpoint, nor at that of {ENDPOINT_VARIABLE}; the property counts"
+                );
+                Ok(())
+            }
         }
     }
 }

@@ -108,7 +108,7 @@ async fn submit_registration(
                 if complained.elapsed() > COMPLAIN {
                     complained = Instant::now();
                     let unreachable = quorum.missing_voters().join(", ");
-                    tracing::warn!(%reason, unreachable, "waiting for the controllers (controller.quorum.voters)");
+                    tracing::warn!(%reason, unreachable, "waiting for the controllers (controller.quorum.voters or controller.quorum.bootstrap.servers)");
                 }
                 tokio::time::sleep(RETRY).await;
             }

@@ -99,7 +99,7 @@ impl Pages {
         if !self.is_controller_only {
             all.push("the process is starting: the broker is not registered yet".to_owned());
         }
-        if quorum.leader().0 < 0 {
+        if !quorum.has_active_leader() {
             all.push(no_leader(&quorum.missing_voters()));
         }
         all

@@ -126,6 +126,13 @@ fn hosts(config: &BrokerConfig) -> BTreeSet<String> {
             hosts.insert(host.trim_matches(['[', ']']).to_owned());
         }
     }
+    // A bootstrap name may lead to any controller, as that of a Kubernetes service does.
+    if text("process.roles").contains("controller") {
+        for address in text("controller.quorum.bootstrap.servers").split(',') {
+            let host = address.trim().rsplit_once(':').unwrap_or_default().0;
+            hosts.insert(host.trim_matches(['[', ']']).to_owned());
+        }
+    }
     hosts.retain(|host| !is_unspecified(host));
     hosts
 }
@@ -143,6 +150,11 @@ mod tests {
             ("listeners", "SSL://:9092,CONTROLLER://0.0.0.0:9093"),
             ("advertised.listeners", "SSL://kafka-2.example.org:9092"),
             ("controller.quorum.voters", "1@one:9093,2@two:9093"),
+            ("process.roles", "broker,controller"),
+            (
+                "controller.quorum.bootstrap.servers",
+                "controllers.svc:9093",
+            ),
         ];
         let file = file.map(|(key, value)| (key.to_owned(), value.to_owned()));
         BrokerConfig {
@@ -162,7 +174,7 @@ mod tests {
         let trusted = &made.file[OWN_AUTHORITY];
         assert_eq!(trusted.matches("BEGIN CERTIFICATE").count(), 2);
         let named = hosts(&made);
-        for host in ["kafka-2.example.org", "two", "localhost"] {
+        for host in ["kafka-2.example.org", "two", "localhost", "controllers.svc"] {
             assert!(named.contains(host), "{host}: {named:?}");
         }
         assert!(!named.contains("one") && !named.contains("0.0.0.0") && !named.contains(""));

@@ -166,10 +166,11 @@ impl Settings {
         })
     }
 
-    /// Whether a listener has an IPv6 address and this port, so that `0.0.0.0` there means IPv4 alone (KIP-797).
-    pub(crate) fn has_ipv6_listener(config: &BrokerConfig, port: u16) -> bool {
+    /// Whether a listener of the other address family has the same port (KIP-797).
+    pub(crate) fn shares_port_across_families(config: &BrokerConfig, own: &Endpoint) -> bool {
         let mut all = all_listeners(config).unwrap_or_default().into_iter();
-        port != 0 && all.any(|other| other.port == port && other.host.contains(':'))
+        let is_ipv6 = |endpoint: &Endpoint| endpoint.host.contains(':');
+        own.port != 0 && all.any(|other| other.port == own.port && is_ipv6(&other) != is_ipv6(own))
     }
 
     fn remote_stores(&self) -> impl Iterator<Item = &RemoteStoreConfig> {
@@ -247,7 +248,7 @@ impl Settings {
             .join(METADATA_TOPIC);
         let cache_dir = text("strandline.remote.cache.dir")
             .map_or_else(|| paths::default_cache_dir(&first), PathBuf::from);
-        let revealed = with_secrets(&config)?;
+        let revealed = secrets::with_all_secrets(&config)?;
         // A controller-only node admits tiered topics, and never uses the store itself.
         let (remote, remote_others) =
             if roles.broker || text("strandline.remote.store.url").is_some() {

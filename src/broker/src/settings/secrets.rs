@@ -16,9 +16,23 @@ use super::{Settings, SettingsError, invalid};
 /// A configuration in which every reference is replaced by its value, with the certificate of this process: never shown to anybody.
 /// References count in the properties file alone: whoever may change settings from afar must not have a broker read its files
 /// (CVE-2025-27817 was such a hole).
+pub(super) fn with_all_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
+    with_values_of(config, keeps_reference)
+}
+
+/// The same without the keys of object stores: a missing one must not hold back a new certificate.
 pub(crate) fn with_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
+    with_values_of(config, |key| {
+        keeps_reference(key) && !key.starts_with("strandline.remote.store")
+    })
+}
+
+fn with_values_of(
+    config: &BrokerConfig,
+    wanted: fn(&str) -> bool,
+) -> Result<BrokerConfig, SettingsError> {
     let mut config = config.clone();
-    let values = resolve_references(&config.file, keeps_reference)?;
+    let values = resolve_references(&config.file, wanted)?;
     config.file.extend(values);
     add_own_certificate(&mut config)?;
     Ok(config)
@@ -83,13 +97,36 @@ pub(super) fn resolve_references(
 
 /// The authorities of a cluster, the one that signs first; none where `strandline.authority.secret` is not set.
 pub fn authorities(settings: &Settings) -> Result<Vec<Authority>, SettingsError> {
-    let config = with_secrets(&settings.file())?;
+    let config = with_all_secrets(&settings.file())?;
     authorities_of(&config.get(KEY).unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_store_key_holds_back_no_other_secret() {
+        let file = [
+            ("ssl.key.password", "${env:PATH}"),
+            (
+                "strandline.remote.store.secret.access.key",
+                "${file:/nowhere:key}",
+            ),
+        ];
+        let config = BrokerConfig {
+            file: file
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+            ..BrokerConfig::default()
+        };
+        assert!(with_all_secrets(&config).is_err());
+        let resolved = with_secrets(&config).unwrap();
+        assert_eq!(
+            resolved.file["ssl.key.password"],
+            std::env::var("PATH").unwrap()
+        );
+    }
 
     #[test]
     fn cve_2025_27817_settings_from_afar_read_no_file() {

@@ -77,6 +77,11 @@ async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), Str
             store.place(),
             marker.cluster_id
         )),
+        None if founds_alone(settings) => Err(format!(
+            "strandline.remote.store.url: {}: it belongs to cluster {}, and this node would found a new one",
+            store.place(),
+            marker.cluster_id
+        )),
         _ => {
             println!(
                 "tiered storage: the prefix belongs to cluster {} (store {})",
@@ -85,6 +90,12 @@ async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), Str
             Ok(())
         }
     }
+}
+
+/// Whether an empty node starts a cluster by itself, and adopts no prefix.
+fn founds_alone(settings: &Settings) -> bool {
+    let adopts = settings.file().is_set("strandline.remote.store.adopt");
+    settings.founds_quorum && settings.voters.len() <= 1 && !adopts
 }
 
 fn print_values(properties: &Properties, settings: &Settings) {

@@ -126,6 +126,7 @@ fn keys_in_the_shared_credentials_file_are_read_again() {
     let mut node = Node::new();
     node.configure(TIERED);
     node.set_variable("AWS_ENDPOINT_URL", s3.endpoint());
+    node.set_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", container_role());
     fs::create_dir(node.path(".aws")).unwrap();
     for id in ["first", "second"] {
         s3.accept_only(id);
@@ -136,7 +137,47 @@ fn keys_in_the_shared_credentials_file_are_read_again() {
         }
         upload(&node, &s3, id);
     }
+    fs::write(node.path(".aws/credentials"), "").unwrap();
+    node.wait_for_log("no longer hold credentials");
+    upload(&node, &s3, "while-the-file-is-rewritten");
     node.stop();
+}
+
+/// The URL of a container's credential endpoint.
+fn container_role() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let role = r#"{"AccessKeyId":"role","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
+    let response = format!(
+        "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{role}",
+        role.len()
+    );
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = stream.read(&mut [0; 4096]);
+            let _ = stream.write_all(response.as_bytes());
+        }
+    });
+    url
+}
+
+#[test]
+fn check_fails_a_new_cluster_at_the_prefix_of_another() {
+    let runtime = Runtime::new().unwrap();
+    let s3 = runtime.block_on(S3Server::start());
+    let (mut owner, mut other) = (Node::new(), Node::new());
+    for node in [&owner, &other] {
+        node.configure(&with_keys_at(&s3.endpoint()));
+    }
+    owner.start();
+    upload(&owner, &s3, "t");
+    let checked = other.check();
+    other.launch();
+    for told in [checked, other.exit()] {
+        let told = told.unwrap_err();
+        assert!(told.contains("belongs to cluster"), "{told}");
+    }
+    owner.stop();
 }
 
 /// An HTTPS server with a self-signed certificate that denies everything. Returns its URL and the certificate.

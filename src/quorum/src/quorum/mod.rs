@@ -33,6 +33,8 @@ pub use self::voter_connections::VoterConnection;
 
 /// How long a quorum of one may take to lead and apply its log.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Covers an election.
+const LEADER_SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
 pub enum QuorumError {
@@ -282,14 +284,17 @@ impl Quorum {
 
     /// How long ago an active controller answered this process.
     pub fn controller_silence(&self) -> Duration {
-        if self.node.leads_with_majority() {
-            return Duration::ZERO;
-        }
+        let silence = self.node.leader_silence();
+        silence.unwrap_or_else(|| self.node.started_at.elapsed())
+    }
+
+    /// Whether a leader with a majority has responded recently. [`Quorum::leader`] also names a
+    /// leader from before a restart, and one that has lost its majority.
+    pub fn has_active_leader(&self) -> bool {
+        let limit = LEADER_SILENCE.saturating_add(self.commit_latency());
         self.node
-            .last_contact
-            .lock()
-            .expect("no holder panics")
-            .elapsed()
+            .leader_silence()
+            .is_some_and(|silence| silence < limit)
     }
 
     #[cfg(test)]
