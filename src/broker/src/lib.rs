@@ -1,67 +1,48 @@
-//! The broker at run time: listeners, one file per group of Kafka APIs, partition shards, group coordinators, the cold
-//! tier's tasks, timers, metrics.
+//! The server. Each module is a layer, and uses only those that this list names after it.
 //!
-//! Start with [`server`] and `broker` (the order of start and stop), `stop` (the deadlines of a stop), then [`connection`] (a
-//! request's way in and out), [`api`] (the handler of each request), [`partition`] (the owners of logs) and [`cluster`] (the work
-//! between brokers).
+//! | layer | job |
+//! |---|---|
+//! | `server` | start, stop and wiring; publishes metadata to the other layers |
+//! | `admin` | HTTP routes, readiness, the export of metrics and of the audit log |
+//! | `network` | listeners and connections |
+//! | [`api`] | decodes and authorizes a request, calls a component, encodes the response |
+//! | `coordinators` | group and transaction coordinators |
+//! | `remote` | tiered storage |
+//! | `cluster` | registration, the active controller's duties, producer ids, topic creation |
+//! | `replica` | partitions, fetchers, the ISR, retention, the log cleaner |
+//! | `node` | identity, live configuration and metadata |
+//! | `security` | TLS, SASL, the authorizer, the audit queue |
+//! | `limits` | memory budgets, quotas, throttles |
+//! | `config` | properties and typed settings |
+//! | `telemetry` | counters, latencies, log levels |
+//! | `runtime` | clocks, threads, the deadlines of a stop |
 
-mod answer;
+mod admin;
 pub mod api;
-mod background_threads;
-mod broker;
-mod cleaning;
-mod clock;
 mod cluster;
-mod connection;
-mod context;
+mod config;
 mod coordinators;
-mod descriptors;
-mod disconnects;
-mod endpoints;
-mod fetch_session;
-mod follow;
-mod founding;
-mod home;
-mod hot_config;
-mod http;
-mod lag;
-mod latencies;
-mod listener;
-pub mod log_levels;
-mod log_limit;
-mod memory;
-mod metadata_migration;
-mod metadata_place;
-mod metrics;
-mod open_listeners;
-mod partition;
-mod peer;
-mod producer_ids;
-mod quorum_options;
-mod quotas;
-mod readiness;
-mod refusal_codes;
-mod releases;
-mod request_meter;
-mod retention;
+mod limits;
+mod network;
+mod node;
+mod remote;
+mod replica;
+mod runtime;
 mod security;
 mod server;
-pub mod settings;
-mod socket;
-mod start_check;
-mod start_error;
-mod stop;
-mod throttle;
-mod tier;
-mod timers;
-mod topic_creation;
-mod transactions;
+mod telemetry;
 
-pub use founding::check_founding;
-pub use releases::{MemberRelease, UpgradeStatus};
+/// Properties and the typed settings of a process.
+pub mod settings {
+    pub use crate::config::{
+        Endpoint, Properties, PropertySource, Roles, Settings, SettingsError, authorities,
+        host_name, is_unspecified, key_of_variable, memory_defaults, open_stores,
+    };
+}
+
+pub use admin::{MemberRelease, UpgradeStatus};
+pub use remote::status::PartitionTierStatus;
+pub use remote::{PartitionVerification, cluster_of};
 pub use security::{SecurityWarning, check_security, security_warnings};
-pub use server::Server;
-pub use start_check::check_start;
-pub use start_error::StartError;
-pub use tier::status::PartitionTierStatus;
-pub use tier::{PartitionVerification, cluster_of};
+pub use server::{Server, StartError, check_founding, check_start};
+pub use telemetry::log_levels;

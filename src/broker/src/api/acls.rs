@@ -102,7 +102,7 @@ pub async fn describe_acls(
                 .with_error_message(Some(text(reason)));
         }
     };
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let mut resources: BTreeMap<&ResourcePattern, Vec<AclDescription>> = BTreeMap::new();
     for acl in image
         .security
@@ -181,9 +181,9 @@ fn wanted(asked: &AclCreation) -> Result<Acl, Failure> {
 
 /// Commits a change of entries, and waits until it counts for the next request.
 async fn put_in_force(call: &Call, command: Command) -> Result<Answer, Failure> {
-    let submitted = call.context.submit(command, false).await;
+    let submitted = call.services.node.submit(command, false).await;
     let change = submitted.map_err(|error| submit_error(&error))?;
-    if !call.context.wait_until_applied().await {
+    if !call.services.wait_until_applied().await {
         let reason = "The change is committed, but not yet in force on this broker.";
         return Err((ErrorCode::RequestTimedOut, reason.to_owned()));
     }

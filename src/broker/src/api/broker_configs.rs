@@ -9,8 +9,8 @@ use strandline_types::BrokerId;
 use strandline_wire::ErrorCode;
 
 use super::{Call, submit_error};
-use crate::security::{CHECKED, SecurityChange, apply_security};
-use crate::settings::SettingsError;
+use crate::config::SettingsError;
+use crate::security::{CHECKED, SecurityChange};
 
 type Failure = (ErrorCode, String);
 
@@ -21,16 +21,17 @@ pub(super) async fn commit(
     mut command: Command,
     validate_only: bool,
 ) -> Result<(), Failure> {
-    let context = &call.context;
+    let services = &call.services;
     let submit = async |command, validate_only| {
-        context
+        services
+            .node
             .submit(command, validate_only)
             .await
             .map_err(|e| submit_error(&e))
     };
-    let _turn = context.dynamic_security.changing.lock().await;
+    let _turn = services.dynamic_security.changing.lock().await;
     let resource = ConfigResource::Broker(id);
-    let before = context.quorum.image().configs(&resource).clone();
+    let before = services.node.quorum.image().configs(&resource).clone();
     let after = submit(command.clone(), true)
         .await?
         .image
@@ -41,28 +42,38 @@ pub(super) async fn commit(
         before,
         after,
     };
-    change.check_keys(context).map_err(rejected)?;
+    let (node, security) = (&services.node, &services.dynamic_security);
+    change
+        .check_keys(&node.settings, &node.config(), security)
+        .map_err(rejected)?;
     if let Command::ReplaceConfigs { configs, .. } = &mut command {
         for (key, value) in change.internal_values() {
             configs.entry(key).or_insert(value);
         }
     }
-    let is_own = id == Some(BrokerId(context.node_id()));
+    let is_own = id == Some(BrokerId(services.node.id()));
     if !change.touches_security() || !is_own {
         check_other_broker(call, id, &change)?;
         return submit(command, validate_only).await.map(drop);
     }
-    let (shared, validated) = (context.clone(), change.clone());
-    let validating = tokio::task::spawn_blocking(move || validated.validate(&shared));
+    let (shared, validated) = (services.clone(), change.clone());
+    let validating = tokio::task::spawn_blocking(move || {
+        validated.validate(
+            &shared.node.settings,
+            &shared.node.config(),
+            &shared.dynamic_security,
+            &shared.listeners,
+        )
+    });
     let checked = validating
         .await
         .expect("validation does not panic")
         .map_err(rejected)?;
     submit(with_checked(command, checked), validate_only).await?;
     if !validate_only {
-        change.accept(context);
-        context.wait_until_applied().await;
-        apply_security(context).await;
+        change.accept(security);
+        services.wait_until_applied().await;
+        services.listeners.reconfigure().await;
     }
     Ok(())
 }
@@ -100,13 +111,14 @@ fn check_other_broker(
         return Ok(());
     };
     let is_live = call
-        .context
+        .services
+        .node
         .quorum
         .image()
         .live_brokers()
         .any(|broker| broker.id == id);
     if is_live || !change.set.is_empty() {
-        let own = call.context.node_id();
+        let own = call.services.node.id();
         let reason = format!(
             "Unexpected broker id, expected {own}, but received {id}: only broker {id} can validate its security settings"
         );

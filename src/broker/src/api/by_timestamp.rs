@@ -15,8 +15,8 @@ use strandline_wire::batch::{BatchHeader, Records};
 
 use super::Call;
 use super::fetch::remote_error;
-use crate::partition::Partition;
-use crate::tier::Tier;
+use crate::remote::Tier;
+use crate::replica::partition::Partition;
 
 /// Offset, timestamp and the epoch that wrote the record.
 pub type Found = (i64, i64, i32);
@@ -30,7 +30,7 @@ pub async fn find_timestamp(
     at: TimestampMs,
     limit: Offset,
 ) -> Result<Found, ErrorCode> {
-    if let Some(tier) = &call.context.tier {
+    if let Some(tier) = &call.services.tier {
         // Where the largest timestamp is not known, the segment is searched.
         let is_older = |s: &RemoteLogSegmentMetadata| (0..at).contains(&s.max_timestamp_ms);
         for entry in cold_entries(call, partition, view) {
@@ -69,7 +69,7 @@ pub async fn find_max_timestamp(
     })
     .await?;
     let mut best = found_locally(view, local);
-    let Some(tier) = &call.context.tier else {
+    let Some(tier) = &call.services.tier else {
         return Ok(best);
     };
     // All cold records come before all local ones, so of equal timestamps the cold one wins.
@@ -118,7 +118,7 @@ fn cold_entries(
     partition: &Partition,
     view: &LogView,
 ) -> Vec<RemoteLogSegmentMetadata> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let Some(log) = image.remote_log(partition.id()) else {
         return Vec::new();
     };

@@ -12,20 +12,20 @@ use strandline_wire::primitive::{DecodeError, Writer};
 use strandline_wire::produce::TopicKey;
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
+use super::Services;
 use super::access::Rights;
 use super::error_codes::ErrorCodes;
-use crate::answer::Answer;
-use crate::context::BrokerContext;
-use crate::disconnects::{Cause, Disconnect, RequestedApi};
-use crate::memory::{Budget, Held, RequestMemory};
-use crate::peer::Peer;
-use crate::quotas::{QuotaKind, Spender};
-use crate::request_meter::RequestMeter;
+use crate::api::response::Answer;
+use crate::limits::memory::{Budget, Held, RequestMemory};
+use crate::limits::quotas::{QuotaKind, Spender};
+use crate::limits::request_meter::RequestMeter;
+use crate::security::peer::Peer;
+use crate::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 
-/// A request, with the context that its handler needs to answer.
+/// A request, with the services that its handler needs to answer.
 #[derive(Clone)]
 pub(crate) struct Call {
-    pub context: Arc<BrokerContext>,
+    pub services: Arc<Services>,
     pub peer: Peer,
     pub key: ApiKey,
     pub version: i16,
@@ -69,7 +69,7 @@ impl Call {
             return Duration::ZERO;
         };
         let spent = meter.spent().as_nanos() as usize;
-        let quotas = &self.context.quotas;
+        let quotas = &self.services.quotas;
         let wait = quotas.spend(QuotaKind::Request, self.spender(), spent);
         self.peer.mute(wait);
         wait
@@ -91,7 +91,7 @@ impl Call {
     /// Waits for the memory that a decoded request of so many array elements takes until it is answered. `Err` is the
     /// answer where none comes.
     pub(super) async fn hold_elements(&self, elements: usize) -> Result<Held, Answer> {
-        let memory = &self.context.memory.requests;
+        let memory = &self.services.memory.requests;
         let bytes = RequestMemory::element_bytes(elements);
         self.take_in_time(&memory.elements, bytes, "a request of many elements")
             .await
@@ -107,7 +107,7 @@ impl Call {
         if let Some(held) = budget.try_take(bytes) {
             return Ok(held);
         }
-        let idle = self.context.connections_max_idle();
+        let idle = self.services.node.connections_max_idle();
         let taken = tokio::time::timeout(idle, budget.take(bytes)).await;
         taken.map_err(|_| {
             self.close(
@@ -119,7 +119,7 @@ impl Call {
 
     /// Counts the errors of an answer.
     pub(super) fn count_errors(&self, response: &impl ErrorCodes) {
-        response.each_code(&mut |code| self.context.metrics.answered(self.key, code));
+        response.each_code(&mut |code| self.services.node.metrics.answered(self.key, code));
     }
 
     /// Encodes an answer by hand.

@@ -29,7 +29,7 @@ pub(super) struct Changes {
 impl Changes {
     /// `None` without an audit log, and for a request that is not administrative or only validates.
     pub fn of(call: &Call, request: &dyn Any) -> Option<Self> {
-        call.context.audit.is_on().then(|| of_request(request))?
+        call.services.audit.is_on().then(|| of_request(request))?
     }
 
     /// Notes a topic that a request for its metadata has created.
@@ -45,7 +45,7 @@ impl Changes {
             errors.extend(error.map(ErrorCode::name));
         });
         let fields = json!({"changes": self.listed, "truncated": self.is_cut, "errors": errors});
-        (call.context.audit).note_request(&call.peer, call.key, fields);
+        (call.services.audit).note_request(&call.peer, call.key, fields);
     }
 
     fn listed(mut changes: impl Iterator<Item = Value>) -> Self {

@@ -13,8 +13,8 @@ use strandline_wire::api::{SUPPORTED, SupportedApi};
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
 use super::{Call, operations, text};
-use crate::cluster::with_node_id;
-use crate::refusal_codes::submit_error;
+use crate::cluster::error_codes::submit_error;
+use crate::replica::with_node_id;
 
 fn advertise(api: SupportedApi) -> ApiVersion {
     ApiVersion::default()
@@ -50,7 +50,7 @@ pub async fn api_versions(call: &Call, request: m::ApiVersionsRequest) -> m::Api
             .with_min_version(levels.min)
             .with_max_version(levels.max)
     });
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let finalized = image.features().map(|(name, level)| {
         FinalizedFeatureKey::default()
             .with_name(text(name))
@@ -101,7 +101,7 @@ pub async fn update_features(
         updates,
         validate_only: request.validate_only,
     };
-    if let Err(error) = call.context.quorum.submit(command).await {
+    if let Err(error) = call.services.node.quorum.submit(command).await {
         let (code, reason) = submit_error(&error);
         return failed(code, reason);
     }
@@ -136,11 +136,11 @@ pub async fn describe_cluster(
 ) -> m::DescribeClusterResponse {
     const BROKERS: i8 = 1;
     const CONTROLLERS: i8 = 2;
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let response = m::DescribeClusterResponse::default()
         .with_endpoint_type(request.endpoint_type)
         .with_cluster_id(text(image.cluster_id.clone().unwrap_or_default()))
-        .with_controller_id(m::BrokerId(call.context.controller_for_clients()))
+        .with_controller_id(m::BrokerId(call.services.node.controller_for_clients()))
         .with_cluster_authorized_operations(if request.include_cluster_authorized_operations {
             call.operations(Resource::CLUSTER)
         } else {
@@ -165,7 +165,7 @@ pub async fn describe_cluster(
         .filter(|b| !b.fenced || request.include_fenced_brokers);
     let brokers = shown.filter_map(|broker| {
         let (host, port) = call
-            .context
+            .services
             .advertised_endpoint(broker, &call.peer.listener)?;
         let described = DescribeClusterBroker::default()
             .with_broker_id(m::BrokerId(broker.id.0))
@@ -178,5 +178,5 @@ pub async fn describe_cluster(
             described
         })
     });
-    with_node_id(response, &request, call.context.node_id()).with_brokers(brokers.collect())
+    with_node_id(response, &request, call.services.node.id()).with_brokers(brokers.collect())
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinError;
 
 use super::Call;
 use super::validation::{validate, validate_small};
-use crate::partition::Partition;
+use crate::replica::partition::Partition;
 
 /// Bytes that may come out of a compressed batch that is checked where it arrived: a millisecond's work for the slowest codec.
 const MOST_PLAIN_BYTES: u64 = 512 << 10;
@@ -32,7 +32,7 @@ pub(super) async fn validated(
     }
     let partition = partition.clone();
     let check = move || validate(&partition, &records);
-    let checked = in_turn(&call.context.memory.codecs, check).await;
+    let checked = in_turn(&call.services.memory.codecs, check).await;
     checked.unwrap_or_else(|error| {
         let code = ErrorCode::UnknownServerError;
         let failed = ProducePartitionResponse::error(0, code, Some(error.to_string()));

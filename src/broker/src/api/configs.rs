@@ -119,12 +119,12 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
         TOPIC => {
             validate_topic_name(name)
                 .map_err(|e| (ErrorCode::InvalidTopicException, e.to_string()))?;
-            let image = call.context.quorum.image();
+            let image = call.services.node.quorum.image();
             if image.topic(name).is_none() {
                 // Kafka has no text for a topic that is not there.
                 return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
             }
-            let (overrides, broker) = (image.topic_configs(name), call.context.config());
+            let (overrides, broker) = (image.topic_configs(name), call.services.node.config());
             Ok(topic_defs()
                 .filter(|d| !d.internal)
                 .map(|d| named(describe_topic(d, overrides, &broker)))
@@ -133,7 +133,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
         BROKER if name.is_empty() => {
             // Only the values that were set for all brokers at run time.
             let config = BrokerConfig {
-                dynamic_default: call.context.config().dynamic_default.clone(),
+                dynamic_default: call.services.node.config().dynamic_default.clone(),
                 ..BrokerConfig::default()
             };
             let set =
@@ -147,12 +147,12 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
                 .collect())
         }
         BROKER => match name.parse::<i32>() {
-            Ok(id) if id == call.context.node_id() => {
-                Ok(of_broker(&call.context.config()).collect())
+            Ok(id) if id == call.services.node.id() => {
+                Ok(of_broker(&call.services.node.config()).collect())
             }
             Ok(id) => invalid(format!(
                 "Unexpected broker id, expected {} or empty string, but received {id}",
-                call.context.node_id()
+                call.services.node.id()
             )),
             Err(_) => invalid(format!("Broker id must be an integer, but it is: {name}")),
         },
@@ -169,8 +169,8 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
                 let defs = client_metrics_defs().collect();
                 (resource, defs, ConfigSource::DynamicClientMetrics)
             };
-            let image = call.context.quorum.image();
-            let (own, broker) = (image.configs(&resource), call.context.config());
+            let image = call.services.node.quorum.image();
+            let (own, broker) = (image.configs(&resource), call.services.node.config());
             let described = defs
                 .into_iter()
                 .map(|def| describe_resource(def, own, source, &broker));
@@ -220,7 +220,8 @@ fn resource(call: &Call, resource_type: i8, name: &str) -> Result<ConfigResource
         BROKER => match name.parse::<i32>() {
             Ok(id)
                 if call
-                    .context
+                    .services
+                    .node
                     .quorum
                     .image()
                     .brokers
@@ -245,7 +246,7 @@ fn resource(call: &Call, resource_type: i8, name: &str) -> Result<ConfigResource
 
 /// The loggers of a broker are its own.
 fn check_own_logger(call: &Call, name: &str) -> Result<(), Failure> {
-    let own = call.context.node_id();
+    let own = call.services.node.id();
     match name.parse::<i32>() {
         Ok(id) if id == own => Ok(()),
         Ok(id) => Err((
@@ -261,7 +262,7 @@ fn check_own_logger(call: &Call, name: &str) -> Result<(), Failure> {
 
 /// Levels of this process's loggers; nothing of it outlives the process.
 fn describe_loggers(wanted: Option<&Vec<String>>) -> Vec<DescribeConfigsResourceResult> {
-    let levels = crate::log_levels::levels();
+    let levels = crate::telemetry::log_levels::levels();
     let shown = levels
         .into_iter()
         .filter(|(name, _)| wanted.is_none_or(|keys| keys.contains(name)));
@@ -295,9 +296,9 @@ fn alter_loggers(
         levels.push((change.key.clone(), level));
     }
     let changed = if validate_only {
-        crate::log_levels::check(&levels)
+        crate::telemetry::log_levels::check(&levels)
     } else {
-        crate::log_levels::change(levels)
+        crate::telemetry::log_levels::change(levels)
     };
     changed.map_err(|reason| (ErrorCode::InvalidConfig, reason))
 }
@@ -399,7 +400,7 @@ pub async fn incremental_alter_configs(
                 .with_error_message(reason),
         );
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 
@@ -444,7 +445,7 @@ pub async fn alter_configs(
                 .with_error_message(reason),
         );
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::AlterConfigsResponse::default().with_responses(responses)
 }
 
@@ -455,7 +456,7 @@ async fn commit(call: &Call, validate_only: bool, command: Command) -> Result<()
     {
         return super::broker_configs::commit(call, id, command, validate_only).await;
     }
-    let submitted = call.context.submit(command, validate_only).await;
+    let submitted = call.services.node.submit(command, validate_only).await;
     submitted.map(|_| ()).map_err(|e| submit_error(&e))
 }
 
@@ -468,7 +469,7 @@ pub async fn list_config_resources(
         return m::ListConfigResourcesResponse::default()
             .with_error_code(ErrorCode::UnsupportedVersion.code());
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let asked = |kind: i8| {
         if call.version == 0 {
             kind == CLIENT_METRICS

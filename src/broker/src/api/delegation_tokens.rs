@@ -20,7 +20,7 @@ use strandline_wire::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
 use super::{Call, submit_error, text};
-use crate::clock::now_ms;
+use crate::runtime::clock::now_ms;
 
 /// The only type that a renewer may have.
 const USER: &str = "User";
@@ -30,7 +30,7 @@ fn secret(call: &Call) -> Result<&TokenSecret, ErrorCode> {
     if call.peer.by_delegation_token || call.peer.principal.name() == ANONYMOUS {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    let secret = call.context.token_secret.as_ref();
+    let secret = call.services.token_secret.as_deref();
     secret.ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
@@ -112,7 +112,7 @@ async fn create(
         return Err(ErrorCode::InvalidPrincipalType);
     }
     let renewers = request.renewers.iter();
-    let config = call.context.config();
+    let config = call.services.node.config();
     let most_ms = config.number("delegation.token.max.lifetime.ms");
     let most_ms = match request.max_lifetime_ms {
         wish if wish > 0 => wish.min(most_ms),
@@ -149,14 +149,14 @@ fn new_id() -> String {
 
 async fn put(call: &Call, token: DelegationToken, is_new: bool) -> Result<(), ErrorCode> {
     let command = Command::PutDelegationToken { token, is_new };
-    let submitted = call.context.submit(command, false).await;
+    let submitted = call.services.node.submit(command, false).await;
     submitted.map(drop).map_err(|error| refused(&error))
 }
 
 /// The token with this HMAC, if it is the client's to change.
 fn own_token(call: &Call, hmac: &[u8]) -> Result<DelegationToken, ErrorCode> {
     let secret = secret(call)?;
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let mut tokens = image.security.delegation_tokens().values();
     let token = tokens.find(|token| secret.is_hmac_of(&token.id, hmac));
     let token = token.ok_or(ErrorCode::DelegationTokenNotFound)?;
@@ -189,7 +189,8 @@ pub async fn renew_delegation_token(
     let period_ms = match request.renew_period_ms {
         wish if wish > 0 => wish,
         _ => call
-            .context
+            .services
+            .node
             .config()
             .number("delegation.token.expiry.time.ms"),
     };
@@ -215,7 +216,7 @@ pub async fn expire_delegation_token(
         // At once.
         Ok(token) if period_ms < 0 => {
             let command = Command::RemoveDelegationTokens(vec![token.id]);
-            let removed = call.context.submit(command, false).await;
+            let removed = call.services.node.submit(command, false).await;
             removed.map(|_| now_ms()).map_err(|error| refused(&error))
         }
         Ok(token) => move_end(call, token, period_ms).await,
@@ -246,7 +247,7 @@ pub async fn describe_delegation_token(
         let names = names.map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
         names.collect::<Vec<String>>()
     });
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let is_shown = |token: &&DelegationToken| {
         let is_asked = owners.as_ref();
         let is_asked = is_asked.is_none_or(|owners| owners.iter().any(|owner| token.is_of(owner)));

@@ -27,10 +27,10 @@ use super::Call;
 use super::by_timestamp::{Found, NOTHING, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
-use crate::cleaning::CleaningRequest;
-use crate::cluster::{Freshness, LeaderClaim, unconfirmed};
-use crate::partition::{Partition, Reach};
-use crate::tier::{last_copied_offset, local_log};
+use crate::replica::cleaner::CleaningRequest;
+use crate::replica::partition::{Partition, Reach};
+use crate::replica::{Freshness, LeaderClaim};
+use crate::replica::{last_copied_offset, local_log};
 
 const READ_COMMITTED: i8 = 1;
 
@@ -82,7 +82,11 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
         let asked = asked.map(|p| (p.partition_index, p.current_leader_epoch));
         claims.extend(asked.filter_map(|p| claim(call, request.replica_id, &topic.name, p)));
     }
-    let stale = unconfirmed(&call.context, claims, Freshness::Leased).await;
+    let stale = call
+        .services
+        .leadership
+        .unconfirmed(claims, Freshness::Leased)
+        .await;
     let mut topics = Vec::with_capacity(request.topics.len());
     // Kafka's answer has no place for a topic without partitions.
     for topic in request
@@ -131,7 +135,7 @@ fn find_first_dirty(
     asked: &ListOffsetsPartition,
 ) -> Result<Found, ErrorCode> {
     let partition = call
-        .context
+        .services
         .partitions
         .get(topic, asked.partition_index)
         .filter(|p| !p.is_offline());
@@ -199,7 +203,7 @@ async fn lookup(
     } else {
         view.high_watermark
     };
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let remote = image.remote_log(partition.id());
     let tiered = partition.config().remote_storage_enable || remote.is_some();
     let highest_remote = remote.map_or(-1, |log| last_copied_offset(log, &view));
@@ -247,7 +251,11 @@ pub async fn offset_for_leader_epoch(
         claims.extend(asked.filter_map(|p| claim(call, request.replica_id, &topic.topic, p)));
     }
     // A consumer truncates to this response.
-    let stale = unconfirmed(&call.context, claims, Freshness::Now).await;
+    let stale = call
+        .services
+        .leadership
+        .unconfirmed(claims, Freshness::Now)
+        .await;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());

@@ -25,8 +25,8 @@ pub async fn describe_log_dirs(
             .map(|t| (t.topic.to_string(), t.partitions))
             .collect()
     });
-    let table = call.context.partitions.table();
-    let dirs = &call.context.partitions.log_dirs;
+    let table = call.services.partitions.table();
+    let dirs = &call.services.partitions.log_dirs;
     let results = dirs.dirs.iter().enumerate().map(|(index, dir)| {
         let answer =
             DescribeLogDirsResult::default().with_log_dir(text(dir.path.display().to_string()));
@@ -115,7 +115,7 @@ pub async fn alter_replica_log_dirs(
 }
 
 fn move_replica(call: &Call, topic: &str, partition: i32, path: &str) -> ErrorCode {
-    let manager = &call.context.partitions;
+    let manager = &call.services.partitions;
     let Some(target) = manager.log_dir_at(path) else {
         return ErrorCode::LogDirNotFound;
     };
@@ -125,7 +125,7 @@ fn move_replica(call: &Call, topic: &str, partition: i32, path: &str) -> ErrorCo
             .err()
             .unwrap_or(ErrorCode::None);
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let known = image.topic(topic);
     if known.is_none_or(|t| !t.partitions.contains_key(&partition)) {
         return ErrorCode::UnknownTopicOrPartition;

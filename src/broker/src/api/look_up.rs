@@ -7,11 +7,11 @@ use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 
 use super::Call;
-use crate::partition::Partition;
+use crate::replica::partition::Partition;
 
 /// The partition that a request means, as this broker knows it.
 pub(super) fn find(call: &Call, topic: &TopicKey, index: i32) -> Result<Arc<Partition>, ErrorCode> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let (topic, unknown) = match topic {
         TopicKey::Name(_) => (
             topic.name().and_then(|name| image.topic(name)),
@@ -24,7 +24,7 @@ pub(super) fn find(call: &Call, topic: &TopicKey, index: i32) -> Result<Arc<Part
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
     let here = call
-        .context
+        .services
         .partitions
         .get(&topic.name, index)
         .filter(|p| p.topic_id == topic.id);
@@ -52,7 +52,7 @@ pub(super) fn find_led(
 
 /// Leader and epoch of a partition as the metadata has them, for a client that came to the wrong broker (KIP-951).
 pub(super) fn current_leader(call: &Call, topic: &TopicKey, index: i32) -> Option<(i32, i32)> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let topic = match topic {
         TopicKey::Name(_) => image.topic(topic.name()?),
         TopicKey::Id(id) => image.topic_by_id(TopicId(*id)),

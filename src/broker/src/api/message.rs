@@ -14,9 +14,9 @@ use strandline_wire::frame::ResponseFrame;
 use strandline_wire::primitive::DecodeError;
 
 use super::call::Call;
-use crate::answer::{Answer, PendingResponse};
-use crate::disconnects::Cause;
-use crate::memory::{AnswerMemory, FREE_ANSWER_BYTES, Held, MAX_ANSWER_BYTES};
+use crate::api::response::{Answer, PendingResponse};
+use crate::limits::memory::{AnswerMemory, FREE_ANSWER_BYTES, Held, MAX_ANSWER_BYTES};
+use crate::telemetry::disconnects::Cause;
 
 /// Decodes a request, whose bytes were checked, and gives the future of its answer.
 pub(super) type Begin = fn(Call, Bytes) -> Result<PendingResponse, DecodeError>;
@@ -33,14 +33,14 @@ pub(super) async fn begin(
         Ok(held) => held,
         Err(answer) => return Ok(async move { answer }.boxed()),
     };
-    let context = call.context.clone();
+    let services = call.services.clone();
     let again = changes_nothing.then(|| (call.clone(), body.clone()));
     let first = handler(call, body)?;
     Ok(async move {
         let _held = held;
         match first.await {
             Answer::Frame(frame) if frame.len() > FREE_ANSWER_BYTES => {
-                counted(&context.memory.answers, frame, again, handler).await
+                counted(&services.memory.answers, frame, again, handler).await
             }
             answer => answer,
         }

@@ -31,7 +31,7 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
     let mut topics = Vec::new();
     let operations_asked = request.include_topic_authorized_operations;
     if everything {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         topics.extend(
             image
                 .topics()
@@ -44,7 +44,7 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
             topics.push(asked_topic(call, asked, may_create, operations_asked).await);
         }
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let cluster_operations = if request.include_cluster_authorized_operations {
         call.operations(Resource::CLUSTER)
     } else {
@@ -53,7 +53,7 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
     m::MetadataResponse::default()
         .with_brokers(brokers(call, &image))
         .with_cluster_id(image.cluster_id.clone().map(text))
-        .with_controller_id(m::BrokerId(call.context.controller_for_clients()))
+        .with_controller_id(m::BrokerId(call.services.node.controller_for_clients()))
         .with_topics(topics)
         .with_cluster_authorized_operations(cluster_operations)
 }
@@ -84,7 +84,7 @@ fn topic_by(id: Uuid, name: Option<m::TopicName>) -> MetadataRequestTopic {
 
 fn brokers(call: &Call, image: &ClusterImage) -> Vec<MetadataResponseBroker> {
     let endpoint = |broker| {
-        call.context
+        call.services
             .advertised_endpoint(broker, &call.peer.listener)
     };
     image
@@ -119,7 +119,7 @@ async fn asked_topic(
             })
     };
     let Some(name) = &asked.name else {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         return match image.topic_by_id(TopicId(asked.topic_id)) {
             Some(topic) if call.sees_topic(&topic.name) => {
                 known_topic(call, topic, operations_asked)
@@ -130,16 +130,22 @@ async fn asked_topic(
     if validate_topic_name(name).is_err() {
         return failed(ErrorCode::InvalidTopicException);
     }
-    if call.context.quorum.image().topic(name).is_none() {
-        if !(may_create && call.context.config().boolean("auto.create.topics.enable")) {
+    if call.services.node.quorum.image().topic(name).is_none() {
+        if !(may_create
+            && call
+                .services
+                .node
+                .config()
+                .boolean("auto.create.topics.enable"))
+        {
             return failed(ErrorCode::UnknownTopicOrPartition);
         }
-        if let Err(code) = call.context.create_automatically(name).await {
+        if let Err(code) = call.services.topics.create_automatically(name).await {
             return failed(code);
         }
         Changes::note_created(call, name);
     }
-    match call.context.quorum.image().topic(name) {
+    match call.services.node.quorum.image().topic(name) {
         Some(topic) => known_topic(call, topic, operations_asked),
         None => failed(ErrorCode::UnknownTopicOrPartition),
     }
@@ -175,7 +181,7 @@ fn shown_operations(call: &Call, topic: &str, asked: bool) -> i32 {
 
 /// Replicas that cannot be read: their broker is fenced, or their disk has failed.
 fn offline(call: &Call, partition: &PartitionImage) -> Vec<m::BrokerId> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let is_offline = |id: &&BrokerId| {
         partition.offline_replicas.contains(id)
             || image.brokers.get(*id).is_none_or(|broker| broker.fenced)
@@ -193,12 +199,12 @@ fn partition_error(
     index: i32,
     partition: &PartitionImage,
 ) -> ErrorCode {
-    let mine = partition.leader.map(|l| l.0) == Some(call.context.node_id());
+    let mine = partition.leader.map(|l| l.0) == Some(call.services.node.id());
     // This broker should lead, but its disk has failed or it has stepped aside. Its metadata is then old as well, so
     // answer without a leader: the client asks another broker.
     let cannot = mine
         && call
-            .context
+            .services
             .partitions
             .get(&topic.name, index)
             .is_none_or(|p| p.is_offline() || !p.is_leader());
@@ -219,7 +225,7 @@ pub async fn describe_topic_partitions(
     request: m::DescribeTopicPartitionsRequest,
 ) -> m::DescribeTopicPartitionsResponse {
     const MOST_PARTITIONS: i32 = 2000;
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let mut names: Vec<String> = if request.topics.is_empty() {
         let seen = image.topics().filter(|topic| call.sees_topic(&topic.name));
         seen.map(|topic| topic.name.to_string()).collect()

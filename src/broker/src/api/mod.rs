@@ -14,6 +14,7 @@ mod delegation_tokens;
 mod deletion;
 mod error_codes;
 mod fetch;
+pub(crate) mod fetch_session;
 mod groups;
 mod internal_topics;
 mod list_offsets;
@@ -27,8 +28,10 @@ mod produce;
 mod quorum;
 mod quotas;
 mod records;
+pub(crate) mod response;
 mod sasl;
 mod scram;
+mod services;
 mod table;
 mod topics;
 mod transactions;
@@ -47,11 +50,11 @@ use strandline_wire::text;
 
 use self::access::Rights;
 use self::call::Call;
+pub(crate) use self::services::Services;
 use self::table::Handler;
-use crate::answer::PendingResponse;
-use crate::context::BrokerContext;
-use crate::peer::Peer;
-use crate::refusal_codes::{refusal_code, submit_error};
+use crate::api::response::PendingResponse;
+use crate::cluster::error_codes::{refusal_code, submit_error};
+use crate::security::peer::Peer;
 
 /// How often a request names each thing.
 fn times_named<T: Ord>(names: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
@@ -62,67 +65,76 @@ fn times_named<T: Ord>(names: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
     times
 }
 
-/// Begins a request: checks it and returns the future of its answer. Appends, which must happen in order of arrival,
-/// are done when this function returns. `Err` closes the connection.
-pub(crate) async fn begin(
-    context: &Arc<BrokerContext>,
-    peer: &Peer,
-    frame: RequestFrame,
-) -> Result<PendingResponse, DecodeError> {
-    let started = Instant::now();
-    let found = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
-    let (api, handler) = (found.served, found.handler);
-    let authorizer = context.authorization.current();
-    let rights = authorizer.map(|authorizer| Rights {
-        authorizer,
-        peer: peer.clone(),
-        api: api.key,
-        version: frame.api_version,
-        image: context.quorum.image(),
-        audit: context.audit.clone(),
-        auto_creates_topics: context.hot().auto_creates_topics,
-    });
-    let mut call = Call {
-        context: context.clone(),
-        peer: peer.clone(),
-        key: api.key,
-        version: frame.api_version,
-        correlation_id: frame.correlation_id,
-        client_id: text(frame.client_id_str()),
-        rights,
-        meter: context.quotas.times_requests().then(Arc::default),
-    };
-    if !(api.min..=api.max).contains(&frame.api_version) {
-        if api.key == ApiKey::ApiVersions {
-            // A client newer than this broker learns the supported versions, in the layout that every client
-            // understands.
-            call.version = 0;
-            let response = cluster::unsupported_api_versions();
-            return Ok(async move { call.respond(&response) }.boxed());
-        }
-        return Err(DecodeError::Unsupported);
+/// Serves the requests of all connections.
+pub(crate) struct RequestHandler(Arc<Services>);
+
+impl RequestHandler {
+    pub fn new(services: Services) -> Self {
+        Self(Arc::new(services))
     }
-    let (key, metrics) = (api.key, context.metrics.clone());
-    let meter = call.meter.clone();
-    let beginning = async {
-        match handler {
-            Handler::Produce => produce::begin(call, frame.body).await,
-            Handler::Fetch => fetch::begin(call, frame.body).await,
-            Handler::Message(begin) => {
-                let elements = check_request(frame.api_key, frame.api_version, &frame.body)?;
-                message::begin(call, frame.body, elements, begin, found.changes_nothing).await
+
+    /// Begins a request: checks it and returns the future of its answer. Appends, which must happen in order of arrival,
+    /// are done when this function returns. `Err` closes the connection.
+    pub async fn begin(
+        &self,
+        peer: &Peer,
+        frame: RequestFrame,
+    ) -> Result<PendingResponse, DecodeError> {
+        let (services, started) = (&self.0, Instant::now());
+        let found = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
+        let (api, handler) = (found.served, found.handler);
+        let authorizer = services.authorization.current();
+        let rights = authorizer.map(|authorizer| Rights {
+            authorizer,
+            peer: peer.clone(),
+            api: api.key,
+            version: frame.api_version,
+            image: services.node.quorum.image(),
+            audit: services.audit.clone(),
+            auto_creates_topics: services.node.hot().auto_creates_topics,
+        });
+        let mut call = Call {
+            services: services.clone(),
+            peer: peer.clone(),
+            key: api.key,
+            version: frame.api_version,
+            correlation_id: frame.correlation_id,
+            client_id: text(frame.client_id_str()),
+            rights,
+            meter: services.quotas.times_requests().then(Arc::default),
+        };
+        if !(api.min..=api.max).contains(&frame.api_version) {
+            if api.key == ApiKey::ApiVersions {
+                // A client newer than this broker learns the supported versions, in the layout that every client
+                // understands.
+                call.version = 0;
+                let response = cluster::unsupported_api_versions();
+                return Ok(async move { call.respond(&response) }.boxed());
             }
+            return Err(DecodeError::Unsupported);
         }
-    };
-    let pending = match meter {
-        None => beginning.await?,
-        Some(meter) => {
-            // Boxed: without a quota on time, no connection has room for this.
-            let pending = meter.count(Box::pin(beginning)).await?;
-            async move { meter.count(pending).await }.boxed()
-        }
-    };
-    Ok(pending
-        .inspect(move |_| metrics.request_done(key, started.elapsed()))
-        .boxed())
+        let (key, metrics) = (api.key, services.node.metrics.clone());
+        let meter = call.meter.clone();
+        let beginning = async {
+            match handler {
+                Handler::Produce => produce::begin(call, frame.body).await,
+                Handler::Fetch => fetch::begin(call, frame.body).await,
+                Handler::Message(begin) => {
+                    let elements = check_request(frame.api_key, frame.api_version, &frame.body)?;
+                    message::begin(call, frame.body, elements, begin, found.changes_nothing).await
+                }
+            }
+        };
+        let pending = match meter {
+            None => beginning.await?,
+            Some(meter) => {
+                // Boxed: without a quota on time, no connection has room for this.
+                let pending = meter.count(Box::pin(beginning)).await?;
+                async move { meter.count(pending).await }.boxed()
+            }
+        };
+        Ok(pending
+            .inspect(move |_| metrics.request_done(key, started.elapsed()))
+            .boxed())
+    }
 }

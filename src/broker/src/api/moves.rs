@@ -54,7 +54,7 @@ pub async fn elect_leaders(
     let names: Vec<String> = if let Some(asked) = &request.topic_partitions {
         asked.iter().map(|t| t.topic.to_string()).collect()
     } else {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         image.topics().map(|t| t.name.to_string()).collect()
     };
     let mut topics: BTreeMap<String, Vec<PartitionResult>> =
@@ -69,14 +69,14 @@ pub async fn elect_leaders(
         all.collect::<Vec<_>>()
     });
     let command = Command::ElectLeaders { kind, partitions };
-    let elections = match call.context.submit(command, false).await {
+    let elections = match call.services.node.submit(command, false).await {
         Ok(change) => match change.answer {
             Answer::Elections(elections) => elections,
             _ => return refused(ErrorCode::UnknownServerError),
         },
         Err(error) => return refused(submit_error(&error).0),
     };
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     for (tp, result) in elections {
         let (code, reason) = told(&result);
         let result = PartitionResult::default()
@@ -104,7 +104,7 @@ pub async fn alter_partition_reassignments(
     let keeps_factor = call.version >= 1 && !request.allow_replication_factor_change;
     let response = m::AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(!keeps_factor);
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let changes_factor = |topic: &str, partition: i32, replicas: Option<usize>| {
         let state = image
             .topic(topic)
@@ -141,7 +141,7 @@ pub async fn alter_partition_reassignments(
         asked.push((topic.name, partitions));
     }
     let command = Command::AlterReassignments(wishes);
-    let results = match call.context.submit(command, false).await {
+    let results = match call.services.node.submit(command, false).await {
         Ok(change) => match change.answer {
             Answer::Results(results) => results,
             _ => Vec::new(),
@@ -153,7 +153,7 @@ pub async fn alter_partition_reassignments(
                 .with_error_message(Some(text(reason)));
         }
     };
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     let mut results = results.into_iter();
     let topics = asked.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition, refused)| {
@@ -183,7 +183,7 @@ pub async fn list_partition_reassignments(
     call: &Call,
     request: m::ListPartitionReassignmentsRequest,
 ) -> m::ListPartitionReassignmentsResponse {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let asked: Option<BTreeMap<String, Vec<i32>>> = request.topics.map(|topics| {
         topics
             .into_iter()
@@ -227,7 +227,7 @@ pub async fn unregister_broker(
 ) -> m::UnregisterBrokerResponse {
     let command = Command::UnregisterBroker(BrokerId(request.broker_id.0));
     let response = m::UnregisterBrokerResponse::default();
-    match call.context.submit(command, false).await {
+    match call.services.node.submit(command, false).await {
         Ok(_) => response.with_error_message(None),
         Err(error) => {
             let (code, reason) = submit_error(&error);

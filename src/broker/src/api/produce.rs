@@ -20,11 +20,11 @@ use super::codec_threads::validated;
 use super::internal_topics::{Act, refuse};
 use super::look_up::{current_leader, find};
 use super::transactions::admit;
-use crate::answer::{Answer, PendingResponse};
-use crate::disconnects::Cause;
-use crate::partition::{Acks, AppendReply};
-use crate::quotas::QuotaKind;
-use crate::stop::{commit_timeout, patience};
+use crate::api::response::{Answer, PendingResponse};
+use crate::limits::quotas::QuotaKind;
+use crate::replica::partition::{Acks, AppendReply};
+use crate::runtime::stop::{commit_timeout, patience};
+use crate::telemetry::disconnects::Cause;
 
 /// The part of a request's timeout that counts for its wait on a quota.
 const MAX_QUOTA_WAIT: Duration = Duration::from_secs(30);
@@ -53,11 +53,11 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     let deadline = Instant::now() + commit_timeout(request.timeout_ms);
     let used = if is_affordable { used } else { 0 };
     let wait = call
-        .context
+        .services
         .quotas
         .spend(QuotaKind::Produce, call.spender(), used);
     call.peer.mute(wait);
-    if let Some(tier) = &call.context.tier {
+    if let Some(tier) = &call.services.tier {
         tier.governor.note_hot();
     }
     let mut admission = admit(&call, &request).await;
@@ -102,7 +102,10 @@ async fn wait_for_quota(call: &Call, request: &ProduceRequest) -> bool {
     if !call.peer.begins_to_produce() {
         return true;
     }
-    let debt = call.context.quotas.debt(QuotaKind::Produce, call.spender());
+    let debt = call
+        .services
+        .quotas
+        .debt(QuotaKind::Produce, call.spender());
     let patience = commit_timeout(request.timeout_ms).min(MAX_QUOTA_WAIT) / 2;
     if debt > patience && request.acks != 0 {
         return false;
@@ -189,9 +192,11 @@ async fn append(
     };
     match found.append(vec![batch], wait).await {
         Ok(reply) => {
-            call.context
-                .metrics
-                .produced(&found.topic_partition.topic, bytes, records as u64);
+            call.services.node.metrics.produced(
+                &found.topic_partition.topic,
+                bytes,
+                records as u64,
+            );
             Outcome::Appending { index, reply }
         }
         Err(error) => fail(error.code(), Some(error.to_string())),
@@ -220,7 +225,10 @@ async fn answer(
             if answer.error != ErrorCode::None && failure.is_none() {
                 failure = Some((topic.name().map(str::to_owned), answer.index, answer.error));
             }
-            call.context.metrics.answered(call.key, answer.error.code());
+            call.services
+                .node
+                .metrics
+                .answered(call.key, answer.error.code());
             answers.push(answer);
         }
         response.topics.push((topic, answers));
@@ -250,7 +258,7 @@ async fn wait(
         biased;
         reply = reply => reply,
         // The batch is in the log and may still be committed.
-        () = patience(&call.context.stopping, deadline) => {
+        () = patience(&call.services.node.stopping, deadline) => {
             return ProducePartitionResponse::error(index, ErrorCode::RequestTimedOut, None);
         }
     };

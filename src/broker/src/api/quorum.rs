@@ -20,8 +20,8 @@ pub async fn describe_quorum(
     call: &Call,
     request: m::DescribeQuorumRequest,
 ) -> m::DescribeQuorumResponse {
-    let described = call.context.quorum.describe().await;
-    let now = crate::clock::now_ms();
+    let described = call.services.node.quorum.describe().await;
+    let now = crate::runtime::clock::now_ms();
     let replica = |progress: &MemberProgress| {
         let heard = progress.silent_ms.map_or(-1, |ms| now - ms);
         let committed = described.as_ref().map_or(0, |q| q.high_watermark);
@@ -81,7 +81,7 @@ pub async fn describe_quorum(
         let (host, port) = member.address.rsplit_once(':')?;
         listed.insert(member.node_id).then_some(())?;
         let listener = Listener::default()
-            .with_name(text(call.context.settings.controllers.clone()))
+            .with_name(text(call.services.node.settings.controllers.clone()))
             .with_host(text(host))
             .with_port(port.parse().ok()?);
         let node = Node::default().with_node_id(m::BrokerId(member.node_id));
@@ -130,7 +130,7 @@ async fn change_voter(
     cluster_id: Option<&str>,
     change: VoterChange,
 ) -> (ErrorCode, Option<String>) {
-    let quorum = &call.context.quorum;
+    let quorum = &call.services.node.quorum;
     let image = quorum.image();
     let own = image.cluster_id.as_deref().unwrap_or_default();
     if let Some(given) = cluster_id.filter(|given| *given != own) {

@@ -90,7 +90,7 @@ pub async fn describe_client_quotas(
             .with_error_message(Some(text(reason)))
             .with_entries(None);
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let mut entries = Vec::new();
     for (entity, keys) in image.quotas().iter() {
         let parts = parts(entity);
@@ -171,7 +171,11 @@ pub async fn alter_client_quotas(
                     rate: (!op.remove).then_some(op.value),
                 });
                 let command = Command::AlterQuotas(changes.collect());
-                let submitted = call.context.submit(command, request.validate_only).await;
+                let submitted = call
+                    .services
+                    .node
+                    .submit(command, request.validate_only)
+                    .await;
                 submitted.map(|_| ()).map_err(|e| submit_error(&e))
             }
         };
@@ -190,7 +194,7 @@ pub async fn alter_client_quotas(
                 .with_entity(owner.collect()),
         );
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::AlterClientQuotasResponse::default().with_entries(entries)
 }
 

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::Call;
 use super::internal_topics::{Act, refuse};
 use super::look_up::find_led;
-use crate::cluster::{Freshness, LeaderClaim, still_leads};
-use crate::stop::{commit_timeout, patience};
+use crate::replica::{Freshness, LeaderClaim};
+use crate::runtime::stop::{commit_timeout, patience};
 
 /// Means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
@@ -88,7 +88,13 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
             partition,
             leader_epoch,
         };
-        if may_be_committed || !still_leads(&call.context, claim, Freshness::Now).await {
+        if may_be_committed
+            || !call
+                .services
+                .leadership
+                .still_leads(claim, Freshness::Now)
+                .await
+        {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return Err(ErrorCode::OffsetOutOfRange);
@@ -102,6 +108,6 @@ async fn deleted_by(call: &Call, deadline: Instant, deletion: Deletion) -> Resul
         biased;
         // Without a low watermark, another broker leads by now.
         deleted = deletion? => deleted.map_err(|_| ErrorCode::NotLeaderOrFollower),
-        () = patience(&call.context.stopping, deadline) => Err(ErrorCode::RequestTimedOut),
+        () = patience(&call.services.node.stopping, deadline) => Err(ErrorCode::RequestTimedOut),
     }
 }

@@ -25,7 +25,7 @@ pub async fn describe_user_scram_credentials(
     call: &Call,
     request: m::DescribeUserScramCredentialsRequest,
 ) -> m::DescribeUserScramCredentialsResponse {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let known = image.security.scram();
     let asked: Vec<StrBytes> = request
         .users
@@ -137,7 +137,8 @@ pub async fn alter_user_scram_credentials(
         Ok(Vec::new())
     } else {
         match call
-            .context
+            .services
+            .node
             .submit(Command::AlterScram(changes), false)
             .await
         {

@@ -20,7 +20,7 @@ use super::{
     acls, cluster, configs, delegation_tokens, groups, list_offsets, log_dirs, metadata, moves,
     quorum, quotas, records, sasl, scram, topics, transactions,
 };
-use crate::answer::PendingResponse;
+use crate::api::response::PendingResponse;
 
 /// One API.
 pub(super) struct Api {

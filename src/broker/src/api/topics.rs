@@ -21,7 +21,7 @@ use super::deletion;
 use super::internal_topics::{Act, refuse};
 use super::message::AnswerRoom;
 use super::{Call, submit_error, text, times_named};
-use crate::quotas::QuotaKind;
+use crate::limits::quotas::QuotaKind;
 
 pub async fn create_topics(
     call: &Call,
@@ -57,7 +57,7 @@ pub async fn create_topics(
         }
         results.push(result);
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::CreateTopicsResponse::default()
         .with_throttle_time_ms(mutations.throttle_ms())
         .with_topics(results)
@@ -97,7 +97,7 @@ impl<'a> MutationQuota<'a> {
     }
 
     fn count(&mut self, partitions: i32) {
-        let quotas = &self.call.context.quotas;
+        let quotas = &self.call.services.quotas;
         let amount = partitions.max(0) as usize;
         self.wait = quotas.spend(QuotaKind::Mutation, self.call.spender(), amount);
     }
@@ -160,7 +160,8 @@ async fn create_one(
     // A partition that is assigned twice is the last of Kafka's objections.
     let only_checked = validate_only || twice.is_some();
     let decided = call
-        .context
+        .services
+        .node
         .submit(Command::CreateTopic(new), only_checked)
         .await;
     let image = match (decided, twice) {
@@ -182,7 +183,7 @@ async fn create_one(
             "The topic was deleted meanwhile.".into(),
         );
     };
-    let broker = call.context.config();
+    let broker = call.services.node.config();
     let overrides = image.topic_configs(&topic_name);
     let shown = topic_defs().filter(|d| !d.internal).map(|def| {
         let entry = describe_topic(def, overrides, &broker);
@@ -211,12 +212,12 @@ pub async fn delete_topics(
     request: m::DeleteTopicsRequest,
 ) -> m::DeleteTopicsResponse {
     let (named, mut results) = deletion::named(request);
-    let enabled = call.context.config().boolean("delete.topic.enable");
+    let enabled = call.services.node.config().boolean("delete.topic.enable");
     let mut mutations = MutationQuota::of(call);
     let rights = call.rights.as_ref();
     let deletes_all = rights.is_none_or(|r| r.sees(AclOperation::Delete, Resource::CLUSTER));
     for (name, id) in named {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         let found = match &name {
             Some(name) => image.topic(name),
             None => image
@@ -261,7 +262,7 @@ pub async fn delete_topics(
             Err(refused)
         } else {
             let command = Command::DeleteTopic(topic.id);
-            let submitted = call.context.submit(command, false).await;
+            let submitted = call.services.node.submit(command, false).await;
             submitted.map_err(|e| submit_error(&e))
         };
         results.push(match deleted {
@@ -274,7 +275,7 @@ pub async fn delete_topics(
                 .with_error_message(Some(text(reason))),
         });
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::DeleteTopicsResponse::default()
         .with_throttle_time_ms(mutations.throttle_ms())
         .with_responses(results)
@@ -297,7 +298,7 @@ pub async fn create_partitions(
     }
     let once = |name: &m::TopicName| times.get(name).is_none_or(|n| *n == 1);
     for topic in request.topics.into_iter().filter(|t| once(&t.name)) {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         let known = image.topic(&topic.name).map_or(0, |t| t.partitions.len());
         let assignments = topic.assignments.map(|given| {
             given
@@ -315,7 +316,11 @@ pub async fn create_partitions(
         } else if let Err(refused) = refuse(&topic.name, Act::AddPartitions) {
             Err(refused)
         } else {
-            let submitted = call.context.submit(command, request.validate_only).await;
+            let submitted = call
+                .services
+                .node
+                .submit(command, request.validate_only)
+                .await;
             submitted.map_err(|e| submit_error(&e))
         };
         let answer = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
@@ -335,7 +340,7 @@ pub async fn create_partitions(
                 .with_error_message(Some(text(reason))),
         });
     }
-    call.context.wait_until_applied().await;
+    call.services.wait_until_applied().await;
     m::CreatePartitionsResponse::default()
         .with_throttle_time_ms(mutations.throttle_ms())
         .with_results(results)

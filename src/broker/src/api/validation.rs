@@ -9,8 +9,8 @@ use strandline_wire::batch::{
 use strandline_wire::compression::Compression;
 use strandline_wire::produce::ProducePartitionResponse;
 
-use crate::clock::now_ms;
-use crate::partition::Partition;
+use crate::replica::partition::Partition;
+use crate::runtime::clock::now_ms;
 
 fn rules(config: &TopicConfig) -> BatchRules {
     let compression = match config.compression_type.as_str() {

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::attention::Attention;
 use super::verdict::{Limits, Senses, Signs, Verdict, judge};
-use crate::clock::now_ms;
+use crate::runtime::clock::now_ms;
 
 /// How often deadlines are looked at where nothing happens.
 const TICK: Duration = Duration::from_millis(20);

@@ -4,7 +4,6 @@
 //! broker asks the controller to move its leaderships, waits until all brokers know the change, and only then stops.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use strandline_log::{LogDir, LogDirError};
@@ -17,8 +16,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::partition::{LogDirs, PartitionManager};
-use crate::settings::Settings;
+use crate::node::Node;
+use crate::replica::partition::{LogDirs, PartitionManager};
 
 const RETRY: Duration = Duration::from_millis(200);
 /// How often a waiting broker logs that it waits.
@@ -118,9 +117,8 @@ async fn submit_registration(
 
 /// This broker's registration.
 pub struct Lifecycle {
-    quorum: Arc<Quorum>,
+    node: Arc<Node>,
     registration: Registration,
-    epoch: AtomicI64,
     /// Why this process cannot be the broker any more.
     lost: watch::Sender<Option<String>>,
 }
@@ -128,12 +126,12 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// Registers; waits for a controller as long as it takes.
     pub async fn register(
-        settings: &Settings,
+        node: Arc<Node>,
         incarnation: Uuid,
-        quorum: Arc<Quorum>,
         log_dirs: &LogDirs,
         listeners: &[Listener],
     ) -> Result<Self, LifecycleError> {
+        let (settings, quorum) = (&node.settings, &node.quorum);
         let id = BrokerId(settings.node_id);
         let stored = settings
             .log_dirs
@@ -154,7 +152,7 @@ impl Lifecycle {
             defers_flushes: Some(settings.file().number("log.flush.interval.messages") > 1),
         };
         let image = submit_registration(
-            &quorum,
+            quorum,
             &mut registration,
             &log_dirs.found_replicas(),
             known.as_deref(),
@@ -164,31 +162,29 @@ impl Lifecycle {
         for dir in &log_dirs.dirs {
             dir.adopt_cluster_id(settings.node_id, &cluster_id)?;
         }
-        let epoch = epoch_in(&image, id);
+        node.set_broker_epoch(epoch_in(&image, id));
         registration.cluster_id = cluster_id;
         Ok(Self {
-            quorum,
+            node,
             registration,
-            epoch: AtomicI64::new(epoch.0),
             lost: watch::channel(None).0,
         })
     }
 
-    /// The epoch of the last registration.
-    pub fn epoch(&self) -> BrokerEpoch {
-        BrokerEpoch(self.epoch.load(Ordering::Acquire))
-    }
-
     /// Follows this broker's registration until `stop`: registers again when the registration is gone or belongs to another
     /// process that does not live. If another process lives that has the `node.id`, this broker is lost.
-    pub async fn keep_registered(&self, partitions: &PartitionManager, stop: CancellationToken) {
-        let mut images = self.quorum.subscribe();
+    pub async fn keep_registered(
+        self: Arc<Self>,
+        partitions: Arc<PartitionManager>,
+        stop: CancellationToken,
+    ) {
+        let mut images = self.node.quorum.subscribe();
         let mut before = Registered::Fenced;
         loop {
             let now = {
                 let image = images.borrow_and_update();
                 let broker = image.brokers.get(&self.registration.id);
-                registered(broker, &self.registration, self.epoch())
+                registered(broker, &self.registration, self.node.broker_epoch())
             };
             match (before, now) {
                 (Registered::Well, Registered::Fenced) => tracing::warn!(
@@ -204,7 +200,7 @@ impl Lifecycle {
             let again = async {
                 if now == Registered::Not {
                     tracing::warn!("this broker's registration is gone; it registers again");
-                    Some(self.register_again(partitions).await)
+                    Some(self.register_again(&partitions).await)
                 } else if images.changed().await.is_err() {
                     std::future::pending().await
                 } else {
@@ -243,22 +239,22 @@ impl Lifecycle {
             .collect();
         let mut registration = self.registration.clone();
         let known = registration.cluster_id.clone();
-        let quorum = &self.quorum;
+        let quorum = &self.node.quorum;
         let image = submit_registration(quorum, &mut registration, &found, Some(&known)).await?;
         let epoch = epoch_in(&image, registration.id);
-        self.epoch.store(epoch.0, Ordering::Release);
+        self.node.set_broker_epoch(epoch);
         tracing::info!(epoch = epoch.0, "this broker has registered again");
         Ok(())
     }
 
     /// Waits until the controller lets this broker lead.
     pub async fn wait_until_unfenced(&self) {
-        let mut images = self.quorum.subscribe();
+        let mut images = self.node.quorum.subscribe();
         loop {
-            self.quorum.announce();
+            self.node.quorum.announce();
             let unfenced = images.wait_for(|image| {
                 let broker = image.brokers.get(&self.registration.id);
-                broker.is_some_and(|b| b.epoch == self.epoch() && !b.fenced)
+                broker.is_some_and(|b| b.epoch == self.node.broker_epoch() && !b.fenced)
             });
             if tokio::time::timeout(COMPLAIN, unfenced).await.is_ok() {
                 return;
@@ -272,11 +268,11 @@ impl Lifecycle {
     pub async fn say_goodbye(&self) {
         let command = Command::ShutDownBroker {
             id: self.registration.id,
-            epoch: self.epoch(),
+            epoch: self.node.broker_epoch(),
         };
         // The command may have to wait for the commit before it.
-        let limit = GOODBYE.saturating_add(self.quorum.commit_latency().saturating_mul(2));
-        let submitted = tokio::time::timeout(limit, self.quorum.submit(command)).await;
+        let limit = GOODBYE.saturating_add(self.node.quorum.commit_latency().saturating_mul(2));
+        let submitted = tokio::time::timeout(limit, self.node.quorum.submit(command)).await;
         let index = match submitted {
             Ok(Ok(change)) => change.image.applied_index as i64,
             Ok(Err(error)) => {
@@ -290,10 +286,10 @@ impl Lifecycle {
         };
         let deadline = Instant::now() + GOODBYE;
         while Instant::now() < deadline {
-            let Some(quorum) = self.quorum.describe().await else {
+            let Some(quorum) = self.node.quorum.describe().await else {
                 return;
             };
-            let image = self.quorum.image();
+            let image = self.node.quorum.image();
             let lives = |node_id: i32| {
                 let broker = image.brokers.get(&BrokerId(node_id));
                 broker.is_some_and(|b| !b.fenced)

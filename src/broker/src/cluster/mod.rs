@@ -1,23 +1,13 @@
-//! This broker among others: it registers, hands over at a stop, follows leaders, and reports in-sync replicas to the
-//! controller. The process of the active controller also fences and unfences brokers and balances leaders.
+//! This broker as a member of its cluster: it registers, hands over at a stop, reserves producer
+//! ids and creates internal topics. The active controller also fences brokers and balances leaders.
 
 mod attention;
 pub mod controller;
-mod fetcher;
-mod identity;
-mod isr;
-mod leadership_check;
+pub mod error_codes;
 mod lifecycle;
-mod links;
-mod standing;
+pub mod producer_ids;
+mod topic_creator;
 mod verdict;
 
-pub use fetcher::ReplicaFetchers;
-pub use identity::with_node_id;
-pub use isr::forward_isr_requests;
-pub use leadership_check::{
-    Freshness, LeaderClaim, LeadershipCheck, check_coordinators, still_leads, unconfirmed,
-};
 pub use lifecycle::{Lifecycle, LifecycleError};
-pub use links::BrokerLinks;
-pub use standing::{report_replicas, watch_directories};
+pub use topic_creator::TopicCreator;

@@ -1,12 +1,23 @@
 //! The log line that says that the memory of groups is full.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_coordinator::GroupMemory;
 use strandline_types::LogWindow;
+use tokio_util::sync::CancellationToken;
+
+/// Checks the coordinators' memory every second, until `stop`.
+pub async fn report_full_memory(memory: Arc<GroupMemory>, stop: CancellationToken) {
+    let mut fullness = Fullness::default();
+    let pause = || stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1)));
+    while pause().await.is_some() {
+        fullness.look(&memory);
+    }
+}
 
 /// Tells once a minute of requests that found no room.
-pub struct Fullness {
+struct Fullness {
     told: usize,
     window: LogWindow,
 }
@@ -21,7 +32,7 @@ impl Default for Fullness {
 }
 
 impl Fullness {
-    pub fn look(&mut self, memory: &GroupMemory) {
+    fn look(&mut self, memory: &GroupMemory) {
         let refused = memory.refused();
         if refused == self.told || self.window.admit(Instant::now()).is_none() {
             return;

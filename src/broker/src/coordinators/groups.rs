@@ -14,7 +14,7 @@ use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 
 use super::machine::{Machine, Token, Turn};
 use super::table::Coordinators;
-use crate::partition::Partition;
+use crate::replica::partition::Partition;
 
 /// All group coordinators of this broker.
 pub type Groups = Coordinators<GroupCoordinator>;

@@ -1,5 +1,5 @@
 //! Coordinators at run time: one task per partition of their topic that this broker leads. Groups are one kind
-//! (`groups.rs`), transactional ids another ([`crate::transactions`]): instances of the same [`Machine`].
+//! (`groups.rs`), transactional ids another ([`crate::coordinators::transactions`]): instances of the same [`Machine`].
 //!
 //! A task replays its partition, then takes requests one after the other, appends the records that the pure machine
 //! returns, and answers when they are committed. Appends are pipelined: requests that need no record, heartbeats above
@@ -18,8 +18,9 @@ mod replay;
 mod serving;
 mod table;
 mod task;
+pub mod transactions;
 
-pub use full::Fullness;
+pub use full::report_full_memory;
 #[cfg(test)]
 pub use groups::group_config;
 pub use groups::{Groups, partition_for};

@@ -13,8 +13,8 @@ use strandline_wire::compression::Compression;
 use tokio::sync::oneshot;
 
 use super::machine::Machine;
-use crate::clock::now_ms;
-use crate::partition::{AppendReply, PartitionError};
+use crate::replica::partition::{AppendReply, PartitionError};
+use crate::runtime::clock::now_ms;
 
 /// Shipments of one coordinator that wait for their commit.
 const IN_FLIGHT: usize = 16;

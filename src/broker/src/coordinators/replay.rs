@@ -3,9 +3,9 @@
 use strandline_wire::batch::{BatchHeader, EndTransactionMarker, Records, split_batches};
 
 use super::machine::Machine;
-use crate::clock::now;
-use crate::partition::read_batches;
-use crate::partition::{Interest, Partition, Watch};
+use crate::replica::partition::read_batches;
+use crate::replica::partition::{Interest, Partition, Watch};
+use crate::runtime::clock::now;
 
 const READ_BYTES: usize = 1 << 20;
 

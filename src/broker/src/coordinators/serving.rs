@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 use super::machine::{Machine, Token, Turn};
 use super::notices::Notices;
 use super::pipeline::{Append, Pipeline, Settled};
-use crate::clock::{monotonic, now};
-use crate::stop;
+use crate::runtime::clock::{monotonic, now};
+use crate::runtime::stop;
 
 /// Requests that share a turn of the loop.
 const SHARED_TURN: usize = 128;
@@ -185,7 +185,7 @@ mod tests {
     use strandline_wire::batch::{Record, RecordToWrite};
 
     use super::*;
-    use crate::partition::AppendReply;
+    use crate::replica::partition::AppendReply;
 
     /// Counts committed records.
     struct Counter(usize);
@@ -292,7 +292,7 @@ mod tests {
             results: vec![info],
             log_start_offset: 0,
         };
-        let gone = || Err(crate::partition::PartitionError::Gone);
+        let gone = || Err(crate::replica::partition::PartitionError::Gone);
         // The second one is settled in the log first, and takes effect in order.
         let _ = two.1.send(reply(gone()));
         let early = tokio::time::timeout(Duration::from_secs(5), &mut second).await;

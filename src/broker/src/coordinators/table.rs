@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use strandline_types::{LeaderEpoch, Now};
 use strandline_wire::ErrorCode;
@@ -15,7 +16,8 @@ use super::machine::{Machine, Token, Turn};
 use super::notices::Notices;
 use super::serving::{Inputs, Message, Query};
 use super::task::Task;
-use crate::partition::Partition;
+use crate::replica::partition::Partition;
+use crate::replica::{Freshness, LeaderClaim, LeadershipCheck};
 
 /// Requests that wait for one coordinator. The bytes of the requests count in `memory::RequestMemory`.
 const MAILBOX: usize = 1024;
@@ -64,8 +66,18 @@ impl<M: Machine> Default for Coordinators<M> {
 impl<M: Machine> Coordinators<M> {
     /// Sets the check that every response must pass, before the first coordinator starts. A
     /// coordinator that was paused and replaced would otherwise respond from its old state.
-    pub fn confirm_with(&self, confirm: Confirm) {
-        self.confirm.get_or_init(|| confirm);
+    pub fn confirm_with(&self, check: Arc<LeadershipCheck>) {
+        let confirm = move |partition, leader_epoch| {
+            let (check, claim) = (
+                check.clone(),
+                LeaderClaim {
+                    partition,
+                    leader_epoch,
+                },
+            );
+            async move { check.still_leads(claim, Freshness::Leased).await }.boxed()
+        };
+        self.confirm.get_or_init(|| Box::new(confirm));
     }
 
     /// Starts coordinators for partitions that have come and ends those whose partition or epoch is gone. Does not wait.
@@ -211,7 +223,7 @@ impl<M: Machine> Coordinators<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transactions::TransactionMachine;
+    use crate::coordinators::transactions::TransactionMachine;
 
     #[tokio::test(start_paused = true)]
     async fn a_request_gives_up_at_a_full_mailbox_and_news_waits_while_the_coordinator_runs() {

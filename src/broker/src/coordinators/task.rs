@@ -11,7 +11,7 @@ use super::machine::Machine;
 use super::pipeline::Append;
 use super::replay::{committed_to_the_end, replay};
 use super::serving::{End, Inputs, Serving};
-use crate::partition::{Acks, Partition};
+use crate::replica::partition::{Acks, Partition};
 
 /// Requests wait so long for a replay; then they are refused, and their clients ask again.
 const LOAD_PATIENCE: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use strandline_security::jaas::JAAS_LOCATION;
 use strandline_security::sasl::Mechanism;
 
 use super::login_module::login_module;
-use crate::settings::{Settings, SettingsError, invalid};
+use crate::config::{Settings, SettingsError, invalid};
 
 /// The security of connections to other brokers, as the configuration says now.
 pub(crate) type InterBroker = ArcSwap<ClientSecurity>;

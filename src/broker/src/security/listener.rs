@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use super::SaslSettings;
 use super::token_keys::KnownKeys;
-use crate::settings::SettingsError;
+use crate::config::SettingsError;
 
 /// How long a client may take to begin TLS.
 const HANDSHAKE: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_security::jaas::{JAAS_LOCATION, JaasConfig, JaasFile};
 use strandline_security::sasl::Mechanism;
 
-use crate::settings::{SettingsError, invalid};
+use crate::config::{SettingsError, invalid};
 
 const KEY: &str = "sasl.jaas.config";
 

@@ -1,32 +1,33 @@
 //! The demands of this broker on its clients, and how it proves itself to other brokers.
 //!
-//! [`ListenerSecurity`] is one listener's TLS and SASL; the state of a login belongs to its connection (`connection/login.rs`).
+//! [`ListenerSecurity`] is one listener's TLS and SASL; the state of a login belongs to its connection (`network/connection/login.rs`).
 //! [`Authorization`] holds the authorizer, which the table of APIs asks.
 //!
-//! `strandline check`, the start and a dynamic change all build a [`SecurityPlan`]; `follow.rs` applies one to a running broker.
+//! `strandline check`, the start and a dynamic change all build a [`SecurityPlan`]; `network/reconfiguration.rs` applies one to a running broker.
 //! `dynamic/` decides which stored values count, and `controllers/` guards the controller listeners.
 
 mod audit;
 mod authorization;
 mod controllers;
 mod dynamic;
-mod follow;
 mod inter_broker;
 mod listener;
+mod listener_table;
 mod login_module;
+pub mod peer;
 mod plan;
 mod sasl;
 mod token_keys;
 mod warnings;
 
-pub(crate) use audit::{Audit, Event, flush_audit, write_audit};
+pub(crate) use audit::{Audit, AuditTarget, Event};
 pub(crate) use authorization::{Authorization, has_authorizer};
 pub(crate) use controllers::{ControllerGuard, follow_controllers};
 pub(crate) use dynamic::{CHECKED, DynamicSecurity, SecurityChange, node_config};
-pub(crate) use follow::{apply_security, follow_security};
 pub(crate) use inter_broker::{InterBroker, inter_broker_security};
 pub(crate) use listener::ListenerSecurity;
-pub(crate) use plan::SecurityPlan;
+pub(crate) use listener_table::{ListenerTable, OpenListener, ReconfigurationRequests};
+pub(crate) use plan::{SecurityPlan, resolved};
 pub(crate) use sasl::{SaslSettings, Users};
 pub(crate) use token_keys::{follow_keys, read_first_keys};
 pub use warnings::{SecurityWarning, security_warnings};
@@ -35,7 +36,7 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_security::Secret;
 use strandline_security::delegation::TokenSecret;
 
-use crate::settings::{Settings, SettingsError, with_secrets};
+use crate::config::{Settings, SettingsError, with_secrets};
 
 /// The secret of delegation tokens, where `delegation.token.secret.key` switches them on.
 pub(crate) fn token_secret(config: &BrokerConfig) -> Result<Option<TokenSecret>, SettingsError> {

@@ -9,7 +9,7 @@ use strandline_security::sasl::Mechanism;
 
 use super::dynamic::is_security_key;
 use super::{ListenerSecurity, controllers, inter_broker_security};
-use crate::settings::{Settings, SettingsError, invalid, with_secrets};
+use crate::config::{Settings, SettingsError, invalid, with_secrets};
 
 pub(crate) struct SecurityPlan {
     /// With the configuration's listeners.
@@ -91,7 +91,7 @@ impl SecurityPlan {
 }
 
 /// [`with_secrets`], unless a dynamic value has a reference, whose text must not become a password.
-pub(super) fn resolved(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
+pub(crate) fn resolved(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
     let mut dynamic = config.dynamic.iter();
     match dynamic.find(|(key, value)| is_security_key(key) && has_reference(value)) {
         Some((key, _)) => Err(reference_error(key)),

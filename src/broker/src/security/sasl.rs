@@ -15,8 +15,8 @@ use strandline_types::scram::{ScramCredential, ScramMechanism};
 
 use super::login_module::login_module;
 use super::token_keys::KnownKeys;
-use crate::clock::now_ms;
-use crate::settings::SettingsError;
+use crate::config::SettingsError;
+use crate::runtime::clock::now_ms;
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";

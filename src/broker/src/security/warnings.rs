@@ -8,7 +8,7 @@ use strandline_security::tls::WeaknessKind;
 use super::has_authorizer;
 use super::listener::read;
 use super::plan::SecurityPlan;
-use crate::settings::{Settings, concerns, with_secrets};
+use crate::config::{Settings, concerns, with_secrets};
 
 /// Keys that restrict only listeners with TLS or SASL.
 const NEED_A_PROTOCOL: [&str; 6] = [

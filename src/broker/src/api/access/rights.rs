@@ -10,7 +10,7 @@ use strandline_wire::produce::TopicKey;
 use strandline_wire::{ApiKey, ErrorCode};
 use uuid::Uuid;
 
-use crate::peer::Peer;
+use crate::security::peer::Peer;
 use crate::security::{Audit, Event};
 
 #[derive(Clone)]

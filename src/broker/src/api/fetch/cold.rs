@@ -12,9 +12,9 @@ use super::reader::Reader;
 use super::reading::Reading;
 use super::room::Room;
 use crate::api::Call;
-use crate::memory::Held;
-use crate::partition::read_batches;
-use crate::tier::Tier;
+use crate::limits::memory::Held;
+use crate::remote::Tier;
+use crate::replica::partition::read_batches;
 
 /// Reads cold records.
 pub(super) async fn read_remote(
@@ -24,7 +24,7 @@ pub(super) async fn read_remote(
     room: &mut Room<'_>,
 ) {
     let wanted = readings.iter().filter(|r| r.remote).count();
-    let Some(tier) = call.context.tier.clone().filter(|_| wanted > 0) else {
+    let Some(tier) = call.services.tier.clone().filter(|_| wanted > 0) else {
         for reading in readings.iter_mut().filter(|r| r.remote) {
             reading.answer.error = ErrorCode::OffsetOutOfRange;
         }
@@ -37,8 +37,8 @@ pub(super) async fn read_remote(
     let Some(mut held) = room.take(needed).await else {
         return;
     };
-    let image = call.context.quorum.image();
-    let wait = call.context.hot().remote_fetch_max_wait;
+    let image = call.services.node.quorum.image();
+    let wait = call.services.node.hot().remote_fetch_max_wait;
     let reads = readings.iter_mut().filter(|r| r.remote).map(|reading| {
         let (tier, image) = (tier.clone(), image.clone());
         async move {

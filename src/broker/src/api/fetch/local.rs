@@ -10,7 +10,7 @@ use super::aborted::{Aborted, aborted_locally};
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use super::room::Room;
-use crate::partition::read_batches;
+use crate::replica::partition::read_batches;
 
 /// Reads hot records in order.
 pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: &mut Room<'_>) {

@@ -30,9 +30,9 @@ use strandline_wire::primitive::DecodeError;
 use strandline_wire::produce::TopicKey;
 
 use super::Call;
-use crate::answer::{Answer, PendingResponse};
-use crate::memory::Held;
-use crate::quotas::QuotaKind;
+use crate::api::response::{Answer, PendingResponse};
+use crate::limits::memory::Held;
+use crate::limits::quotas::QuotaKind;
 pub(super) use cold::remote_error;
 pub(super) use plan::check_epoch;
 use plan::confirm_resets;
@@ -55,7 +55,7 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
 /// Waits for the memory of the partitions that a request names. A broker of the cluster does not wait behind clients: it
 /// would suspect its leader.
 async fn hold(call: &Call, request: &FetchRequest) -> Result<Option<Held>, Answer> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let sender = image.brokers.get(&BrokerId(request.replica_id));
     if sender.is_some_and(|broker| broker.epoch.0 == request.replica_epoch) {
         return Ok(None);
@@ -68,11 +68,11 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     let uses_topic_ids = call.version >= 13;
     let reader = Reader::of(call, &request);
     if request.replica_id < 0
-        && let Some(bytes) = call.context.quotas.fetch_allowance(call.spender())
+        && let Some(bytes) = call.services.quotas.fetch_allowance(call.spender())
     {
         request.max_bytes = request.max_bytes.min(bytes as i32);
     }
-    let sessions = &call.context.fetch_sessions;
+    let sessions = &call.services.fetch_sessions;
     let context = match sessions.begin(&request, uses_topic_ids, reader.interest()) {
         Ok(context) => context,
         Err(error) => return refuse(call, error),
@@ -85,7 +85,7 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     if matches!(reader, Reader::Consumer { .. }) {
         confirm_resets(call, &mut readings).await;
     }
-    let cold = call.context.tier.is_some() && readings.iter().any(|r| r.remote);
+    let cold = call.services.tier.is_some() && readings.iter().any(|r| r.remote);
     let answers = readings
         .into_iter()
         .map(|r| (r.visit.slot, r.visit.topic, r.answer));
@@ -94,9 +94,12 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     let mut read_bytes = 0;
     let mut topics: Vec<(TopicKey, Vec<FetchPartitionResponse>)> = Vec::new();
     for (topic, answer) in answers {
-        call.context.metrics.answered(call.key, answer.error.code());
+        call.services
+            .node
+            .metrics
+            .answered(call.key, answer.error.code());
         read_bytes += answer.records_len();
-        let (metrics, bytes) = (&call.context.metrics, answer.records_len() as u64);
+        let (metrics, bytes) = (&call.services.node.metrics, answer.records_len() as u64);
         if request.replica_id >= 0 {
             let counter = &metrics.replication_bytes_out;
             counter.fetch_add(bytes, Ordering::Relaxed);
@@ -110,7 +113,7 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     }
     // Followers have throttles of their own.
     let wait = if request.replica_id < 0 {
-        let quotas = &call.context.quotas;
+        let quotas = &call.services.quotas;
         let wait = quotas.spend(QuotaKind::Fetch, call.spender(), read_bytes);
         wait.max(call.spend_time())
     } else {
@@ -132,7 +135,7 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
 }
 
 fn refuse(call: &Call, error: ErrorCode) -> Answer {
-    call.context.metrics.answered(call.key, error.code());
+    call.services.node.metrics.answered(call.key, error.code());
     Answer::Frame(encode(call, FetchResponse::error(error)))
 }
 

@@ -11,10 +11,10 @@ use strandline_wire::fetch::{FetchPartition, FetchPartitionResponse};
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use crate::api::Call;
+use crate::api::fetch_session::Visit;
 use crate::api::look_up::{current_leader, find};
-use crate::cluster::{Freshness, LeaderClaim, unconfirmed};
-use crate::fetch_session::Visit;
-use crate::partition::{Partition, Role};
+use crate::replica::partition::{Partition, Role};
+use crate::replica::{Freshness, LeaderClaim};
 
 /// Finds the partition and checks epoch and range; decides which tier is asked.
 pub(super) fn start(
@@ -106,7 +106,7 @@ pub(super) async fn confirm_resets(call: &Call, readings: &mut [Reading]) {
     if claims.is_empty() {
         return;
     }
-    let stale = Box::pin(unconfirmed(&call.context, claims, Freshness::Now)).await;
+    let stale = Box::pin(call.services.leadership.unconfirmed(claims, Freshness::Now)).await;
     for reading in readings {
         if reset_claim(reading).is_some_and(|claim| stale.contains(&claim.partition.id())) {
             let index = reading.visit.request.partition;
@@ -159,20 +159,20 @@ fn readable(
 
 /// The metadata names this broker as the leader, though it may have stepped aside.
 fn is_mine(call: &Call, role: &Role) -> bool {
-    role.leader.map(|l| l.0) == Some(call.context.node_id())
+    role.leader.map(|l| l.0) == Some(call.services.node.id())
 }
 
 /// An in-sync replica in the reader's rack, where the leader is in another one and `replica.selector.class` asks for it.
 fn nearest_replica(call: &Call, partition: &Partition, rack: &str) -> Option<BrokerId> {
-    if !call.context.prefers_near_replicas() {
+    if !call.services.node.prefers_near_replicas() {
         return None;
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let is_here = |id: &BrokerId| {
         let broker = image.brokers.get(id);
         broker.is_some_and(|b| !b.fenced && b.rack.as_deref() == Some(rack))
     };
-    if is_here(&BrokerId(call.context.node_id())) {
+    if is_here(&BrokerId(call.services.node.id())) {
         return None;
     }
     let state = image.partition(partition.id())?;

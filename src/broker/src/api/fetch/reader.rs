@@ -5,7 +5,7 @@ use strandline_types::{BrokerEpoch, BrokerId};
 use strandline_wire::fetch::FetchRequest;
 
 use crate::api::Call;
-use crate::partition::Interest;
+use crate::replica::partition::Interest;
 
 /// The sender of a fetch.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchPartitionResponse;
 
 use super::reader::Reader;
-use crate::fetch_session::Visit;
-use crate::partition::Partition;
+use crate::api::fetch_session::Visit;
+use crate::replica::partition::Partition;
 
 /// A partition, and its answer as far as it has come.
 pub(super) struct Reading {

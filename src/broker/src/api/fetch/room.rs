@@ -5,8 +5,8 @@ use tokio::time::Instant;
 
 use super::reader::Reader;
 use crate::api::Call;
-use crate::memory::{AnswerMemory, Budget, Held};
-use crate::stop::patience;
+use crate::limits::memory::{AnswerMemory, Budget, Held};
+use crate::runtime::stop::patience;
 
 /// How much one answer may still hold.
 pub(super) struct Room<'a> {
@@ -31,7 +31,7 @@ impl<'a> Room<'a> {
         reader: &Reader,
         deadline: Instant,
     ) -> Self {
-        let memory = &call.context.memory.answers;
+        let memory = &call.services.memory.answers;
         let budget = match reader {
             Reader::Consumer { .. } => &memory.records,
             Reader::Follower { .. } => &memory.replicas,
@@ -74,7 +74,7 @@ impl<'a> Room<'a> {
     /// Takes the memory for records. The first ones wait for it; later ones are left to the next fetch.
     pub(super) async fn take(&mut self, bytes: usize) -> Option<Held> {
         let held = if self.is_empty() {
-            let patience = patience(&self.call.context.stopping, self.deadline);
+            let patience = patience(&self.call.services.node.stopping, self.deadline);
             tokio::select! {
                 biased;
                 held = self.budget.take(bytes) => Some(held),
@@ -101,5 +101,5 @@ impl<'a> Room<'a> {
 /// The most bytes of records that an answer may have, but for its first batch.
 pub(super) fn answer_limit(call: &Call, request: &FetchRequest) -> usize {
     let asked = usize::try_from(request.max_bytes).unwrap_or(0);
-    asked.min(call.context.hot().fetch_max_bytes)
+    asked.min(call.services.node.hot().fetch_max_bytes)
 }

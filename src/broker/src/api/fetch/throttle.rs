@@ -19,7 +19,7 @@ pub(super) fn hold_up_throttled(
     let Reader::Follower { id, .. } = reader else {
         return None;
     };
-    let own = BrokerId(call.context.node_id());
+    let own = BrokerId(call.services.node.id());
     let mut wait = None;
     for reading in readings {
         let Some(partition) = &reading.partition else {
@@ -30,10 +30,14 @@ pub(super) fn hold_up_throttled(
         let named = config
             .leader_replication_throttled_replicas
             .contains(number, own);
-        if !named || call.context.is_in_sync(partition.id(), *id) {
+        if !named || call.services.node.is_in_sync(partition.id(), *id) {
             continue;
         }
-        wait = wait.or_else(|| call.context.leader_throttle.wait(Instant::now().into_std()));
+        wait = wait.or_else(|| {
+            call.services
+                .leader_throttle
+                .wait(Instant::now().into_std())
+        });
         reading.throttle = if wait.is_some() {
             Throttled::Waits
         } else {
@@ -47,6 +51,6 @@ pub(super) fn pay_throttle(call: &Call, readings: &[Reading]) {
     let counted = readings.iter().filter(|r| r.throttle == Throttled::Counts);
     let bytes = counted.map(|r| r.answer.records_len()).sum();
     if bytes > 0 {
-        call.context.leader_throttle.spend(bytes);
+        call.services.leader_throttle.spend(bytes);
     }
 }

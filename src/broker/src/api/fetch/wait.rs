@@ -18,10 +18,10 @@ use super::reading::Reading;
 use super::room::{Room, answer_limit};
 use super::throttle::{hold_up_throttled, pay_throttle};
 use crate::api::Call;
-use crate::clock::monotonic;
-use crate::fetch_session::FetchContext;
-use crate::partition::{Partition, ReplicaFetch, WaitingFollower};
-use crate::quotas::QuotaKind;
+use crate::api::fetch_session::FetchContext;
+use crate::limits::quotas::QuotaKind;
+use crate::replica::partition::{Partition, ReplicaFetch, WaitingFollower};
+use crate::runtime::clock::monotonic;
 
 /// How long the first records of an answer wait for memory. Clients wait longer for an answer.
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ pub(super) async fn collect(
         all.extend(readings.into_iter().map(|r| (r.visit.order, r)));
         let may_wait = !context.is_empty()
             && Instant::now() < deadline
-            && !call.context.stopping.is_cancelled();
+            && !call.services.node.stopping.is_cancelled();
         let seen: Vec<&Reading> = all.values().collect();
         let has_news = seen.iter().any(|reading| reading.has_answer());
         let found = available(&seen, reader, limit, min_bytes);
@@ -90,7 +90,7 @@ pub(super) async fn collect(
             let mut readings: Vec<Reading> = std::mem::take(&mut all).into_values().collect();
             if !is_follower
                 && !call
-                    .context
+                    .services
                     .quotas
                     .debt(QuotaKind::Fetch, call.spender())
                     .is_zero()
@@ -119,7 +119,7 @@ pub(super) async fn collect(
             _ = tokio::time::timeout_at(until, watch.woken()) => {}
             () = call.peer.more_than(number), if is_follower => deadline = Instant::now(),
             // When the broker stops, too.
-            () = call.context.stopping.cancelled() => {}
+            () = call.services.node.stopping.cancelled() => {}
         }
     }
 }

@@ -31,7 +31,7 @@ pub async fn describe_groups(
             Ok(_) if room.is_spent() => Err(ErrorCode::InvalidRequest),
             Ok(partition) => {
                 let asked = id.to_string();
-                call.context
+                call.services
                     .groups
                     .query(partition, move |c| c.describe(&asked))
                     .await
@@ -80,9 +80,9 @@ pub async fn list_groups(call: &Call, request: m::ListGroupsRequest) -> m::ListG
         request.types_filter.is_empty() || request.types_filter.iter().any(|t| same(CLASSIC, t));
     let mut groups = Vec::new();
     let mut error = ErrorCode::None;
-    for partition in call.context.groups.partitions() {
+    for partition in call.services.groups.partitions() {
         let listed = call
-            .context
+            .services
             .groups
             .query(partition, |c| c.list().collect::<Vec<_>>())
             .await;

@@ -69,19 +69,19 @@ async fn locate(
     let unavailable = |reason: &str| (ErrorCode::CoordinatorNotAvailable, reason.to_owned());
     let missing = format!("topic {name} does not exist");
     let ensured = match key_type {
-        TRANSACTION_KEY => call.context.ensure_transactions_topic().await,
-        _ => call.context.ensure_offsets_topic().await,
+        TRANSACTION_KEY => call.services.topics.ensure_transactions_topic().await,
+        _ => call.services.topics.ensure_offsets_topic().await,
     };
     // Clients retry this code, and give up at the reason itself: no broker is unfenced.
     ensured.map_err(|_| (ErrorCode::CoordinatorNotAvailable, missing.clone()))?;
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let topic = image.topic(name).ok_or_else(|| unavailable(&missing))?;
     let number = partition_for(key, topic.partitions.len() as i32);
     let leader = topic.partitions.get(&number).and_then(|p| p.leader);
     let broker = leader.and_then(|id| image.brokers.get(&id));
     let broker = broker.ok_or_else(|| unavailable("the coordinator has no broker"))?;
     let endpoint = call
-        .context
+        .services
         .advertised_endpoint(broker, &call.peer.listener);
     let (host, port) =
         endpoint.ok_or_else(|| unavailable("the coordinator has no endpoint for this listener"))?;

@@ -19,7 +19,7 @@ use crate::coordinators::partition_for;
 
 /// The partition that keeps a group; `NOT_COORDINATOR` where there is none.
 pub(in crate::api) fn home(call: &Call, group: &str) -> Result<i32, ErrorCode> {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let topic = image
         .topic(OFFSETS_TOPIC)
         .ok_or(ErrorCode::NotCoordinator)?;
@@ -37,7 +37,7 @@ async fn ask(
     + Send
     + 'static,
 ) -> Result<Reply, ErrorCode> {
-    call.context.groups.ask(home(call, group)?, command).await
+    call.services.groups.ask(home(call, group)?, command).await
 }
 
 pub(in crate::api) fn string(value: &StrBytes) -> String {

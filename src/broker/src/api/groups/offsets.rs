@@ -23,7 +23,7 @@ use strandline_wire::{ErrorCode, StrBytes};
 use super::super::message::AnswerRoom;
 use super::super::{Call, text};
 use super::{ask, failure, home, optional, string};
-use crate::clock::now_ms;
+use crate::runtime::clock::now_ms;
 
 /// The topics of a request that names them, and since version 10 by their ids.
 struct Topics<'a> {
@@ -74,7 +74,7 @@ pub async fn offset_commit(
         instance_id: optional(request.group_instance_id.as_ref()),
         generation: request.generation_id_or_member_epoch,
     };
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let topics = Topics::of(call, &image);
     let now = now_ms();
     // Versions 2 to 4 may name a retention of their own.
@@ -177,7 +177,7 @@ async fn committed(
         let found = positions(c, &asked, wanted, require_stable, &mut left);
         (found, left)
     };
-    let (found, left) = call.context.groups.query(partition, query).await?;
+    let (found, left) = call.services.groups.query(partition, query).await?;
     *room = left;
     found
 }
@@ -232,7 +232,7 @@ fn positions(
 pub async fn offset_fetch(call: &Call, request: m::OffsetFetchRequest) -> m::OffsetFetchResponse {
     let stable = request.require_stable;
     if call.version >= 8 {
-        let image = call.context.quorum.image();
+        let image = call.services.node.quorum.image();
         let known = Topics::of(call, &image);
         let mut groups = Vec::new();
         let mut room = AnswerRoom::of(call);
@@ -359,7 +359,7 @@ pub async fn offset_delete(
     if group.is_empty() {
         return refuse(ErrorCode::InvalidGroupId);
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let exists = |topic: &str, partition: i32| {
         let topic = image.topic(topic);
         topic.is_some_and(|t| t.partitions.contains_key(&partition))

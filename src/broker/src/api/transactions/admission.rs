@@ -15,7 +15,7 @@ use strandline_wire::produce::{ProduceRequest, TopicKey};
 use crate::api::Call;
 use crate::api::internal_topics::{Act, refuse};
 use crate::api::look_up::find_led;
-use crate::transactions::{Question, ask, remote_end_offset};
+use crate::coordinators::transactions::{Question, ask, remote_end_offset};
 
 /// First version whose question adds the partition.
 const ADDS: i16 = 12;
@@ -101,7 +101,7 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
                 continue;
             }
         };
-        let remote_end = || remote_end_offset(&call.context, partition.id());
+        let remote_end = || remote_end_offset(&call.services.node, partition.id());
         if partition.transactions.holds_batch(producer, remote_end) {
             let retry = Err(ErrorCode::NotEnoughReplicas);
             admission.places.insert((topic.clone(), index), retry);
@@ -125,7 +125,7 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
     if questions.is_empty() {
         return admission;
     }
-    let codes = if adds || call.context.verifies_transactions() {
+    let codes = if adds || call.services.node.verifies_transactions() {
         let partitions = questions.iter().map(|(_, tp, _)| tp.clone());
         let question = Question {
             transactional_id: id.to_owned(),
@@ -133,7 +133,7 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
             partitions: partitions.collect(),
             adds,
         };
-        ask(&call.context, question).await
+        ask(&call.services.transactions, question).await
     } else {
         Ok(vec![ErrorCode::None; questions.len()])
     };

@@ -45,7 +45,7 @@ async fn end(call: &Call, request: m::EndTxnRequest) -> Result<Producer, ErrorCo
     loop {
         let id = id.clone();
         let reply = call
-            .context
+            .services
             .transactions
             .ask(partition, move |c, token, now| {
                 c.end(token, &id, producer, result, version, fresh, now)
@@ -58,7 +58,12 @@ async fn end(call: &Call, request: m::EndTxnRequest) -> Result<Producer, ErrorCo
             Ok(Reply::End { error, .. }) => return Err(error),
             // The epochs of the old id are used up.
             Ok(Reply::NeedsProducerId) if fresh.is_none() => {
-                let next = call.context.producer_ids.next(&call.context.quorum).await;
+                let next = call
+                    .services
+                    .transactions
+                    .producer_ids
+                    .next(&call.services.node.quorum)
+                    .await;
                 let next = next.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
                 fresh = Some(next);
             }

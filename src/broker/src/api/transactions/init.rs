@@ -36,8 +36,8 @@ async fn init(call: &Call, request: m::InitProducerIdRequest) -> Result<Producer
         Some(id) => Some(coordinator(call, id)?),
         None => None,
     };
-    let producer_ids = &call.context.producer_ids;
-    let fresh = producer_ids.next(&call.context.quorum).await;
+    let producer_ids = &call.services.transactions.producer_ids;
+    let fresh = producer_ids.next(&call.services.node.quorum).await;
     let fresh = fresh.map_err(|error| {
         tracing::warn!(%error, "no producer id could be reserved");
         ErrorCode::CoordinatorLoadInProgress
@@ -56,7 +56,7 @@ async fn init(call: &Call, request: m::InitProducerIdRequest) -> Result<Producer
         knows_fenced: call.version >= KNOWS_FENCED,
     };
     let reply = call
-        .context
+        .services
         .transactions
         .ask(partition, move |c, token, now| {
             c.init_producer_id(token, request, fresh, now)

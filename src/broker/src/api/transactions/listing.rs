@@ -14,7 +14,7 @@ use strandline_wire::ErrorCode;
 use super::coordinator;
 use crate::api::message::AnswerRoom;
 use crate::api::{Call, text};
-use crate::clock::now;
+use crate::runtime::clock::now;
 
 pub async fn list_transactions(
     call: &Call,
@@ -42,7 +42,7 @@ pub async fn list_transactions(
         duration_ms: request.duration_filter,
     };
     let mut listed = Vec::new();
-    let transactions = &call.context.transactions.running;
+    let transactions = &call.services.transactions.running;
     for partition in transactions.partitions() {
         let filter = filter.clone();
         let found = transactions.query(partition, move |c| c.state.list(&filter, now()));
@@ -91,7 +91,7 @@ async fn describe(
 ) -> Result<DescribedState, ErrorCode> {
     let partition = coordinator(call, id)?;
     let asked = id.to_owned();
-    let transactions = &call.context.transactions.running;
+    let transactions = &call.services.transactions.running;
     let found = transactions.query(partition, move |c| c.state.describe(&asked));
     let found = found.await?.ok_or(ErrorCode::TransactionalIdNotFound)?;
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();

@@ -11,7 +11,7 @@ use strandline_wire::batch::TransactionResult;
 use strandline_wire::txn_markers::transaction_version;
 
 use crate::api::Call;
-use crate::transactions::{Destination, write_markers};
+use crate::coordinators::transactions::{Destination, write_markers};
 
 pub async fn write_txn_markers(
     call: &Call,
@@ -40,7 +40,9 @@ pub async fn write_txn_markers(
             }));
         }
     }
-    let mut codes = write_markers(&call.context, destinations).await.into_iter();
+    let mut codes = write_markers(&call.services.transactions, destinations)
+        .await
+        .into_iter();
     let markers = request.markers.into_iter().map(|marker| {
         let topics = marker.topics.into_iter().map(|topic| {
             let partitions = topic.partition_indexes.into_iter().map(|index| {

@@ -1,6 +1,6 @@
 //! Transactions (KIP-98, KIP-447, KIP-890): requests in Kafka's words to commands of the coordinators, and their replies back.
 //!
-//! [`crate::transactions`] has the coordinators at run time. `admission.rs` is the part of Produce.
+//! [`crate::coordinators::transactions`] has the coordinators at run time. `admission.rs` is the part of Produce.
 
 mod admission;
 mod end;
@@ -24,14 +24,14 @@ pub use partitions::{add_offsets_to_txn, add_partitions_to_txn, refuse_partition
 pub use producers::describe_producers;
 
 use super::Call;
-use crate::transactions::home_here;
+use crate::coordinators::transactions::home_here;
 
 /// The partition of the coordinator of a transactional id, which must be here.
 fn coordinator(call: &Call, id: &str) -> Result<i32, ErrorCode> {
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    home_here(&call.context, id)
+    home_here(&call.services.node, id)
 }
 
 fn failure(reply: Result<Reply, ErrorCode>) -> ErrorCode {

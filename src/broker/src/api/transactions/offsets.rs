@@ -13,8 +13,8 @@ use strandline_wire::batch::BatchHeader;
 
 use crate::api::Call;
 use crate::api::groups::{home, optional, string};
-use crate::clock::now_ms;
-use crate::transactions::{Question, ask};
+use crate::coordinators::transactions::{Question, ask};
+use crate::runtime::clock::now_ms;
 
 /// The version that adds the partition of the positions by itself (KIP-890).
 const ADDS: i16 = 5;
@@ -25,7 +25,7 @@ pub async fn txn_offset_commit(
     call: &Call,
     request: m::TxnOffsetCommitRequest,
 ) -> m::TxnOffsetCommitResponse {
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let (topics, request) = {
         let mut request = request;
         (std::mem::take(&mut request.topics), request)
@@ -101,7 +101,7 @@ async fn commit(
         producer,
         verification,
     };
-    let reply = call.context.groups.ask(partition, move |c, token, now| {
+    let reply = call.services.groups.ask(partition, move |c, token, now| {
         c.commit_offsets_in_transaction(token, &group, &member, commits, kind, now)
     });
     match reply.await? {
@@ -117,7 +117,7 @@ async fn verify(
     partition: i32,
     producer: Producer,
 ) -> Result<Option<u64>, ErrorCode> {
-    let found = call.context.partitions.get(OFFSETS_TOPIC, partition);
+    let found = call.services.partitions.get(OFFSETS_TOPIC, partition);
     let found = found.ok_or(ErrorCode::NotCoordinator)?;
     // Internal topics have no remote segments.
     if found.is_leader() && found.transactions.holds_batch(producer, || 0) {
@@ -130,14 +130,14 @@ async fn verify(
     let Some(number) = begun.map_err(|error| error.code())? else {
         return Ok(None);
     };
-    if adds || call.context.verifies_transactions() {
+    if adds || call.services.node.verifies_transactions() {
         let question = Question {
             transactional_id: request.transactional_id.to_string(),
             producer,
             partitions: vec![TopicPartition::new(OFFSETS_TOPIC, partition)],
             adds,
         };
-        let codes = ask(&call.context, question).await?;
+        let codes = ask(&call.services.transactions, question).await?;
         let refused = codes.into_iter().find(|code| *code != ErrorCode::None);
         refused.map_or(Ok(()), Err)?;
     }

@@ -13,7 +13,7 @@ use strandline_wire::ErrorCode;
 use super::{coordinator, failure, fenced};
 use crate::api::Call;
 use crate::coordinators::partition_for;
-use crate::transactions::{Question, answer, respond_with_statuses};
+use crate::coordinators::transactions::{Question, answer, respond_with_statuses};
 
 /// From this version on, brokers ask for their producers, with several transactions in a request.
 const OF_BROKERS: i16 = 4;
@@ -60,7 +60,7 @@ pub async fn add_partitions_to_txn(
     if call.version >= OF_BROKERS {
         return for_brokers(call, request).await;
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let topics = request.v3_and_below_topics;
     let refused = refuse_partitions(&topics, |topic| {
         // As in Kafka: the positions of a group join by AddOffsetsToTxn.
@@ -111,7 +111,7 @@ async fn add(
     };
     let id = id.to_owned();
     let reply = call
-        .context
+        .services
         .transactions
         .ask(partition, move |c, token, now| {
             let version = ClientVersion::V0;
@@ -128,7 +128,7 @@ async fn for_brokers(
     call: &Call,
     request: m::AddPartitionsToTxnRequest,
 ) -> m::AddPartitionsToTxnResponse {
-    if let Some(response) = respond_with_statuses(&call.context, &request).await {
+    if let Some(response) = respond_with_statuses(&call.services.transactions, &request).await {
         return response;
     }
     let mut results = Vec::with_capacity(request.transactions.len());
@@ -144,7 +144,7 @@ async fn for_brokers(
         };
         let count = question.partitions.len();
         let codes = match coordinator(call, &transaction.transactional_id) {
-            Ok(partition) => answer(&call.context, partition, question).await,
+            Ok(partition) => answer(&call.services.transactions, partition, question).await,
             Err(code) => Err(code),
         };
         let mut codes = codes.unwrap_or_else(|code| vec![code; count]).into_iter();
@@ -167,10 +167,10 @@ pub async fn add_offsets_to_txn(
     request: m::AddOffsetsToTxnRequest,
 ) -> m::AddOffsetsToTxnResponse {
     let answer = m::AddOffsetsToTxnResponse::default();
-    if call.context.ensure_offsets_topic().await.is_err() {
+    if call.services.topics.ensure_offsets_topic().await.is_err() {
         return answer.with_error_code(ErrorCode::CoordinatorNotAvailable.code());
     }
-    let image = call.context.quorum.image();
+    let image = call.services.node.quorum.image();
     let partitions = image.topic(OFFSETS_TOPIC).map_or(1, |t| t.partitions.len());
     let home = partition_for(&request.group_id, partitions as i32);
     let producer = Producer {

@@ -21,7 +21,13 @@ pub async fn describe_producers(
     let mut room = AnswerRoom::of(call);
     for topic in request.topics {
         let key = TopicKey::Name(topic.name.0.as_bytes().to_vec().into());
-        let knows_topic = call.context.quorum.image().topic(&topic.name).is_some();
+        let knows_topic = call
+            .services
+            .node
+            .quorum
+            .image()
+            .topic(&topic.name)
+            .is_some();
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
             let answer = PartitionResponse::default().with_partition_index(index);

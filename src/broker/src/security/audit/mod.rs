@@ -5,7 +5,6 @@
 
 mod queue;
 mod target;
-mod writing;
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,25 +18,24 @@ use strandline_types::{AdmittedLine, SharedLogWindow};
 use strandline_wire::ApiKey;
 use tokio::sync::Notify;
 
-use crate::clock::now_ms;
-use crate::disconnects::{Cause, Disconnect};
-use crate::peer::Peer;
-use crate::settings::SettingsError;
+use crate::config::SettingsError;
+use crate::runtime::clock::now_ms;
+use crate::security::peer::Peer;
+use crate::telemetry::disconnects::{Cause, Disconnect};
 use queue::Queue;
-use target::Target;
-pub(crate) use writing::{flush_audit, write_audit};
+pub(crate) use target::AuditTarget;
 
 /// Denials in the broker's own log, in each [`WINDOW`].
 const LINES: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 
 pub(crate) struct Audit {
-    target: Option<Target>,
+    pub target: Option<AuditTarget>,
     has_grants: bool,
     queue: Mutex<Queue>,
-    more: Notify,
+    pub more: Notify,
     /// The queue has become empty.
-    written: Notify,
+    pub written: Notify,
     denials: SharedLogWindow,
 }
 
@@ -80,7 +78,7 @@ fn rule(rule: Rule<'_>) -> String {
 impl Audit {
     pub fn of(config: &BrokerConfig) -> Result<Self, SettingsError> {
         Ok(Self {
-            target: Target::of(config)?,
+            target: AuditTarget::of(config)?,
             has_grants: config.boolean("strandline.audit.grants"),
             queue: Mutex::default(),
             more: Notify::new(),
@@ -174,7 +172,7 @@ impl Audit {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    pub fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,7 +11,7 @@ const QUEUE_BYTES: usize = 4 << 20;
 const WRITE_BYTES: usize = 512 << 10;
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     lines: VecDeque<Bytes>,
     bytes: usize,
     pub dropped: u64,

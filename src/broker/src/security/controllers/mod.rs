@@ -29,7 +29,7 @@ use self::peer::{AccessRules, DialledController};
 use super::dynamic::{CRL, is_checked, node_config, reason_to_ignore};
 use super::inter_broker::controller_client_security;
 use super::{ListenerSecurity, follow_keys, read_first_keys};
-use crate::settings::{Settings, SettingsError, with_secrets};
+use crate::config::{Settings, SettingsError, with_secrets};
 
 /// Between two looks at the files.
 const LOOK: Duration = Duration::from_secs(5);

@@ -8,10 +8,10 @@ use strandline_security::references::has_reference;
 use super::{
     CHECKED, Substitutes, checksum_entry, effective, is_checked, is_security_key, reason_to_ignore,
 };
-use crate::context::BrokerContext;
+use crate::config::{KeyReview, Settings, SettingsError, concerns, invalid, listener_of};
 use crate::security::SecurityPlan;
 use crate::security::plan::reference_error;
-use crate::settings::{KeyReview, SettingsError, concerns, invalid, listener_of};
+use crate::security::{DynamicSecurity, ListenerTable};
 
 pub(super) const CONTROLLER_LISTENERS: &str =
     "controller listeners take their settings from the properties file";
@@ -49,8 +49,13 @@ impl SecurityChange {
     }
 
     /// The checks that any broker can make.
-    pub fn check_keys(&self, context: &BrokerContext) -> Result<(), SettingsError> {
-        let mut config = context.dynamic_security.effective(&context.config());
+    pub fn check_keys(
+        &self,
+        settings: &Settings,
+        config: &BrokerConfig,
+        security: &DynamicSecurity,
+    ) -> Result<(), SettingsError> {
+        let mut config = security.effective(config);
         config.dynamic.extend(
             self.values()
                 .map(|(key, value)| (key.clone(), value.clone())),
@@ -70,9 +75,7 @@ impl SecurityChange {
                     key,
                     format!("write the key in lower case: {}", key.to_lowercase()),
                 ));
-            } else if listener_of(key)
-                .is_some_and(|name| context.settings.is_controller_listener(name))
-            {
+            } else if listener_of(key).is_some_and(|name| settings.is_controller_listener(name)) {
                 return Err(invalid(key, CONTROLLER_LISTENERS));
             }
             review.of(key, value)?;
@@ -82,11 +85,16 @@ impl SecurityChange {
 
     /// Builds the security of this broker as the change would leave it, and returns the new value
     /// of [`CHECKED`]. Reads files and binds new addresses for a moment.
-    pub fn validate(&self, context: &BrokerContext) -> Result<Option<String>, SettingsError> {
-        let (settings, security) = (&context.settings, &context.dynamic_security);
+    pub fn validate(
+        &self,
+        settings: &Settings,
+        config: &BrokerConfig,
+        security: &DynamicSecurity,
+        listeners: &ListenerTable,
+    ) -> Result<Option<String>, SettingsError> {
         let current = BrokerConfig {
             dynamic: self.before.clone(),
-            ..BrokerConfig::clone(&context.config())
+            ..config.clone()
         };
         let checked = self.checked_list(&current);
         let mut next = BrokerConfig {
@@ -102,7 +110,7 @@ impl SecurityChange {
         }
         let mut substitutes: Substitutes = security.substitutes().clone();
         substitutes.retain(|key, _| !self.set.contains(key));
-        let open = context.listeners.securities();
+        let open = listeners.securities();
         let build = |config: &BrokerConfig| {
             let plan = SecurityPlan::build(settings, config)?;
             plan.check_replaces(&open).map(|()| plan)
@@ -120,13 +128,13 @@ impl SecurityChange {
         self.set
             .iter()
             .try_for_each(|key| refuse_overridden(&plan, key))?;
-        context.listeners.check_change(&plan.settings)?;
+        listeners.check_change(&plan.settings)?;
         Ok(checked)
     }
 
     /// The change is stored: its values count, whatever was unusable at the start.
-    pub fn accept(&self, context: &BrokerContext) {
-        let mut substitutes = context.dynamic_security.substitutes();
+    pub fn accept(&self, security: &DynamicSecurity) {
+        let mut substitutes = security.substitutes();
         substitutes.retain(|key, _| !self.set.contains(key));
     }
 

@@ -23,12 +23,11 @@ use strandline_metadata::config::{
 };
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::BrokerId;
-use tokio::sync::Notify;
 
 pub(crate) use change::SecurityChange;
 
 use super::{ListenerSecurity, SecurityPlan};
-use crate::settings::{KeyReview, Settings, SettingsError, invalid, listener_of};
+use crate::config::{KeyReview, Settings, SettingsError, invalid, listener_of};
 
 /// The dynamic key that lists `key=checksum` for the validated values of one broker.
 pub(crate) const CHECKED: &str = "strandline.checked.configs";
@@ -105,8 +104,6 @@ pub(crate) struct DynamicSecurity {
     substitutes: Mutex<Substitutes>,
     /// Held from the validation of a change until it is applied.
     pub changing: tokio::sync::Mutex<()>,
-    /// The dynamic configuration has changed.
-    pub changed: Notify,
 }
 
 impl DynamicSecurity {

@@ -10,9 +10,9 @@ use strandline_security::references::has_reference;
 use strandline_security::sasl::Mechanism;
 
 use super::{Substitute, Substitutes, is_checked, stored};
+use crate::config::{Settings, SettingsError, listener_of, with_secrets};
 use crate::security::authorization::super_users;
 use crate::security::login_module::login_module;
-use crate::settings::{Settings, SettingsError, listener_of, with_secrets};
 
 const KEY_STORE: &str = "ssl.key";
 const TRUST_STORE: &str = "ssl.truststore.";

@@ -1,0 +1,106 @@
+//! The task that moves lines from the queue to the target. A line is written at least once.
+
+mod output;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::TopicCreator;
+use crate::node::Node;
+use crate::replica::BrokerConnections;
+use crate::runtime::clock::now_ms;
+use crate::security::{Audit, AuditTarget};
+
+/// Lines gather for so long between two writes. A write to a topic causes fetches, whose grants may be lines again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Between attempts to write to a target that has failed.
+const RETRY: Duration = Duration::from_secs(1);
+/// How long a broker that stops waits for its target.
+const LAST_WRITE: Duration = Duration::from_secs(1);
+
+pub(crate) struct AuditWriter {
+    pub node: Arc<Node>,
+    pub audit: Arc<Audit>,
+    /// For an audit log that is a topic.
+    pub connections: Arc<BrokerConnections>,
+    pub topics: Arc<TopicCreator>,
+}
+
+/// Writes the audit log until the broker stops, and the lines that wait then.
+pub(crate) async fn write_audit(writer: Arc<AuditWriter>, stop: CancellationToken) {
+    let audit = &writer.audit;
+    let Some(target) = &audit.target else { return };
+    let late = async {
+        stop.cancelled().await;
+        tokio::time::sleep(LAST_WRITE).await;
+    };
+    tokio::select! {
+        () = keep_writing(&writer, target, &stop) => {}
+        () = late => {}
+    }
+    let lines = audit.queue().len();
+    if lines > 0 {
+        tracing::error!(lines, "the broker stops and drops lines of the audit log");
+    }
+}
+
+/// Waits a moment for the lines in the queue: an audit topic may take none once the broker has handed over its leaderships.
+pub(crate) async fn flush_audit(writer: &AuditWriter) {
+    let written = writer.audit.written.notified();
+    if writer.audit.queue().len() > 0 {
+        let _ = tokio::time::timeout(LAST_WRITE, written).await;
+    }
+}
+
+async fn keep_writing(writer: &AuditWriter, target: &AuditTarget, stop: &CancellationToken) {
+    let mut has_failed = false;
+    loop {
+        let is_last = stop.is_cancelled();
+        let written = write_queue(writer, target).await;
+        match &written {
+            Err(error) if !has_failed => {
+                tracing::error!(%error, "the audit log cannot be written; its lines wait (strandline.audit.log)");
+            }
+            Ok(()) if has_failed => tracing::info!("the audit log is written again"),
+            _ => {}
+        }
+        has_failed = written.is_err();
+        if is_last {
+            return;
+        }
+        let waiting = async {
+            if has_failed {
+                tokio::time::sleep(RETRY).await;
+            } else {
+                tokio::time::sleep(PAUSE).await;
+                writer.audit.more.notified().await;
+            }
+        };
+        stop.run_until_cancelled(waiting).await;
+    }
+}
+
+/// Writes the lines that are in the queue now. Later lines may wait for the next call.
+async fn write_queue(writer: &AuditWriter, target: &AuditTarget) -> io::Result<()> {
+    let audit = &writer.audit;
+    loop {
+        let (lines, waiting) = {
+            let mut queue = audit.queue();
+            (queue.oldest(now_ms()), queue.len())
+        };
+        let count = lines.len();
+        if count > 0 {
+            output::write(writer, target, lines).await?;
+            audit.queue().remove(count);
+        }
+        if count == waiting {
+            if audit.queue().len() == 0 {
+                audit.written.notify_waiters();
+            }
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The right to read the pages. Everybody may ask whether the process lives and whether it is ready. For the rest a listener with SASL
+//! wants a login, by HTTP's Basic scheme (RFC 7617) or with a bearer token (RFC 6750), and an authorizer wants the right to describe the
+//! cluster, unless `strandline.http.readers` names the user.
+//!
+//! A DELETE request needs the right to alter the cluster. Without an authorizer it needs an
+//! authenticated user or a caller on this machine, because the listener is often open to monitoring.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Json, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+use strandline_metadata::SecurityImage;
+use strandline_metadata::config::BrokerConfig;
+use strandline_security::Principal;
+use strandline_security::authorizer::{Requester, Resource};
+use strandline_security::sasl::{Credentials, check_password};
+use strandline_types::acl::AclOperation;
+use strandline_wire::ApiKey;
+use tokio::sync::Mutex;
+
+use super::listener::Caller;
+use super::{Pages, not_yet};
+use crate::security::peer::Peer;
+use crate::security::{Authorization, Event, ListenerSecurity, Users, has_authorizer};
+use crate::telemetry::disconnects::{Cause, Disconnect, Disconnects};
+
+/// Pages for everybody: they say no more than whether the process serves.
+const OPEN: [&str; 2] = ["/livez", "/readyz"];
+
+pub(super) struct Door {
+    pub pages: Arc<Pages>,
+    /// The properties of the process.
+    pub file: BrokerConfig,
+    pub security: Arc<ListenerSecurity>,
+    pub disconnects: Arc<Disconnects>,
+    pub authorization: Authorization,
+    /// Checking a password takes milliseconds, so one is checked at a time: guessing leaves the processors to others.
+    pub checking: Mutex<()>,
+}
+
+pub(super) async fn admit(
+    State(door): State<Arc<Door>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let operation = if request.method() == Method::DELETE {
+        AclOperation::Alter
+    } else {
+        AclOperation::Describe
+    };
+    if !OPEN.contains(&request.uri().path())
+        && let Err(refusal) = door.look(&caller, request.headers(), operation).await
+    {
+        return refusal;
+    }
+    next.run(request).await
+}
+
+/// The rule of a listener without SASL on a broker without an authorizer.
+fn is_open_to(operation: AclOperation, principal: &Principal, address: IpAddr) -> bool {
+    operation == AclOperation::Describe
+        || *principal != Principal::anonymous()
+        || address.to_canonical().is_loopback()
+}
+
+fn refused(status: StatusCode, reason: String) -> Response {
+    (status, Json(json!({"reason": reason}))).into_response()
+}
+
+impl Door {
+    /// The configuration as it is now.
+    pub fn config(&self) -> Arc<BrokerConfig> {
+        match self.pages.broker.get() {
+            Some(broker) => broker.node.config(),
+            None => Arc::new(self.file.clone()),
+        }
+    }
+
+    async fn look(
+        &self,
+        caller: &Caller,
+        headers: &HeaderMap,
+        operation: AclOperation,
+    ) -> Result<(), Response> {
+        if !caller.is_settled {
+            return Err(([(header::CONNECTION, "close")], not_yet(&self.pages)).into_response());
+        }
+        let certified = self.security.check(caller.certificate.as_deref());
+        certified.map_err(|reason| refused(StatusCode::FORBIDDEN, reason.into()))?;
+        let config = self.config();
+        let reason = "no rule has a user for the certificate (ssl.principal.mapping.rules)";
+        let known = caller.principal.clone();
+        let known = known.ok_or_else(|| refused(StatusCode::FORBIDDEN, reason.into()))?;
+        let has_sasl = self.security.protocol.has_sasl();
+        if !has_sasl && !has_authorizer(&config) {
+            if !is_open_to(operation, &known, caller.address.ip()) {
+                let reason = "an anonymous user may delete only from the broker's own machine";
+                return Err(refused(StatusCode::FORBIDDEN, reason.into()));
+            }
+            return Ok(());
+        }
+        let Some(quorum) = self.pages.quorum.get() else {
+            // Users and rights are in the metadata.
+            return Err(not_yet(&self.pages));
+        };
+        let image = quorum.image();
+        let principal = if has_sasl {
+            self.login(caller, headers, &image.security).await?
+        } else {
+            known
+        };
+        let readers = config.get("strandline.http.readers").unwrap_or_default();
+        if operation == AclOperation::Describe
+            && readers
+                .split(';')
+                .any(|one| one.trim() == principal.as_str())
+        {
+            return Ok(());
+        }
+        self.authorization.follow(&image.security, &config);
+        let Some(authorizer) = self.authorization.current() else {
+            return Ok(());
+        };
+        let host = caller.address.ip().to_string();
+        let requester = Requester {
+            principal: &principal,
+            host: &host,
+        };
+        let decision = authorizer.authorize(requester, operation, Resource::CLUSTER);
+        let is_allowed = decision.is_allowed;
+        if let Some(broker) = self.pages.broker.get() {
+            let mut peer = Peer::new(host.as_str().into(), self.security.name.clone());
+            peer.principal = principal.clone();
+            broker.audit.note(&Event {
+                peer: &peer,
+                api: ApiKey::DescribeCluster,
+                operation,
+                resource: Resource::CLUSTER,
+                decision,
+            });
+        }
+        if is_allowed {
+            return Ok(());
+        }
+        let (verb, name) = match operation {
+            AclOperation::Alter => ("alter", "Alter"),
+            _ => ("describe", "Describe"),
+        };
+        let reason = format!(
+            "{principal} may not {verb} the cluster (kafka-acls --add --allow-principal {principal} --operation {name} --cluster)"
+        );
+        Err(refused(StatusCode::FORBIDDEN, reason))
+    }
+
+    /// The user that a request names and proves to be.
+    async fn login(
+        &self,
+        caller: &Caller,
+        headers: &HeaderMap,
+        image: &Arc<SecurityImage>,
+    ) -> Result<Principal, Response> {
+        let unknown = |reason: &str| {
+            let headers = [
+                (header::WWW_AUTHENTICATE, "Basic realm=\"strandline\""),
+                (header::CONNECTION, "close"),
+            ];
+            (headers, refused(StatusCode::UNAUTHORIZED, reason.into())).into_response()
+        };
+        let given = headers.get(header::AUTHORIZATION);
+        let given = given.and_then(|value| value.to_str().ok()?.trim().split_once(' '));
+        let Some((scheme, value)) = given else {
+            return Err(unknown("a name and a password are needed, or a token"));
+        };
+        let (scheme, value) = (scheme.to_ascii_lowercase(), value.trim().to_owned());
+        let (security, image) = (self.security.clone(), image.clone());
+        let one = self.checking.lock().await;
+        let checking = tokio::task::spawn_blocking(move || {
+            let sasl = security.sasl();
+            let users = Users {
+                settings: &sasl,
+                image: &image,
+                keys: &security.keys,
+                token_secret: None,
+            };
+            if scheme == "bearer" {
+                let bearer = users.bearer(&value).map_err(|error| error.to_string())?;
+                return Ok(Principal::user(&bearer.user));
+            }
+            let text = STANDARD.decode(&value).ok();
+            let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
+            let (user, password) = text
+                .as_deref()
+                .filter(|_| scheme == "basic")
+                .and_then(|text| text.split_once(':'))
+                .ok_or("the header Authorization is neither of Basic nor of Bearer")?;
+            let checked = check_password(&sasl.mechanisms, user, password, &users);
+            checked.map_err(|error| error.to_string())
+        });
+        let checked = checking.await;
+        drop(one);
+        match checked.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(principal) => Ok(principal),
+            Err(reason) => {
+                let disconnect = Disconnect {
+                    cause: Cause::Authentication,
+                    api: None,
+                    reason,
+                };
+                let name = &self.security.name;
+                self.disconnects.note(caller.address, name, &disconnect);
+                if let Some(broker) = self.pages.broker.get() {
+                    broker
+                        .audit
+                        .note_disconnect(caller.address, name, &disconnect);
+                }
+                tokio::time::sleep(self.security.sasl().refusal_delay).await;
+                Err(unknown("authentication failed"))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_anonymous_user_deletes_only_from_this_machine() {
+        let (anonymous, named) = (Principal::anonymous(), Principal::user("CN=operator"));
+        for (operation, principal, address, is_open) in [
+            (AclOperation::Describe, &anonymous, "192.0.2.1", true),
+            (AclOperation::Alter, &anonymous, "192.0.2.1", false),
+            (AclOperation::Alter, &anonymous, "127.0.0.1", true),
+            (AclOperation::Alter, &anonymous, "::ffff:127.0.0.1", true),
+            (AclOperation::Alter, &named, "192.0.2.1", true),
+        ] {
+            let found = is_open_to(operation, principal, address.parse().unwrap());
+            assert_eq!(found, is_open, "{operation:?} {principal} {address}");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The connections of the HTTP listener. Each has a task of its own, so a slow client holds up no other.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::extract::ConnectInfo;
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use strandline_security::tls::ClientCertificate;
+use strandline_security::{Principal, Stream};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::Pages;
+use crate::telemetry::disconnects::{Cause, Disconnect, Disconnects};
+
+/// More clients wait in the socket's backlog.
+const MAX_CONNECTIONS: usize = 4096;
+/// A connection is closed if the head of its first or next request takes longer.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// After an accept that failed: out of descriptors, most likely.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The client at the other end of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub address: SocketAddr,
+    /// By its certificate; `None`: no rule has a user for that.
+    pub principal: Option<Principal>,
+    pub certificate: Option<Arc<ClientCertificate>>,
+    /// Whether the listener had its dynamic settings before the handshake.
+    pub is_settled: bool,
+}
+
+pub(super) struct HttpListener {
+    pub listener: TcpListener,
+    pub pages: Arc<Pages>,
+    pub disconnects: Arc<Disconnects>,
+}
+
+impl HttpListener {
+    /// Serves until `stop`, and then completes the requests that have begun.
+    pub async fn serve(self, router: Router, stop: CancellationToken) {
+        let mut connections = JoinSet::new();
+        loop {
+            let accepted = tokio::select! {
+                () = stop.cancelled() => break,
+                Some(_) = connections.join_next() => continue,
+                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
+            };
+            match accepted {
+                Ok((stream, from)) => {
+                    let address = SocketAddr::new(from.ip().to_canonical(), from.port());
+                    let securing = secure(
+                        self.pages.clone(),
+                        self.disconnects.clone(),
+                        stream,
+                        address,
+                    );
+                    connections.spawn(serve_connection(securing, router.clone(), stop.clone()));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "a connection to the HTTP listener was not accepted");
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+        drop(self.listener);
+        while connections.join_next().await.is_some() {}
+    }
+}
+
+async fn serve_connection(
+    securing: impl Future<Output = Option<(Stream, Caller)>>,
+    router: Router,
+    stop: CancellationToken,
+) {
+    let Some((stream, caller)) = stop.run_until_cancelled(securing).await.flatten() else {
+        return;
+    };
+    let service = TowerToHyperService::new(router.layer(Extension(ConnectInfo(caller))));
+    let mut builder = http1::Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    // An error ends only this connection.
+    if stop
+        .run_until_cancelled(connection.as_mut())
+        .await
+        .is_none()
+    {
+        connection.as_mut().graceful_shutdown();
+        let _ = connection.await;
+    }
+}
+
+/// Begins TLS, where the listener has it.
+async fn secure(
+    pages: Arc<Pages>,
+    disconnects: Arc<Disconnects>,
+    stream: TcpStream,
+    address: SocketAddr,
+) -> Option<(Stream, Caller)> {
+    let (security, is_settled) = (&pages.security, pages.is_settled.load(Ordering::Acquire));
+    let reason = match security.accept(stream).await {
+        Ok(accepted) => {
+            let caller = Caller {
+                address,
+                principal: accepted.principal,
+                certificate: accepted.certificate,
+                is_settled,
+            };
+            return Some((accepted.stream, caller));
+        }
+        Err(error) => error.to_string(),
+    };
+    let disconnect = Disconnect {
+        cause: Cause::Tls,
+        api: None,
+        reason,
+    };
+    disconnects.note(address, &security.name, &disconnect);
+    None
+}

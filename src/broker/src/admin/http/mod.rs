@@ -1,0 +1,278 @@
+//! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`, `/tier/verify`,
+//! `/tier/orphans`, `/upgrade/status`. `access.rs` says who may read them, and who may delete orphans.
+
+mod access;
+mod listener;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{RawQuery, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::from_fn_with_state;
+use axum::response::{Html, IntoResponse, Json, Response};
+use axum::routing::get;
+use serde_json::json;
+use strandline_metadata::config::BrokerConfig;
+use strandline_quorum::Quorum;
+use strandline_security::SecurityProtocol;
+use strandline_tiering::orphans::SweepError;
+use tokio::net::TcpListener;
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use self::access::Door;
+use self::listener::HttpListener;
+use crate::admin::Observed;
+use crate::admin::home::{self, Home};
+use crate::admin::metrics;
+use crate::admin::readiness::{facts, no_leader, reasons};
+use crate::admin::releases::upgrade_status;
+use crate::config::{Settings, with_secrets};
+use crate::remote::status::PartitionTierStatus;
+use crate::remote::{OrphanError, OrphanRequest, look_for_orphans, verify_tier};
+use crate::security::{Authorization, ListenerSecurity, follow_keys};
+use crate::telemetry::disconnects::Disconnects;
+
+/// The sources of the pages. The listener answers from the beginning of the start on, with what there is by then.
+pub struct Pages {
+    pub(crate) security: Arc<ListenerSecurity>,
+    /// Whether `security` has the dynamic settings.
+    is_settled: AtomicBool,
+    quorum: OnceLock<Arc<Quorum>>,
+    broker: OnceLock<Arc<Observed>>,
+    node_id: i32,
+    is_controller_only: bool,
+}
+
+impl Pages {
+    pub(crate) fn new(settings: &Settings, security: Arc<ListenerSecurity>) -> Arc<Self> {
+        Arc::new(Self {
+            node_id: settings.node_id,
+            is_controller_only: !settings.roles.broker,
+            is_settled: AtomicBool::new(
+                !settings.roles.broker || security.protocol == SecurityProtocol::Plaintext,
+            ),
+            security,
+            quorum: OnceLock::new(),
+            broker: OnceLock::new(),
+        })
+    }
+
+    /// Applies the dynamic settings. Until then a secured listener serves only the open pages.
+    pub fn settle(&self, config: &BrokerConfig) {
+        self.security.follow(config);
+        self.is_settled.store(true, Ordering::Release);
+    }
+
+    pub fn show_quorum(&self, quorum: Arc<Quorum>) {
+        let _ = self.quorum.set(quorum);
+    }
+
+    pub fn show_broker(&self, broker: Arc<Observed>) {
+        let _ = self.broker.set(broker);
+    }
+
+    /// Faults that do not keep clients from being served.
+    fn warnings(&self) -> Vec<String> {
+        let missing = self
+            .quorum
+            .get()
+            .into_iter()
+            .flat_map(|quorum| quorum.missing_voters());
+        missing
+            .map(|voter| format!("a voter is unreachable: {voter}"))
+            .collect()
+    }
+
+    /// Everything that keeps clients from being served.
+    fn reasons(&self) -> Vec<String> {
+        if let Some(broker) = self.broker.get() {
+            return reasons(&facts(broker));
+        }
+        let Some(quorum) = self.quorum.get() else {
+            return vec!["the process is starting: it reads its log directories".to_owned()];
+        };
+        let mut all = Vec::new();
+        if !self.is_controller_only {
+            all.push("the process is starting: the broker is not registered yet".to_owned());
+        }
+        if !quorum.has_active_leader() {
+            all.push(no_leader(&quorum.missing_voters()));
+        }
+        all
+    }
+}
+
+/// Between looks at certificates and passwords, which change without a word.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Serves the pages until the process stops; `file` are its properties.
+pub(crate) async fn serve(
+    pages: Arc<Pages>,
+    listener: TcpListener,
+    file: BrokerConfig,
+    stop: CancellationToken,
+) {
+    let security = pages.security.clone();
+    let disconnects = Arc::new(Disconnects::default());
+    let door = Arc::new(Door {
+        pages: pages.clone(),
+        file,
+        security: security.clone(),
+        disconnects: disconnects.clone(),
+        authorization: Authorization::default(),
+        checking: Mutex::default(),
+    });
+    let listener = HttpListener {
+        listener,
+        pages: pages.clone(),
+        disconnects,
+    };
+    let router = Router::new()
+        .route("/", get(home_page))
+        .route("/metrics", get(page))
+        .route("/livez", get(|| async { Json(json!({"status": "alive"})) }))
+        .route("/readyz", get(ready))
+        .route("/tier/status", get(tier_status))
+        .route("/tier/verify", get(tier_verify))
+        .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
+        .route("/upgrade/status", get(upgrade))
+        .layer(from_fn_with_state(door.clone(), access::admit))
+        .with_state(pages);
+    tokio::select! {
+        () = listener.serve(router, stop) => {}
+        // A broker follows the files of all its listeners.
+        () = follow_files(&door), if door.pages.is_controller_only => {}
+        () = follow_keys(&security) => {}
+    }
+}
+
+async fn follow_files(door: &Arc<Door>) {
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let door = door.clone();
+        // Reads files.
+        let looking = tokio::task::spawn_blocking(move || match with_secrets(&door.config()) {
+            Ok(config) => door.security.follow(&config),
+            Err(error) => {
+                tracing::warn!(%error, "the settings of the HTTP listener stay as they were");
+            }
+        });
+        if let Err(error) = looking.await {
+            tracing::error!(%error, "the files of the HTTP listener were not checked");
+        }
+    }
+}
+
+async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<String> {
+    let broker = pages.broker.get();
+    let image = pages.quorum.get().map(|quorum| quorum.image());
+    let host = headers.get(header::HOST).and_then(|h| h.to_str().ok());
+    Html(home::page(&Home {
+        node_id: pages.node_id,
+        cluster_id: image.and_then(|image| image.cluster_id.clone()),
+        clients: broker.and_then(|b| b.listeners.address_for_clients()),
+        http: host.unwrap_or_default().to_owned(),
+        has_cold_tier: broker.is_some_and(|b| b.tier.is_some()),
+        missing: pages.reasons(),
+    }))
+}
+
+async fn page(State(pages): State<Arc<Pages>>) -> Response {
+    let text = if let Some(broker) = pages.broker.get() {
+        metrics::render(broker).await
+    } else if let Some(quorum) = pages.quorum.get().filter(|_| pages.is_controller_only) {
+        metrics::render_controller(quorum)
+    } else {
+        return not_yet(&pages);
+    };
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+}
+
+async fn ready(State(pages): State<Arc<Pages>>) -> Response {
+    if pages.reasons().is_empty() {
+        let body = match pages.warnings() {
+            warnings if warnings.is_empty() => json!({"status": "ready"}),
+            warnings => json!({"status": "ready", "warnings": warnings}),
+        };
+        Json(body).into_response()
+    } else {
+        not_yet(&pages)
+    }
+}
+
+/// `reason` is one line for people, `reasons` has them one by one.
+fn not_yet(pages: &Pages) -> Response {
+    let reasons = pages.reasons();
+    let reason = reasons.join("; ");
+    let body = json!({"status": "not ready", "reason": reason, "reasons": reasons});
+    (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
+}
+
+async fn tier_status(State(pages): State<Arc<Pages>>) -> Json<Vec<PartitionTierStatus>> {
+    let broker = pages.broker.get();
+    let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
+        return Json(Vec::new());
+    };
+    Json(tier.status.with_new(&broker.partitions.all()))
+}
+
+async fn upgrade(State(pages): State<Arc<Pages>>) -> Response {
+    let status = match pages.quorum.get() {
+        Some(quorum) => upgrade_status(quorum).await,
+        None => None,
+    };
+    match status {
+        Some(status) => Json(status).into_response(),
+        None => not_yet(&pages),
+    }
+}
+
+/// Checks the objects of the partitions that this broker leads; `?topic=` names one topic.
+async fn tier_verify(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
+    let broker = pages.broker.get();
+    let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
+        return Json(json!([])).into_response();
+    };
+    let topic = query
+        .as_deref()
+        .and_then(|query| query.strip_prefix("topic="));
+    Json(verify_tier(&broker.node, &broker.partitions, tier, topic).await).into_response()
+}
+
+/// The objects that no metadata name. Lists the bucket; removes nothing.
+async fn tier_orphans(State(pages): State<Arc<Pages>>) -> Response {
+    orphans(&pages, OrphanRequest::Report).await
+}
+
+/// Deletes these objects; with `?force=true` also if they are most of the bucket.
+async fn delete_orphans(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
+    match query.as_deref() {
+        None | Some("" | "force=false") => orphans(&pages, OrphanRequest::Remove).await,
+        Some("force=true") => orphans(&pages, OrphanRequest::ForceRemove).await,
+        Some(_) => {
+            let reason = "the only parameter is force=true; nothing was deleted";
+            (StatusCode::BAD_REQUEST, Json(json!({"reason": reason}))).into_response()
+        }
+    }
+}
+
+async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
+    let broker = pages.broker.get();
+    let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
+        let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
+        return (StatusCode::NOT_FOUND, Json(json!({"reason": reason}))).into_response();
+    };
+    let (status, reason) = match look_for_orphans(&broker.node, tier, request).await {
+        Ok(report) => return Json(report).into_response(),
+        Err(error @ OrphanError::Sweep(SweepError::TooMany { .. })) => {
+            let reason = format!("{error} (--force deletes them)");
+            (StatusCode::CONFLICT, reason)
+        }
+        Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()),
+    };
+    (status, Json(json!({"reason": reason}))).into_response()
+}

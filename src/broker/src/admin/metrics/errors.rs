@@ -1,0 +1,24 @@
+//! Errors in answers, by API and code.
+
+use strandline_wire::{ApiKey, ErrorCode};
+
+use super::page::Page;
+use crate::telemetry::Metrics;
+
+pub(super) fn render(page: &mut Page, metrics: &Metrics) {
+    const NAME: &str = "kafka_network_requestmetrics_errors_total";
+    page.family(
+        NAME,
+        "counter",
+        "Errors in responses, by API and code: one for each topic, partition or group that has one.",
+    );
+    let counts = metrics.errors.0.lock().expect("no holder panics").clone();
+    for ((key, code), count) in counts {
+        let (Ok(api), Some(error)) = (ApiKey::try_from(key), ErrorCode::from_code(code)) else {
+            continue;
+        };
+        let request = format!("{api:?}");
+        let labels = [("request", request.as_str()), ("error", error.name())];
+        page.sample(NAME, &labels, count);
+    }
+}

@@ -1,0 +1,57 @@
+//! Prometheus metrics, one file a subject: Kafka's names where Kafka has the metric, `strandline_` for the cold tier. Hot
+//! paths touch counters; gauges are read when scraped.
+
+mod cleaning;
+mod connections;
+mod disks;
+mod errors;
+mod groups;
+mod memory;
+mod page;
+mod partitions;
+mod prefixes;
+mod process;
+mod quorum;
+mod requests;
+mod security;
+mod tier;
+mod topics;
+
+use strandline_quorum::Quorum;
+
+use self::page::Page;
+use crate::admin::Observed;
+use crate::admin::lag::group_lags;
+
+/// The whole page.
+pub async fn render(broker: &Observed) -> String {
+    let mut page = Page::new();
+    let partitions = broker.partitions.all();
+    topics::render(&mut page, &broker.node.metrics);
+    partitions::render_replication(&mut page, &broker.node.metrics);
+    requests::render(&mut page, &broker.node.metrics);
+    errors::render(&mut page, &broker.node.metrics);
+    connections::render(&mut page, &broker.node.metrics);
+    requests::render_disconnects(&mut page, &broker.node.metrics.disconnects);
+    security::render(&mut page, broker);
+    memory::render(&mut page, &broker.memory, &broker.fetch_sessions);
+    partitions::render(&mut page, broker, &partitions);
+    disks::render(&mut page, broker, &partitions);
+    cleaning::render(&mut page, &broker.cleaner);
+    groups::render(&mut page, &group_lags(broker).await);
+    process::render(&mut page);
+    quorum::render(&mut page, &broker.node.quorum);
+    if let Some(tier) = &broker.tier {
+        tier::render(&mut page, tier);
+        prefixes::render(&mut page, &tier.store, &broker.node.metrics);
+    }
+    page.into_text()
+}
+
+/// The page of a process that is a controller only.
+pub fn render_controller(quorum: &Quorum) -> String {
+    let mut page = Page::new();
+    quorum::render(&mut page, quorum);
+    process::render(&mut page);
+    page.into_text()
+}

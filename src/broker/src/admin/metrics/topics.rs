@@ -1,0 +1,40 @@
+//! Bytes and records by topic.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::page::Page;
+use crate::telemetry::{Metrics, TopicCounters};
+
+/// One counter of a topic.
+type Read = fn(&TopicCounters) -> &AtomicU64;
+
+pub(super) fn render(page: &mut Page, metrics: &Metrics) {
+    let topics = metrics.topics.read().expect("no holder panics");
+    let families: [(&str, &str, Read); 3] = [
+        (
+            "kafka_server_brokertopicmetrics_bytesin_total",
+            "Bytes of record batches produced.",
+            |t| &t.bytes_in,
+        ),
+        (
+            "kafka_server_brokertopicmetrics_bytesout_total",
+            "Bytes of record batches fetched by consumers.",
+            |t| &t.bytes_out,
+        ),
+        (
+            "kafka_server_brokertopicmetrics_messagesin_total",
+            "Records produced.",
+            |t| &t.messages_in,
+        ),
+    ];
+    for (name, help, read) in families {
+        page.family(name, "counter", help);
+        for (topic, counters) in topics.iter() {
+            page.sample(
+                name,
+                &[("topic", topic)],
+                read(counters).load(Ordering::Relaxed),
+            );
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The components that the handlers call.
+
+use std::sync::Arc;
+
+use strandline_metadata::BrokerImage;
+use strandline_security::delegation::TokenSecret;
+
+use super::fetch_session::FetchSessions;
+use crate::cluster::TopicCreator;
+use crate::coordinators::Groups;
+use crate::coordinators::transactions::TransactionService;
+use crate::limits::memory::Memory;
+use crate::limits::quotas::ClientQuotas;
+use crate::limits::throttle::Throttle;
+use crate::node::Node;
+use crate::remote::Tier;
+use crate::replica::partition::PartitionManager;
+use crate::replica::{LeadershipCheck, wait_until_current};
+use crate::security::{Audit, Authorization, DynamicSecurity, ListenerTable};
+
+pub(crate) struct Services {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    pub leadership: Arc<LeadershipCheck>,
+    pub fetch_sessions: Arc<FetchSessions>,
+    pub tier: Option<Arc<Tier>>,
+    pub groups: Arc<Groups>,
+    pub transactions: Arc<TransactionService>,
+    pub topics: Arc<TopicCreator>,
+    pub memory: Arc<Memory>,
+    pub quotas: Arc<ClientQuotas>,
+    /// `leader.replication.throttled.rate`
+    pub leader_throttle: Arc<Throttle>,
+    pub authorization: Arc<Authorization>,
+    pub audit: Arc<Audit>,
+    /// Makes the passwords of delegation tokens, where they are switched on.
+    pub token_secret: Option<Arc<TokenSecret>>,
+    pub dynamic_security: Arc<DynamicSecurity>,
+    pub listeners: Arc<ListenerTable>,
+}
+
+impl Services {
+    /// Host and port of a broker for clients of `listener`.
+    pub(super) fn advertised_endpoint(
+        &self,
+        broker: &BrokerImage,
+        listener: &str,
+    ) -> Option<(String, i32)> {
+        let advertised = self.listeners.advertised.load();
+        let own = (broker.id.0 == self.node.id()).then_some(&**advertised);
+        let endpoint = own
+            .unwrap_or(&broker.listeners)
+            .iter()
+            .find(|l| l.name == listener)?;
+        Some((endpoint.host.clone(), i32::from(endpoint.port)))
+    }
+
+    /// Waits until this broker acts on everything that was committed before the call; `false` after a deadline.
+    pub(super) async fn wait_until_applied(&self) -> bool {
+        wait_until_current(&self.node, &self.partitions).await
+    }
+}

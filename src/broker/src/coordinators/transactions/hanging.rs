@@ -1,0 +1,213 @@
+//! Ends the transactions that are open in a partition although no coordinator will send a marker.
+//!
+//! A log that loses its end (a lost disk, an unclean election) may lose a marker, and a coordinator
+//! may lose a transaction in the same way. So a leader checks the transactions that were open when
+//! its leadership began or a coordinator moved.
+//!
+//! | evidence, in this order | marker |
+//! |---|---|
+//! | the transaction begins in a remote segment | the result that the side object shows |
+//! | a coordinator will send a marker, or one does not respond | none; the check is repeated |
+//! | a coordinator's state proves the result | that result |
+//! | no coordinator knows the transaction or its result | abort |
+//!
+//! The coordinators are asked a second time while the producer's batches are held back. Otherwise
+//! the marker could end a transaction that began in the same epoch after the first response.
+//!
+//! Crash consistency: nothing but the marker is durable. The next leader repeats the check.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use strandline_coordinator::ProducerMarker;
+use strandline_coordinator::transaction::TransactionStatus;
+use strandline_types::TRANSACTIONS_TOPIC;
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::TransactionResult;
+use tokio_util::sync::CancellationToken;
+
+use super::TransactionService;
+use super::remote_result::{remote_end_offset, remote_result};
+use super::status::ask_all_coordinators;
+use super::writing::write_own_marker;
+use crate::replica::partition::{OpenTransaction, Partition, Trust};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A transaction that was found active is checked again in one of so many rounds.
+const WATCH_ROUNDS: usize = 10;
+/// Transactions in one request to the coordinators.
+const REQUEST_TRANSACTIONS: usize = 500;
+/// Reads of side objects, or markers, in flight.
+const CONCURRENCY: usize = 32;
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An open transaction that may hang.
+struct Suspect {
+    partition: Arc<Partition>,
+    transaction: OpenTransaction,
+}
+
+impl Suspect {
+    /// Returns whether the transaction is still open.
+    fn set_trust(&mut self, trust: Trust) -> bool {
+        self.transaction.trust = trust;
+        let open = &self.partition.transactions;
+        open.set_trust(&self.transaction, trust)
+    }
+}
+
+/// Checks the open transactions of the partitions that this broker leads, until `stop`.
+pub async fn end_hanging_transactions(service: Arc<TransactionService>, stop: CancellationToken) {
+    let rounds = async {
+        let mut epochs = coordinator_epochs(&service);
+        for round in (0..WATCH_ROUNDS).cycle() {
+            tokio::time::sleep(INTERVAL).await;
+            let before = std::mem::replace(&mut epochs, coordinator_epochs(&service));
+            let has_moved = before.iter().zip(&epochs).any(|(old, new)| old != new);
+            let mut suspects = Vec::new();
+            for partition in service.partitions.all() {
+                if !partition.is_leader() {
+                    continue;
+                }
+                if has_moved {
+                    partition.transactions.watch_all();
+                }
+                let is_due = |t: &OpenTransaction| t.trust != Trust::Watched || round == 0;
+                let untrusted = partition.transactions.untrusted().into_iter();
+                let due = untrusted.filter(|t| has_moved || is_due(t));
+                suspects.extend(due.map(|transaction| Suspect {
+                    partition: partition.clone(),
+                    transaction,
+                }));
+            }
+            check(&service, suspects).await;
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+fn coordinator_epochs(service: &TransactionService) -> Vec<i32> {
+    let image = service.node.quorum.image();
+    let topic = image.topic(TRANSACTIONS_TOPIC);
+    let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
+    partitions.map(|p| p.leader_epoch.0).collect()
+}
+
+async fn check(service: &TransactionService, suspects: Vec<Suspect>) {
+    let (remote, local): (Vec<_>, Vec<_>) = suspects.into_iter().partition(|suspect| {
+        let end_offset = remote_end_offset(&service.node, suspect.partition.id());
+        suspect.transaction.trust != Trust::Watched && suspect.transaction.begins_below(end_offset)
+    });
+    let with_remote_log = async {
+        let checks = stream::iter(remote).map(|suspect| check_with_remote_log(service, suspect));
+        let undecided: Vec<_> = checks.buffer_unordered(CONCURRENCY).collect().await;
+        check_with_coordinators(service, undecided.into_iter().flatten().collect()).await;
+    };
+    tokio::join!(with_remote_log, check_with_coordinators(service, local));
+}
+
+/// Returns the suspect if its remote segments cannot tell the result.
+async fn check_with_remote_log(
+    service: &TransactionService,
+    mut suspect: Suspect,
+) -> Option<Suspect> {
+    let image = service.node.quorum.image();
+    let log = image.remote_log(suspect.partition.id());
+    let OpenTransaction {
+        producer,
+        first_offset,
+        ..
+    } = suspect.transaction;
+    let found = match (&service.tier, log, first_offset) {
+        (Some(tier), Some(log), Some(first_offset)) => {
+            let reading = remote_result(tier, log, producer.id, first_offset);
+            let read = tokio::time::timeout(STORE_TIMEOUT, reading).await;
+            read.unwrap_or_else(|elapsed| Err(elapsed.to_string()))
+        }
+        _ => Ok(None),
+    };
+    match found {
+        Ok(Some(result)) => end(service, suspect, result, "its remote segments").await,
+        Ok(None) => return suspect.set_trust(Trust::Watched).then_some(suspect),
+        Err(error) => {
+            let partition = &suspect.partition.topic_partition;
+            tracing::warn!(%partition, producer_id = producer.id, %error, "a transaction hangs until its result can be read from the object store");
+        }
+    }
+    None
+}
+
+async fn check_with_coordinators(service: &TransactionService, mut suspects: Vec<Suspect>) {
+    while !suspects.is_empty() {
+        let asked = std::iter::from_fn(|| suspects.pop());
+        let asked: Vec<_> = asked.take(REQUEST_TRANSACTIONS).collect();
+        let open = asked.iter().map(|suspect| {
+            let partition = suspect.partition.topic_partition.clone();
+            (suspect.transaction.producer, partition)
+        });
+        let statuses = ask_all_coordinators(service, &open.collect::<Vec<_>>()).await;
+        let mut endings = Vec::new();
+        for (mut suspect, status) in asked.into_iter().zip(statuses) {
+            let (result, source) = match status {
+                None => continue,
+                Some(TransactionStatus::Active) => {
+                    suspect.set_trust(Trust::Watched);
+                    continue;
+                }
+                Some(TransactionStatus::Ended(Some(result))) => (result, "its coordinator"),
+                Some(TransactionStatus::Ended(None) | TransactionStatus::UnknownProducer) => (
+                    TransactionResult::Abort,
+                    "nowhere; the true result is unknown",
+                ),
+            };
+            if suspect.transaction.trust == Trust::Hanging {
+                endings.push(end(service, suspect, result, source));
+            } else if suspect.set_trust(Trust::Hanging) {
+                suspects.push(suspect);
+            }
+        }
+        let endings = stream::iter(endings).buffer_unordered(CONCURRENCY);
+        endings.collect::<()>().await;
+    }
+}
+
+/// Writes the marker, in the epochs that the log has for the producer, so that it fences nobody.
+async fn end(
+    service: &TransactionService,
+    mut suspect: Suspect,
+    result: TransactionResult,
+    result_from: &'static str,
+) {
+    let (partition, producer) = (suspect.partition.clone(), suspect.transaction.producer);
+    let active = partition.run(move |owned| {
+        let mut active = owned.log().producers().active();
+        active.find(|active| active.producer_id == producer.id)
+    });
+    let Ok(Some(active)) = active.await else {
+        return;
+    };
+    if !suspect.set_trust(Trust::Hanging) {
+        return;
+    }
+    let marker = ProducerMarker {
+        producer,
+        result,
+        coordinator_epoch: active.coordinator_epoch,
+        transaction_version: 0,
+    };
+    let code = write_own_marker(service, &partition, marker).await;
+    let (partition, producer_id) = (&partition.topic_partition, producer.id);
+    // After the last two errors the marker is in the log, and waits for the followers.
+    if let ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend =
+        code
+    {
+        let ended = &service.node.metrics.hanging_transactions_ended;
+        ended.fetch_add(1, Ordering::Relaxed);
+        let first_offset = active.current_transaction_first_offset;
+        tracing::warn!(%partition, producer_id, first_offset, ?result, result_from, "completed a hanging transaction: no coordinator was going to send its marker");
+    } else {
+        tracing::debug!(%partition, producer_id, ?code, "the marker of a hanging transaction was not written");
+    }
+}

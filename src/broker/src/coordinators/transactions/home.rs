@@ -1,0 +1,27 @@
+//! The coordinator of a transactional id.
+
+use strandline_types::{BrokerId, TRANSACTIONS_TOPIC};
+use strandline_wire::ErrorCode;
+
+use crate::coordinators::partition_for;
+use crate::node::Node;
+
+/// The partition of `__transaction_state` that keeps an id, and the broker that leads it.
+pub fn home(node: &Node, id: &str) -> Result<(i32, Option<BrokerId>), ErrorCode> {
+    let image = node.quorum.image();
+    let topic = image.topic(TRANSACTIONS_TOPIC);
+    let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
+    let partition = partition_for(id, topic.partitions.len() as i32);
+    let leader = topic.partitions.get(&partition).and_then(|p| p.leader);
+    Ok((partition, leader))
+}
+
+/// The partition that keeps an id, if the newest metadata has this broker as its leader. A coordinator may run a little longer, and
+/// must not take a partition then that its successor does not know yet.
+pub fn home_here(node: &Node, id: &str) -> Result<i32, ErrorCode> {
+    let (partition, leader) = home(node, id)?;
+    let is_here = leader == Some(BrokerId(node.id()));
+    is_here
+        .then_some(partition)
+        .ok_or(ErrorCode::NotCoordinator)
+}

@@ -1,0 +1,24 @@
+//! Transactions at run time (KIP-98, KIP-890): the coordinators of transactional ids, what leaders ask them, and the markers that end
+//! transactions.
+//!
+//! A coordinator is a machine of the runtime that groups use ([`crate::coordinators`]); its decisions are
+//! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `asking.rs` (a leader's questions), `sending.rs` and
+//! `writing.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
+
+mod asking;
+mod coordinator;
+mod hanging;
+mod home;
+mod remote_result;
+mod sending;
+mod status;
+mod writing;
+
+pub use asking::{Question, answer, ask};
+pub use coordinator::{Origin, TransactionMachine, TransactionService};
+pub use hanging::end_hanging_transactions;
+pub use home::home_here;
+pub use remote_result::remote_end_offset;
+pub use sending::send_markers;
+pub use status::respond_with_statuses;
+pub use writing::{Destination, write_markers};

@@ -1,0 +1,203 @@
+//! One client connection: frames in, answers out, in order.
+//!
+//! A reader task takes frames off the socket and begins each request; a writer task awaits the answers in that order and
+//! writes them. Beginning a Produce hands its batches to their partitions, so pipelined produces share flushes; every
+//! other request runs only when its turn to be answered comes. The queue between the two is short: a client that does
+//! not read its answers is not read from either. When the broker stops, nothing more is read; what has begun is answered,
+//! if the client takes the answer in time.
+
+mod end;
+mod login;
+mod reading;
+mod sending;
+mod session;
+mod writing;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
+use strandline_security::ReadHalf;
+use strandline_wire::ApiKey;
+use strandline_wire::frame::RequestFrame;
+use strandline_wire::primitive::DecodeError;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::api::response::{Answer, PendingResponse};
+use crate::limits::memory::Allowance;
+use crate::network::ConnectionParts;
+use crate::runtime::stop;
+use crate::security::ListenerSecurity;
+use crate::security::peer::Peer;
+use crate::telemetry::disconnects::{Cause, RequestedApi};
+use end::{End, close};
+use login::{Login, Passage};
+use reading::FrameReader;
+use writing::{Queued, write_answers};
+
+/// Requests of one connection whose answers are outstanding.
+const PIPELINE: usize = 16;
+
+/// Serves a connection until either side ends it.
+pub async fn serve(
+    shared: Arc<ConnectionParts>,
+    stream: TcpStream,
+    address: SocketAddr,
+    listener: Arc<ListenerSecurity>,
+    stop: CancellationToken,
+) {
+    let _ = stream.set_nodelay(true);
+    let mut peer = Peer::new(format!("/{}", address.ip()).into(), listener.name.clone());
+    let note = |end: End| match end {
+        End::ByClient(error) => {
+            tracing::debug!(peer = %address, %error, "a client closed its connection");
+        }
+        End::ByBroker(disconnect) => {
+            (shared.node.metrics.disconnects).note(address, &listener.name, &disconnect);
+            (shared.audit).note_disconnect(address, &listener.name, &disconnect);
+        }
+    };
+    // Boxed, as all large parts here: an idle connection has memory for what it waits for, and for nothing else.
+    let accepting = Box::pin(listener.accept(stream));
+    let accepted = match stop.run_until_cancelled(accepting).await {
+        Some(Ok(accepted)) => accepted,
+        Some(Err(error)) => return note(error.into()),
+        None => return,
+    };
+    let Some(principal) = accepted.principal else {
+        let reason = "no rule has a user for the certificate (ssl.principal.mapping.rules)";
+        return note(close(Cause::Tls, None, reason));
+    };
+    peer.principal = principal;
+    let (mut reader, writer) = accepted.stream.into_split();
+    let (queue, answers) = mpsc::channel(PIPELINE);
+    let closed = stop.child_token();
+    let writing = Box::pin(async {
+        let written = tokio::select! {
+            written = write_answers(&shared, writer, answers) => written,
+            () = stop::after(&stop, stop::ANSWERS) => Ok(()),
+        };
+        if let Err(end) = written {
+            note(end);
+            closed.cancel();
+        }
+    });
+    let login = Login::new(listener.clone(), accepted.certificate);
+    let reading = Box::pin(async {
+        let reading = read_requests(&shared, peer, login, &mut reader, queue);
+        let result = tokio::select! {
+            result = reading => result,
+            () = closed.cancelled() => Ok(()),
+        };
+        if let Err(end) = result {
+            note(end);
+        }
+    });
+    // The writer outlives the reader by the answers that are under way.
+    tokio::join!(reading, writing);
+    drop_unread(&mut reader);
+}
+
+/// Reads and drops requests that will not be answered: a connection that is closed with unread bytes ends with a reset,
+/// which would overtake the last answers.
+fn drop_unread(reader: &mut ReadHalf) {
+    const MOST_READS: usize = 64;
+    let mut unread = [0; 16 << 10];
+    for _ in 0..MOST_READS {
+        if !matches!(reader.read(&mut unread).now_or_never(), Some(Ok(read)) if read > 0) {
+            return;
+        }
+    }
+}
+
+async fn read_requests(
+    shared: &Arc<ConnectionParts>,
+    mut peer: Peer,
+    mut login: Login,
+    reader: &mut ReadHalf,
+    queue: mpsc::Sender<Queued>,
+) -> Result<(), End> {
+    let mut frames = FrameReader {
+        socket: reader,
+        memory: &shared.memory.requests,
+        allowance: Allowance::default(),
+        buffer: BytesMut::new(),
+    };
+    let idle = shared.node.connections_max_idle();
+    loop {
+        let most = login.most_frame_bytes(shared.node.max_request_bytes());
+        let Some(frame) = frames.next(most, idle).await? else {
+            return Ok(());
+        };
+        peer.has_sent();
+        // Checked here, because the answer to an earlier request may have muted the client.
+        peer.wait_while_muted().await;
+        let api = requested_api(&frame);
+        match login.look(shared, &mut peer, &frame, api)? {
+            Passage::Handler => {}
+            Passage::Answer(answer) => {
+                if !send(&queue, answer).await {
+                    return Ok(());
+                }
+                continue;
+            }
+            Passage::Last(answer, disconnect) => {
+                let closing = std::future::ready(Answer::Close(disconnect)).boxed();
+                let _ = send(&queue, answer).await && send(&queue, closing).await;
+                return Ok(());
+            }
+        }
+        let request = RequestFrame::decode(frame).map_err(|error| match api {
+            // A header of a version that is not known here may look like anything.
+            Some(api) if !is_supported(api) => {
+                close(Cause::Unsupported, Some(api), DecodeError::Unsupported)
+            }
+            api => close(
+                Cause::Malformed,
+                api,
+                format!("the request header: {error}"),
+            ),
+        })?;
+        // Boxed: a connection that waits for a request would otherwise hold these kilobytes.
+        let begun = shared.handler.begin(&peer, request).boxed().await;
+        let pending = begun.map_err(|error| match error {
+            DecodeError::Unsupported => close(Cause::Unsupported, api, error),
+            _ => close(Cause::Malformed, api, error),
+        })?;
+        let queued = Queued {
+            answer: pending,
+            is_under_way: api.is_some_and(|api| api.key == ApiKey::Produce as i16),
+        };
+        if queue.send(queued).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+/// Hands an answer to the writer; `false` if there is none any more.
+async fn send(queue: &mpsc::Sender<Queued>, answer: PendingResponse) -> bool {
+    let queued = Queued {
+        answer,
+        is_under_way: false,
+    };
+    queue.send(queued).await.is_ok()
+}
+
+fn is_supported(api: RequestedApi) -> bool {
+    let found = strandline_wire::api::supported(api.key);
+    found.is_some_and(|found| (found.min..=found.max).contains(&api.version))
+}
+
+/// Reads the API and the version from the first four bytes of a frame.
+fn requested_api(frame: &Bytes) -> Option<RequestedApi> {
+    let (key, rest) = frame.split_first_chunk()?;
+    let (version, _) = rest.split_first_chunk()?;
+    Some(RequestedApi {
+        key: i16::from_be_bytes(*key),
+        version: i16::from_be_bytes(*version),
+    })
+}

@@ -1,0 +1,219 @@
+//! Answers onto a socket, in the order of their requests.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Buf;
+use futures::FutureExt;
+use strandline_security::WriteHalf;
+use strandline_tiering::governor::{Governor, Way};
+use strandline_types::Piece;
+use strandline_wire::frame::ResponseFrame;
+use tokio::io::AsyncWrite;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::end::{End, close};
+use super::sending::send_range;
+use crate::api::response::{Answer, PendingResponse};
+use crate::network::ConnectionParts;
+use crate::telemetry::disconnects::Cause;
+
+/// Bytes that one write hands to the socket before other connections of the thread get their turn.
+const TURN_BYTES: usize = 256 << 10;
+/// Buffers of one write.
+const MAX_BUFFERS: usize = 64;
+/// How often a write that makes no progress is looked at.
+const LOOK: Duration = Duration::from_secs(5);
+/// A client that takes nothing of its answer for so long is closed while others wait for memory.
+const CONTENDED: Duration = Duration::from_secs(10);
+
+/// A request whose answer has its place behind those before it.
+pub(super) struct Queued {
+    pub answer: PendingResponse,
+    /// The request is under way already. Others begin when their answer is waited for.
+    pub is_under_way: bool,
+}
+
+pub(super) async fn write_answers(
+    shared: &Arc<ConnectionParts>,
+    mut writer: WriteHalf,
+    mut answers: mpsc::Receiver<Queued>,
+) -> Result<(), End> {
+    let mut next = None;
+    loop {
+        let queued = match next.take() {
+            Some(queued) => queued,
+            None => match answers.recv().await {
+                Some(queued) => queued,
+                None => return Ok(()),
+            },
+        };
+        let (mut frame, tier) = match queued.answer.await {
+            Answer::Nothing => continue,
+            Answer::Close(disconnect) => return Err(End::ByBroker(disconnect)),
+            Answer::Frame(frame) => (frame, None),
+            Answer::ColdFrame(frame) => (frame, shared.tier.as_ref()),
+        };
+        let Some(tier) = tier else {
+            next = add_ready(&mut frame, &mut answers).await;
+            write_frame(shared, &mut writer, frame, None).await?;
+            continue;
+        };
+        let shared = shared.clone();
+        let writing = async move {
+            let governor = shared.tier.as_ref().map(|tier| &*tier.governor);
+            let written = write_frame(&shared, &mut writer, frame, governor).await;
+            (writer, written)
+        };
+        // When the connection drops the handle, the write ends.
+        let ended = AbortOnDropHandle::new(tier.threads.handle().spawn(writing)).await;
+        let (back, written) = ended.map_err(|e| close(Cause::Internal, None, e))?;
+        writer = back;
+        written?;
+    }
+}
+
+/// Adds the answers that are ready, too, so that one write sends them all. Returns the first that is not.
+async fn add_ready(
+    frame: &mut ResponseFrame,
+    answers: &mut mpsc::Receiver<Queued>,
+) -> Option<Queued> {
+    while frame.parts.len() < MAX_BUFFERS {
+        let mut queued = answers.try_recv().ok()?;
+        if !queued.is_under_way {
+            return Some(queued);
+        }
+        match futures::poll!(&mut queued.answer) {
+            Poll::Ready(Answer::Frame(ready)) => frame.parts.extend(ready.parts),
+            Poll::Ready(Answer::Nothing) => {}
+            Poll::Ready(other) => {
+                let answer = std::future::ready(other).boxed();
+                return Some(Queued { answer, ..queued });
+            }
+            Poll::Pending => return Some(queued),
+        }
+    }
+    None
+}
+
+/// Writes all parts in turns of [`TURN_BYTES`]: bytes with vectored writes, parts of files by the kernel, or through TLS. Each turn
+/// waits for the `governor`, if there is one.
+async fn write_frame(
+    shared: &ConnectionParts,
+    writer: &mut WriteHalf,
+    frame: ResponseFrame,
+    governor: Option<&Governor>,
+) -> Result<(), End> {
+    let mut parts = VecDeque::from(frame.parts);
+    if let Some(governor) = governor {
+        governor.pass(Way::ToReader, TURN_BYTES).await;
+    }
+    loop {
+        while parts.front().is_some_and(Piece::is_empty) {
+            parts.pop_front();
+        }
+        let is_turn_over = match parts.front_mut() {
+            None => return flush(shared, writer).await,
+            Some(Piece::File(range)) => send_range(shared, writer, range).await?,
+            Some(Piece::Bytes(_)) => write_bytes(shared, writer, &mut parts).await?,
+        };
+        match governor {
+            Some(governor) if is_turn_over => governor.pass(Way::ToReader, TURN_BYTES).await,
+            None if is_turn_over => tokio::task::yield_now().await,
+            _ => (),
+        }
+    }
+}
+
+/// Writes the bytes at the front, up to the first part of a file. Returns whether others get their turn.
+async fn write_bytes(
+    shared: &ConnectionParts,
+    writer: &mut WriteHalf,
+    parts: &mut VecDeque<Piece>,
+) -> Result<bool, End> {
+    let mut room = TURN_BYTES;
+    let bytes = parts.iter().map_while(|part| match part {
+        Piece::Bytes(bytes) => Some(bytes),
+        Piece::File(_) => None,
+    });
+    let slices = bytes.take(MAX_BUFFERS).map_while(|part| {
+        let taken = part.get(..room).unwrap_or(part);
+        room -= taken.len();
+        (!taken.is_empty()).then(|| IoSlice::new(taken))
+    });
+    let slices: Vec<IoSlice<'_>> = slices.collect();
+    let write = |cx: &mut Context<'_>| Pin::new(&mut *writer).poll_write_vectored(cx, &slices);
+    let mut written = make_progress(shared, write).await?;
+    while let Some(Piece::Bytes(part)) = parts.front_mut() {
+        let taken = written.min(part.len());
+        part.advance(taken);
+        written -= taken;
+        if !part.is_empty() || written == 0 {
+            break;
+        }
+        parts.pop_front();
+    }
+    Ok(room == 0)
+}
+
+/// Hands the rest of a frame from TLS to the socket, which has no rest of its own.
+async fn flush(shared: &ConnectionParts, writer: &mut WriteHalf) -> Result<(), End> {
+    if let WriteHalf::Tls(writer) = writer {
+        let flush = |cx: &mut Context<'_>| Pin::new(&mut *writer).poll_flush(cx).map_ok(|()| 1);
+        make_progress(shared, flush).await?;
+    }
+    Ok(())
+}
+
+/// Lets the socket take a part of an answer. A client that takes nothing is closed after `connections.max.idle.ms`, and after
+/// [`CONTENDED`] if others wait for memory: its answer, and the requests behind it, hold some.
+pub(super) async fn make_progress(
+    shared: &ConnectionParts,
+    mut write: impl FnMut(&mut Context<'_>) -> Poll<io::Result<usize>>,
+) -> Result<usize, End> {
+    let mut stalled = Duration::ZERO;
+    loop {
+        let writing = poll_fn(&mut write);
+        match tokio::time::timeout(LOOK, writing).await {
+            Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
+            Ok(written) => return Ok(written?),
+            Err(_) => stalled += LOOK,
+        }
+        let contended = shared.memory.is_contended();
+        if has_stalled(stalled, contended, shared.node.connections_max_idle()) {
+            let reason = format!("the client has not read a byte of its response for {stalled:?}");
+            return Err(close(Cause::SlowReader, None, reason));
+        }
+    }
+}
+
+fn has_stalled(stalled: Duration, contended: bool, max_idle: Duration) -> bool {
+    stalled >= max_idle || contended && stalled >= CONTENDED
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_takes_nothing_is_closed_sooner_when_others_wait() {
+        let idle = Duration::from_secs(600);
+        let cases = [
+            (5, false, false),
+            (5, true, false),
+            (10, true, true),
+            (599, false, false),
+            (600, false, true),
+        ];
+        for (seconds, contended, wanted) in cases {
+            let stalled = Duration::from_secs(seconds);
+            assert_eq!(has_stalled(stalled, contended, idle), wanted, "{seconds} s");
+        }
+    }
+}

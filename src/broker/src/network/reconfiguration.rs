@@ -1,0 +1,88 @@
+//! Applies security settings to a running broker: at once after a dynamic change, and by the clock,
+//! because whatever swaps a file (a renewal, a mounted secret) tells nobody.
+//!
+//! Each listener follows by itself, so an unusable file of one does not hold back a revocation on another.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use strandline_metadata::config::BrokerConfig;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use super::SocketServer;
+use crate::config::{Settings, SettingsError};
+use crate::replica::BrokerConnections;
+use crate::security::{DynamicSecurity, ReconfigurationRequests, inter_broker_security, resolved};
+
+/// Between checks of certificates and passwords, which change without notice.
+const LOOK: Duration = Duration::from_secs(5);
+
+pub(crate) struct Reconfigurer {
+    pub server: Arc<SocketServer>,
+    pub security: Arc<DynamicSecurity>,
+    /// Gets the credentials of this broker for others.
+    pub connections: Arc<BrokerConnections>,
+}
+
+impl Reconfigurer {
+    /// Applies every change, and the files every few seconds, until `stop`.
+    pub async fn run(
+        self: Arc<Self>,
+        mut requests: ReconfigurationRequests,
+        stop: CancellationToken,
+    ) {
+        let node = &self.server.parts.node;
+        let following = async {
+            let mut reported = BTreeSet::new();
+            loop {
+                let warnings = self.security.warnings(&node.settings, &node.config());
+                for warning in warnings.difference(&reported) {
+                    tracing::warn!("dynamic setting {warning}");
+                }
+                reported = warnings;
+                let waiting = tokio::select! {
+                    Some(waiting) = requests.recv() => Some(waiting),
+                    _ = tokio::time::timeout(LOOK, node.reconfigured.notified()) => None,
+                };
+                self.apply().await;
+                if let Some(waiting) = waiting {
+                    let _ = waiting.send(());
+                }
+            }
+        };
+        stop.run_until_cancelled(following).await;
+    }
+
+    /// Gives the listeners the current configuration, and opens and closes listeners as it says.
+    pub async fn apply(self: &Arc<Self>) {
+        let mut open = self.server.lock().await;
+        let shared = self.clone();
+        // Reads files.
+        let following = spawn_blocking(move || shared.follow_files());
+        match following.await.expect("applying settings does not panic") {
+            Ok((settings, config)) => open.reconcile(&self.server, &settings, &config).await,
+            Err(error) => tracing::warn!(%error, "settings of TLS and SASL stay as they were"),
+        }
+        drop(open);
+        self.server.register().await;
+    }
+
+    fn follow_files(&self) -> Result<(Settings, BrokerConfig), SettingsError> {
+        let (node, listeners) = (&self.server.parts.node, &self.server.parts.listeners);
+        let config = resolved(&self.security.effective(&node.config()))?;
+        for listener in listeners.securities() {
+            listener.follow(&config);
+        }
+        let current = &self.connections.security;
+        match inter_broker_security(&node.settings, &config) {
+            Ok(next) if !next.is_same(&current.load()) => current.store(next),
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(%error, "the credentials for other brokers stay as they were");
+            }
+        }
+        Ok((node.settings.with_listeners(&config)?, config))
+    }
+}

@@ -1,0 +1,239 @@
+//! The client listeners that are open now. A dynamic change of `listeners` opens and closes them;
+//! a listener that closes takes its connections with it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::controller::Command;
+use strandline_security::delegation::TokenSecret;
+use strandline_types::BrokerId;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::api::RequestHandler;
+use crate::config::{Endpoint, Settings};
+use crate::limits::memory::Memory;
+use crate::limits::quotas::ClientQuotas;
+use crate::network::acceptor::{Connections, accept};
+use crate::network::endpoints::{Bound, advertised, bind_endpoint};
+use crate::node::Node;
+use crate::remote::Tier;
+use crate::security::{
+    Audit, ListenerSecurity, ListenerTable, OpenListener, follow_keys, read_first_keys,
+};
+
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct AcceptTask {
+    serving: OpenListener,
+    stop: CancellationToken,
+    task: JoinHandle<()>,
+}
+
+/// The right to open and close listeners.
+#[derive(Default)]
+pub(crate) struct AcceptTasks {
+    open: Vec<AcceptTask>,
+    /// Whether `OpenListeners::advertised` is up to date. Making it anew may ask DNS.
+    is_advertised: bool,
+}
+
+/// The components that a connection uses.
+pub(crate) struct ConnectionParts {
+    pub node: Arc<Node>,
+    pub handler: RequestHandler,
+    pub listeners: Arc<ListenerTable>,
+    pub memory: Arc<Memory>,
+    pub quotas: Arc<ClientQuotas>,
+    pub audit: Arc<Audit>,
+    /// Makes the passwords of delegation tokens, where they are switched on.
+    pub token_secret: Option<Arc<TokenSecret>>,
+    /// Its threads send the responses with remote records.
+    pub tier: Option<Arc<Tier>>,
+}
+
+/// The client listeners of a broker, and their connections.
+pub(crate) struct SocketServer {
+    pub(super) parts: Arc<ConnectionParts>,
+    tasks: Mutex<AcceptTasks>,
+    /// Has every task that accepts or serves connections.
+    pub tracker: TaskTracker,
+    pub(super) connections: Arc<Connections>,
+}
+
+impl SocketServer {
+    pub fn new(parts: ConnectionParts) -> Self {
+        Self {
+            parts: Arc::new(parts),
+            tasks: Mutex::default(),
+            tracker: TaskTracker::new(),
+            connections: Arc::default(),
+        }
+    }
+
+    /// Begins to accept connections on sockets that are bound.
+    pub async fn open(self: &Arc<Self>, sockets: Vec<Bound>) {
+        let mut tasks = self.lock().await;
+        sockets
+            .into_iter()
+            .for_each(|bound| tasks.open(self, bound));
+    }
+
+    pub(super) async fn lock(&self) -> MutexGuard<'_, AcceptTasks> {
+        self.tasks.lock().await
+    }
+
+    /// Brings the broker's registration up to date, so that other brokers tell clients the open listeners.
+    pub(super) async fn register(&self) {
+        let node = &self.parts.node;
+        let (id, epoch) = (BrokerId(node.id()), node.broker_epoch());
+        let listeners = Vec::clone(&self.parts.listeners.advertised.load());
+        let image = node.quorum.image();
+        if image
+            .brokers
+            .get(&id)
+            .is_none_or(|broker| broker.epoch != epoch || broker.listeners == listeners)
+        {
+            return;
+        }
+        let submitting = node.quorum.submit(Command::UpdateListeners {
+            id,
+            epoch,
+            listeners,
+        });
+        if !matches!(
+            tokio::time::timeout(REGISTER_TIMEOUT, submitting).await,
+            Ok(Ok(_))
+        ) {
+            tracing::warn!(
+                "the controller has not registered the changed listeners; the broker retries"
+            );
+        }
+    }
+}
+
+impl AcceptTasks {
+    /// Begins to accept on a socket.
+    pub fn open(&mut self, server: &Arc<SocketServer>, bound: Bound) {
+        let Bound {
+            endpoint,
+            address,
+            security,
+            socket,
+        } = bound;
+        let stop = server.parts.node.stopping.child_token();
+        let accepting = accept(server.clone(), socket, security.clone(), stop.clone());
+        let keys = security.clone();
+        let task = server.tracker.spawn(async move {
+            tokio::select! {
+                () = accepting => {}
+                () = follow_keys(&keys) => {}
+            }
+        });
+        let serving = OpenListener {
+            endpoint,
+            address,
+            security,
+        };
+        self.open.push(AcceptTask {
+            serving,
+            stop,
+            task,
+        });
+        self.is_advertised = false;
+        self.publish(server);
+    }
+
+    /// Closes and opens listeners until they are those of `settings`. `config` has its secrets.
+    pub async fn reconcile(
+        &mut self,
+        server: &Arc<SocketServer>,
+        settings: &Settings,
+        config: &BrokerConfig,
+    ) {
+        let is_wanted = |serving: &OpenListener| {
+            settings.listeners.contains(&serving.endpoint)
+                && settings.protocol(&serving.endpoint.name) == serving.security.protocol
+        };
+        let closing: Vec<_> = self
+            .open
+            .extract_if(.., |open| !is_wanted(&open.serving))
+            .collect();
+        self.is_advertised &= closing.is_empty();
+        closing.iter().for_each(|open| open.stop.cancel());
+        self.publish(server);
+        for open in closing {
+            // The address is free when the task has ended.
+            let _ = open.task.await;
+        }
+        for endpoint in &settings.listeners {
+            if server.parts.node.stopping.is_cancelled()
+                || self
+                    .open
+                    .iter()
+                    .any(|open| open.serving.endpoint == *endpoint)
+            {
+                continue;
+            }
+            match secure_and_bind(endpoint, settings, config).await {
+                Ok(bound) => {
+                    tracing::info!(listener = %endpoint.name, address = %bound.address, "a listener is opened");
+                    self.open(server, bound);
+                }
+                Err(error) => {
+                    tracing::warn!(listener = %endpoint.name, %error, "a listener stays closed; the broker retries");
+                }
+            }
+        }
+        if std::mem::replace(&mut self.is_advertised, true) {
+            return;
+        }
+        let open = self
+            .open
+            .iter()
+            .map(|open| (&open.serving.endpoint, open.serving.address));
+        server
+            .parts
+            .listeners
+            .advertised
+            .store(Arc::new(advertised(settings, &open.collect::<Vec<_>>())));
+    }
+
+    fn publish(&self, server: &SocketServer) {
+        let serving = self.open.iter().map(|open| open.serving.clone());
+        server
+            .parts
+            .listeners
+            .serving
+            .store(Arc::new(serving.collect()));
+    }
+}
+
+async fn secure_and_bind(
+    endpoint: &Endpoint,
+    settings: &Settings,
+    config: &BrokerConfig,
+) -> Result<Bound, String> {
+    let (name, protocol, owned) = (
+        endpoint.name.clone(),
+        settings.protocol(&endpoint.name),
+        config.clone(),
+    );
+    let building =
+        tokio::task::spawn_blocking(move || ListenerSecurity::new(&name, protocol, &owned));
+    let security = building
+        .await
+        .map_err(|e| e.to_string())?
+        .map_err(|e| e.to_string())?;
+    read_first_keys(&security).await;
+    let (endpoint, config) = (endpoint.clone(), config.clone());
+    let binding =
+        tokio::task::spawn_blocking(move || bind_endpoint(&endpoint, Arc::new(security), &config));
+    binding
+        .await
+        .map_err(|e| e.to_string())?
+        .map_err(|e| e.to_string())
+}

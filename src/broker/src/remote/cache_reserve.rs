@@ -1,0 +1,40 @@
+//! Shrinks the disk cache when the logs on its file system need the space.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::Tier;
+use crate::config::reserve_bytes;
+use crate::node::Node;
+use crate::replica::partition::PartitionManager;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Runs until `stop`. A cache disk that hangs holds up only this task, and no stop.
+pub async fn keep_cache_out_of_reserve(
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    tier: Arc<Tier>,
+    stop: CancellationToken,
+) {
+    let checks = async {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let (cache, reserved_bytes) =
+                (tier.reader.cache.clone(), reserve_bytes(&node.config()));
+            let usable = partitions.log_dirs.usable();
+            let mut directories: Vec<_> = usable.map(|(_, dir)| dir.path.clone()).collect();
+            directories.push(node.settings.metadata_dir.clone());
+            let shrinking = tokio::task::spawn_blocking(move || {
+                if let Some(disk) = cache.disk() {
+                    disk.respect_reserve(directories.iter().map(PathBuf::as_path), reserved_bytes);
+                }
+            });
+            let _ = shrinking.await;
+        }
+    };
+    stop.run_until_cancelled(checks).await;
+}

@@ -1,0 +1,76 @@
+//! Writes the objects of an announced segment: finds its files, and has the uploader check and send them.
+
+use std::sync::Arc;
+
+use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
+use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_tiering::upload::SegmentFiles;
+use strandline_types::RemoteLogSegmentMetadata;
+
+use super::passes::{RemoteLogManager, StepError};
+use super::sections::{Claimed, Compacted};
+use super::segment_check::BatchCheck;
+use crate::replica::partition::Partition;
+
+impl RemoteLogManager {
+    /// Returns the entry of the finished upload.
+    pub(super) async fn upload_segment(
+        &self,
+        partition: &Arc<Partition>,
+        started: &RemoteLogSegmentMetadata,
+    ) -> Result<RemoteLogSegmentMetadata, StepError> {
+        let (base, end) = (started.base_offset, started.end_offset);
+        let found = partition.run(move |owned| {
+            let log = owned.log();
+            let mut sealed = log.sealed_segments().into_iter();
+            let sealed = sealed.find(|s| (s.base_offset, s.end_offset) == (base, end))?;
+            Some((sealed, log.epoch_range(0, end), Arc::new(log.view())))
+        });
+        let found = found.await.map_err(|e| e.to_string())?;
+        let (sealed, lineage, view) =
+            found.ok_or_else(|| format!("the local segment at offset {base} is gone"))?;
+        let (config, image) = (partition.config(), self.node.quorum.image());
+        let level = image.feature_level(STRANDLINE_VERSION);
+        let topic = image.topic_by_id(started.partition.topic_id);
+        let topic = topic.map(|topic| topic.name.clone());
+        drop(image);
+        let aborted = aborted_transactions(&view, started).await?;
+        drop(view);
+        let files = SegmentFiles {
+            log: sealed.log_path.clone(),
+            transaction_index: sealed.transaction_index_path.clone(),
+            aborted_transactions: encode_transaction_index(&aborted),
+            describes_itself: level >= PAGES,
+        };
+        let check = Box::new(BatchCheck::new(Claimed {
+            base_offset: base,
+            end_offset: end,
+            index_interval_bytes: u64::try_from(config.index_interval_bytes).unwrap_or(0),
+            lineage,
+            producers_before: read_snapshot(&sealed.log_path.with_extension("snapshot")),
+            producers_after: read_snapshot(&sealed.producer_snapshot_path),
+            compacted: config.cleanup_policy.compact.then_some(Compacted {
+                topic_id: started.partition.topic_id,
+                aborted,
+            }),
+        }));
+        let uploader = &self.tier.uploader;
+        let upload = uploader.upload_named(started, &files, check, topic.as_deref());
+        upload.await.map_err(|e| e.to_string())
+    }
+}
+
+/// The aborted transactions with records in a segment. All are decided: a segment is copied below the last stable offset.
+async fn aborted_transactions(
+    view: &Arc<LogView>,
+    segment: &RemoteLogSegmentMetadata,
+) -> Result<Vec<AbortedTransaction>, StepError> {
+    if !view.has_aborted_transactions() {
+        return Ok(Vec::new());
+    }
+    let (view, range) = (view.clone(), segment.base_offset..segment.end_offset);
+    let reading =
+        tokio::task::spawn_blocking(move || view.aborted_transactions(range.start, range.end));
+    let found = reading.await.map_err(|e| e.to_string())?;
+    found.map_err(|e| e.to_string())
+}

@@ -1,0 +1,263 @@
+//! The cold tier at run time: reads for fetches, and the tasks that execute the effects of `tiering::machine`.
+
+mod back_off;
+mod cache_reserve;
+mod collecting;
+mod copy_slots;
+mod copying;
+mod executor;
+mod opening;
+mod ownership;
+mod pages;
+mod passes;
+mod prefix_keeper;
+mod replica;
+mod sections;
+mod segment_check;
+mod state;
+pub mod status;
+mod sweeping;
+mod switched_off;
+mod takeover;
+mod verify;
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::{ClusterImage, RemoteLogImage};
+use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache, FetchError};
+use strandline_tiering::governor::Governor;
+use strandline_tiering::lineage::holder;
+use strandline_tiering::reader::{BatchOutline, RemoteReader, RemoteRecords};
+use strandline_tiering::store::RemoteStore;
+use strandline_tiering::throttle::Throttle;
+use strandline_tiering::upload::{CopyMemory, Uploader};
+use strandline_types::{
+    EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition,
+};
+use strandline_wire::batch::BatchHeader;
+use tokio_util::sync::CancellationToken;
+
+use self::copy_slots::CopySlots;
+use crate::runtime::background_threads::BackgroundThreads;
+use crate::runtime::clock::monotonic;
+use crate::telemetry::log_limit::LogLimit;
+pub use cache_reserve::keep_cache_out_of_reserve;
+pub use opening::{OpenTierError, open_tier};
+pub use ownership::cluster_of;
+pub use passes::RemoteLogManager;
+use status::TierStatus;
+pub use sweeping::{OrphanError, OrphanRequest, look_for_orphans};
+pub use takeover::{Reconciler, take_over_partitions};
+pub use verify::{PartitionVerification, verify_tier};
+
+const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
+const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
+const COPIERS: &str = "remote.log.manager.copier.thread.pool.size";
+
+/// The cold tier of this broker.
+pub struct Tier {
+    pub store: RemoteStore,
+    pub reader: RemoteReader,
+    pub uploader: Uploader,
+    pub status: TierStatus,
+    pub threads: BackgroundThreads,
+    pub governor: Arc<Governor>,
+    /// Reads by consumers that failed, and steps of copying and deleting.
+    pub failed_reads: AtomicU64,
+    pub failed_steps: AtomicU64,
+    read_throttle: Arc<Throttle>,
+    copy_slots: CopySlots,
+    read_lines: Mutex<LogLimit<TopicIdPartition>>,
+    /// Manifest pages that could not be read, until their leader has made them anew.
+    lost_pages: Mutex<HashSet<RemoteLogSegmentId>>,
+}
+
+fn outline(bytes: &[u8]) -> Option<BatchOutline> {
+    let header = BatchHeader::decode(bytes).ok()?;
+    Some(BatchOutline {
+        base_offset: header.base_offset,
+        last_offset: header.last_offset(),
+        max_timestamp_ms: header.newest_timestamp(),
+        size: header.size() as u64,
+    })
+}
+
+fn rate(config: &BrokerConfig, key: &str) -> u64 {
+    match config.number(key) {
+        i64::MAX => u64::MAX,
+        n => n.max(1) as u64,
+    }
+}
+
+impl Tier {
+    pub fn new(
+        store: RemoteStore,
+        config: &BrokerConfig,
+        cache_dir: &std::path::Path,
+        threads: BackgroundThreads,
+        governor: Arc<Governor>,
+    ) -> Result<Self, strandline_tiering::cache::DiskCacheError> {
+        let disk_bytes = config.number("strandline.remote.cache.bytes").max(0) as u64;
+        if disk_bytes == 0 && cache_dir.exists() {
+            // Evicts the chunks of earlier runs. A directory with other files is left as it is.
+            let _ = DiskCache::open(cache_dir, 0);
+        }
+        let cache = CacheConfig {
+            memory_bytes: config.number("strandline.remote.cache.memory.bytes").max(0) as u64,
+            disk: (disk_bytes > 0).then(|| (cache_dir.to_path_buf(), disk_bytes)),
+        };
+        let reads = Arc::new(Throttle::new(rate(config, FETCH_RATE)));
+        let copies = Arc::new(Throttle::new(rate(config, COPY_RATE)));
+        let cache = ChunkCache::open(
+            store.clone(),
+            cache,
+            reads.clone(),
+            governor.clone(),
+            threads.handle().clone(),
+        )?;
+        Ok(Self {
+            reader: RemoteReader {
+                cache,
+                decode: outline,
+            },
+            uploader: Uploader {
+                store: store.clone(),
+                store_id: config
+                    .get("strandline.remote.copy.store")
+                    .filter(|id| !id.is_empty()),
+                throttle: copies,
+                chunk_bytes: config.number("strandline.remote.chunk.bytes") as u32,
+                memory: CopyMemory::new(
+                    config.number("strandline.remote.copy.memory.bytes").max(0) as u64,
+                ),
+                stop: CancellationToken::new(),
+            },
+            store,
+            status: TierStatus::default(),
+            threads,
+            governor,
+            failed_reads: AtomicU64::new(0),
+            failed_steps: AtomicU64::new(0),
+            read_throttle: reads,
+            copy_slots: CopySlots::new(config.number(COPIERS)),
+            read_lines: Mutex::default(),
+            lost_pages: Mutex::default(),
+        })
+    }
+
+    /// Applies the dynamic limits.
+    pub fn follow(&self, config: &BrokerConfig) {
+        self.read_throttle.set_rate(rate(config, FETCH_RATE));
+        self.uploader.throttle.set_rate(rate(config, COPY_RATE));
+        self.copy_slots.resize(config.number(COPIERS));
+    }
+
+    /// Whether the prefix that segments are copied to is known to be this cluster's.
+    pub fn is_owned(&self) -> bool {
+        let store = self.store.named(self.uploader.store_id.as_deref());
+        store.is_some_and(RemoteStore::is_owned)
+    }
+
+    /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
+    pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
+        self.failed_reads.fetch_add(1, Ordering::Relaxed);
+        let lines = self.read_lines.lock();
+        let mut lines = lines.unwrap_or_else(PoisonError::into_inner);
+        lines.line(partition, monotonic())
+    }
+
+    fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
+        let pages = self.lost_pages.lock();
+        pages.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn count_failed_step(&self) {
+        self.failed_steps.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whole batches from `offset` on; `None` if no readable segment of the log's `lineage` holds it.
+    pub async fn read(
+        &self,
+        image: &ClusterImage,
+        partition: TopicIdPartition,
+        lineage: &[EpochStart],
+        offset: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<RemoteRecords>, FetchError> {
+        let Some(log) = image.remote_log(partition) else {
+            return Ok(None);
+        };
+        let mut at = offset;
+        // A segment may end in offsets that hold no record; the next one then has the first.
+        while let Some((segment, until)) = self.holder(log, at, lineage).await? {
+            if !segment.is_gap() {
+                // If the next one is not known, it is not fetched ahead.
+                let next = self.holder(log, until, lineage).await.ok().flatten();
+                let next = next.as_ref().map(|(segment, _)| segment);
+                let read = self.reader.read(&segment, at..until, max_bytes, next);
+                let records = read.await?;
+                if !records.slices.is_empty() {
+                    return Ok(Some(records));
+                }
+            }
+            at = until;
+        }
+        Ok(None)
+    }
+
+    /// The segment that may answer for an offset, and up to where: see [`holder`]. Where a page has its metadata, the page is
+    /// read.
+    async fn holder(
+        &self,
+        log: &RemoteLogImage,
+        offset: Offset,
+        lineage: &[EpochStart],
+    ) -> Result<Option<(RemoteLogSegmentMetadata, Offset)>, FetchError> {
+        let found = holder(log.readable_around(offset), offset, lineage);
+        let Some((entry, until)) = found else {
+            return Ok(None);
+        };
+        if entry.page().is_none() {
+            return Ok(Some((entry.clone(), until)));
+        }
+        let page = self.page(entry).await?;
+        let found = page.holder(entry, offset, lineage);
+        let (segment, end) = found.ok_or_else(|| FetchError::Page {
+            key: entry.id.to_string(),
+            reason: format!("the manifest page has no segment with offset {offset}"),
+        })?;
+        Ok(Some((segment.clone(), end.min(until))))
+    }
+
+    /// The first offset from `offset` on that the cold tier does not answer for.
+    pub fn end_of_answers(
+        image: &ClusterImage,
+        partition: TopicIdPartition,
+        lineage: &[EpochStart],
+        offset: Offset,
+    ) -> Offset {
+        let mut at = offset;
+        if let Some(log) = image.remote_log(partition) {
+            while let Some((_, until)) = holder(log.readable_around(at), at, lineage) {
+                at = until;
+            }
+        }
+        at
+    }
+
+    /// The first batch of a segment that may hold a record at or after a timestamp.
+    pub async fn find_timestamp(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        timestamp_ms: TimestampMs,
+        from: Offset,
+    ) -> Result<Option<Bytes>, FetchError> {
+        self.reader
+            .find_timestamp(segment, timestamp_ms, from)
+            .await
+    }
+}

@@ -1,0 +1,162 @@
+//! Compares what the metadata say of the cold tier with the bucket, for `tier status --verify`: every manifest page with the side
+//! objects that it can be made from, and every segment with the sizes of its objects. Reads no records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use serde::{Deserialize, Serialize};
+use strandline_tiering::manifest::ManifestPage;
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{Contents, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+
+use super::Tier;
+use super::pages::rebuilt_page;
+use crate::node::Node;
+use crate::replica::partition::Partition;
+use crate::replica::partition::PartitionManager;
+
+/// Objects that are asked for at a time.
+const AT_A_TIME: usize = 32;
+/// Faults of a partition that are named; of the others there is the number.
+const NAMED_FAULTS: usize = 100;
+
+/// The result of a look at all objects of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionVerification {
+    pub topic: String,
+    pub partition: i32,
+    pub segments: u64,
+    pub pages: u64,
+    pub faults: u64,
+    /// The first of them.
+    pub named: Vec<String>,
+}
+
+impl PartitionVerification {
+    fn fault(&mut self, fault: String) {
+        self.faults += 1;
+        if self.named.len() < NAMED_FAULTS {
+            self.named.push(fault);
+        }
+    }
+}
+
+/// Verifies the partitions that this broker leads, of one topic or of all.
+pub async fn verify_tier(
+    node: &Node,
+    partitions: &PartitionManager,
+    tier: &Tier,
+    topic: Option<&str>,
+) -> Vec<PartitionVerification> {
+    let mut found = Vec::new();
+    for partition in partitions.all() {
+        let is_asked = topic.is_none_or(|topic| *partition.topic_partition.topic == *topic);
+        if is_asked && partition.is_leader() {
+            found.extend(verify(node, tier, &partition).await);
+        }
+    }
+    found
+}
+
+async fn verify(
+    node: &Node,
+    tier: &Tier,
+    partition: &Arc<Partition>,
+) -> Option<PartitionVerification> {
+    let image = node.quorum.image();
+    let log = image.remote_log(partition.id())?;
+    let mut verification = PartitionVerification {
+        topic: partition.topic_partition.topic.to_string(),
+        partition: partition.topic_partition.partition,
+        ..PartitionVerification::default()
+    };
+    for entry in log.readable().filter(|entry| !entry.is_gap()) {
+        let segments = if entry.page().is_some() {
+            verification.pages += 1;
+            // As it is in the bucket now.
+            tier.reader.cache.forget_page(entry.id).await;
+            let page = tier.page(entry).await;
+            let rebuilt = rebuilt_page(&tier.store, log, entry).await;
+            match (page, rebuilt) {
+                (Ok(page), Ok(rebuilt)) => {
+                    for difference in differences(entry, &page, &rebuilt) {
+                        verification.fault(difference);
+                    }
+                    page.named_by(entry)
+                }
+                (Ok(page), Err(error)) => {
+                    verification
+                        .fault(format!("page {} could not be made anew: {error}", entry.id));
+                    page.named_by(entry)
+                }
+                (Err(error), Ok(rebuilt)) => {
+                    verification.fault(format!("{error}; the leader makes it anew"));
+                    rebuilt.named_by(entry)
+                }
+                (Err(error), Err(other)) => {
+                    verification.fault(format!("{error}; it cannot be made anew: {other}"));
+                    continue;
+                }
+            }
+        } else {
+            vec![entry.clone()]
+        };
+        verification.segments += segments.len() as u64;
+        let sizes = segments.iter().flat_map(ends);
+        let looks = sizes.map(|(object, end)| look(&tier.store, object, end));
+        let mut looks = futures::stream::iter(looks).buffer_unordered(AT_A_TIME);
+        while let Some(looked) = looks.next().await {
+            if let Err(fault) = looked {
+                verification.fault(fault);
+            }
+        }
+    }
+    Some(verification)
+}
+
+/// Segments that only one of them has, or that they place differently.
+fn differences(
+    entry: &RemoteLogSegmentMetadata,
+    page: &ManifestPage,
+    rebuilt: &ManifestPage,
+) -> Vec<String> {
+    let told = |page: &ManifestPage| -> BTreeMap<RemoteLogSegmentId, _> {
+        let segments = page.named_by(entry).into_iter();
+        let told = segments.map(|s| (s.id, (s.base_offset, s.end_offset, s.contents)));
+        told.collect()
+    };
+    let (page, rebuilt) = (told(page), told(rebuilt));
+    let ids = page
+        .keys()
+        .chain(rebuilt.keys().filter(|id| !page.contains_key(id)));
+    let differ = ids.filter(|id| page.get(id) != rebuilt.get(id));
+    differ
+        .map(|id| {
+            format!(
+                "page {} and the side object of segment {id} differ",
+                entry.id
+            )
+        })
+        .collect()
+}
+
+/// The objects of a segment, and how long each must be at least.
+fn ends(segment: &RemoteLogSegmentMetadata) -> BTreeMap<ObjectName, u64> {
+    let mut ends = BTreeMap::new();
+    if let Contents::Segment { .. } = segment.contents {
+        for (extent, kind) in segment.extents() {
+            let end = ends.entry(segment.object_of(extent, kind)).or_default();
+            *end = extent.offset.saturating_add(extent.length).max(*end);
+        }
+    }
+    ends
+}
+
+async fn look(store: &RemoteStore, object: ObjectName, end: u64) -> Result<(), String> {
+    let size = store.size(&object).await?;
+    if size < end {
+        return Err(format!("{object} has {size} bytes, and {end} are named"));
+    }
+    Ok(())
+}

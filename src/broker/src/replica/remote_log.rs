@@ -1,0 +1,33 @@
+//! The parts of a remote log that a replica needs. The `remote` layer implements the reads.
+
+use futures::future::BoxFuture;
+use strandline_log::{LogView, ProducerState};
+use strandline_metadata::RemoteLogImage;
+use strandline_tiering::lineage::{LocalLog, agreed_end_offset};
+use strandline_types::{EpochStart, Offset};
+
+/// Leader epochs and producers as of an offset.
+pub type RemoteState = (Vec<EpochStart>, ProducerState);
+
+/// Reads the state with which a log begins behind its remote segments.
+pub trait RemoteStates: Send + Sync {
+    fn state_at<'a>(
+        &'a self,
+        log: &'a RemoteLogImage,
+        offset: Offset,
+    ) -> BoxFuture<'a, Result<RemoteState, String>>;
+}
+
+pub fn local_log(view: &LogView) -> LocalLog<'_> {
+    LocalLog {
+        lineage: view.epochs.entries(),
+        log_start_offset: view.log_start_offset,
+        local_start_offset: view.local_log_start_offset,
+        end_offset: view.log_end_offset,
+    }
+}
+
+/// The last offset of a log that its cold tier holds, −1 where there is none: segments of another history do not count.
+pub fn last_copied_offset(log: &RemoteLogImage, view: &LogView) -> Offset {
+    agreed_end_offset(log.readable(), &local_log(view)) - 1
+}

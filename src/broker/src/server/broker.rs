@@ -1,0 +1,173 @@
+//! Starting and stopping a broker.
+//!
+//! Order of start: registration, dynamic security settings, cold tier, partitions, group coordinators, listeners, unfencing. Order of stop:
+//! leaderships handed over, whoever waits answered, then the reverse: connections and coordinators, fetchers, cold tier,
+//! partitions (flushed and marked clean).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use strandline_quorum::Quorum;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use uuid::Uuid;
+
+use super::start_error::StartError;
+use super::wiring::{Components, Foundation};
+use crate::admin::flush_audit;
+use crate::admin::http::Pages;
+use crate::cluster::Lifecycle;
+use crate::config::Settings;
+use crate::network::endpoints::{Bound, advertised, secure_bound};
+use crate::node::Node;
+use crate::remote::open_tier;
+use crate::replica::partition::UntouchedLogDirs;
+use crate::runtime::stop::{self, within};
+use crate::security::{DynamicSecurity, node_config};
+
+/// A running broker.
+pub(crate) struct Broker {
+    components: Components,
+    lifecycle: Arc<Lifecycle>,
+    pub addresses: Vec<SocketAddr>,
+    /// Ends the tasks behind the connections, also when the broker is dropped without a shutdown.
+    stop_tasks: DropGuard,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+/// The parts of the process that exist before its broker.
+pub(crate) struct BrokerParts {
+    pub settings: Settings,
+    pub incarnation: Uuid,
+    pub quorum: Arc<Quorum>,
+    pub log_dirs: UntouchedLogDirs,
+    pub listeners: Vec<Bound>,
+}
+
+impl Broker {
+    /// `None` if `cancel` has ended the start; the broker has then stopped cleanly.
+    pub async fn start(
+        parts: BrokerParts,
+        pages: &Pages,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Self>, StartError> {
+        let BrokerParts {
+            settings,
+            incarnation,
+            quorum,
+            log_dirs,
+            listeners,
+        } = parts;
+        let node = Arc::new(Node::new(settings, quorum));
+        let (settings, quorum, file) = (&node.settings, &node.quorum, node.settings.file());
+        let bound: Vec<_> = listeners
+            .iter()
+            .map(|bound| (&bound.endpoint, bound.address))
+            .collect();
+        let advertised = advertised(settings, &bound);
+        let registering =
+            Lifecycle::register(node.clone(), incarnation, log_dirs.get(), &advertised);
+        let Some(lifecycle) = cancel.run_until_cancelled(registering).await.transpose()? else {
+            return Ok(None);
+        };
+        // The image has the registration, so it has every earlier change.
+        let stored = node_config(settings, &quorum.image());
+        let of_file = listeners
+            .iter()
+            .map(|bound| &bound.security)
+            .chain([&pages.security]);
+        let of_file: Vec<_> = of_file.cloned().collect();
+        let (dynamic_security, plan) = DynamicSecurity::at_start(settings, &stored, &of_file)?;
+        let opening = cancel.run_until_cancelled(async {
+            let listeners = secure_bound(listeners, &plan).await;
+            pages.settle(&plan.config);
+            let tier = open_tier(settings, &file, quorum).await;
+            tier.map(|tier| (listeners, tier))
+        });
+        let Some((listeners, (tier, prefix_keepers))) = opening.await.transpose()? else {
+            return Ok(None);
+        };
+        let foundation = Foundation {
+            node: node.clone(),
+            log_dirs,
+            tier,
+            advertised,
+            dynamic_security,
+            inter_broker: plan.inter_broker,
+        };
+        let (components, channels) = Components::build(foundation, pages)?;
+        components.publisher.publish(quorum.image()).await;
+        let stop = CancellationToken::new();
+        let lifecycle = Arc::new(lifecycle);
+        let mut tasks = components.spawn_tasks(
+            channels.isr_requests,
+            channels.marker_effects,
+            &lifecycle,
+            &stop,
+        );
+        tasks.push(tokio::spawn(prefix_keepers.run_until(stop.clone())));
+        let stop_tasks = stop.clone().drop_guard();
+        components.socket_server.open(listeners).await;
+        let reconfigurer = components.reconfigurer.clone();
+        reconfigurer.apply().await;
+        tasks.push(tokio::spawn(
+            reconfigurer.run(channels.reconfigurations, stop),
+        ));
+        let serving = cancel.run_until_cancelled(async {
+            lifecycle.wait_until_unfenced().await;
+            let unfenced_at = quorum.image().applied_index;
+            components.partitions.wait_until_applied(unfenced_at).await;
+        });
+        let addresses = components.listeners.addresses();
+        let is_serving = serving.await.is_some();
+        let broker = Self {
+            components,
+            lifecycle,
+            addresses,
+            stop_tasks,
+            tasks,
+        };
+        if is_serving {
+            return Ok(Some(broker));
+        }
+        broker.shutdown().await;
+        Ok(None)
+    }
+
+    /// Returns when another process has this broker's id, with the reason.
+    pub async fn registration_lost(&self) -> String {
+        self.lifecycle.lost().await
+    }
+
+    pub async fn shutdown(self) {
+        let components = &self.components;
+        flush_audit(&components.audit_writer).await;
+        let handing_over = self.lifecycle.say_goodbye();
+        within(stop::HANDOVER, "handing over leaderships", handing_over).await;
+        components.node.stopping.cancel();
+        let connections = &components.socket_server.tracker;
+        connections.close();
+        // A member that joins a group waits for its coordinator, so coordinators stop together with connections.
+        let serving = async {
+            tokio::join!(
+                connections.wait(),
+                components.groups.shutdown(),
+                components.transactions.running.shutdown()
+            )
+        };
+        within(stop::SERVING, "connections and group coordinators", serving).await;
+        drop(self.stop_tasks);
+        stop::join(self.tasks).await;
+        within(
+            stop::TASKS,
+            "replica fetchers",
+            components.fetchers.shutdown(),
+        )
+        .await;
+        if let Some(tier) = &components.tier {
+            let reads = tier.reader.cache.shutdown();
+            within(stop::COLD_READS, "remote reads", reads).await;
+        }
+        within(stop::LOGS, "logs", components.partitions.shutdown()).await;
+    }
+}

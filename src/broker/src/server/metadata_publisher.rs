@@ -1,0 +1,122 @@
+//! Following the metadata: each image goes to the parts of the broker that act on it, in this order: configuration,
+//! partitions, metrics, fetchers, coordinators. Nothing here waits for a coordinator, which may itself wait for the next
+//! image.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use strandline_metadata::ClusterImage;
+use strandline_metadata::controller::ControllerContext;
+use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
+use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use tokio_util::sync::CancellationToken;
+
+use crate::config::reserve_bytes;
+use crate::coordinators::Groups;
+use crate::coordinators::transactions::TransactionService;
+use crate::limits::memory::Memory;
+use crate::limits::quotas::ClientQuotas;
+use crate::limits::quotas::QuotaWindows;
+use crate::limits::throttle::Throttle;
+use crate::node::Node;
+use crate::remote::Tier;
+use crate::replica::ReplicaFetchers;
+use crate::replica::partition::PartitionManager;
+use crate::security::Authorization;
+use crate::security::node_config;
+
+/// Between attempts to create a replica that found no space.
+const CREATION_RETRY: Duration = Duration::from_secs(1);
+
+/// The components that follow the metadata.
+pub(super) struct MetadataPublisher {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    pub fetchers: Arc<ReplicaFetchers>,
+    pub tier: Option<Arc<Tier>>,
+    pub groups: Arc<Groups>,
+    pub transactions: Arc<TransactionService>,
+    pub memory: Arc<Memory>,
+    pub quotas: Arc<ClientQuotas>,
+    pub leader_throttle: Arc<Throttle>,
+    pub authorization: Arc<Authorization>,
+}
+
+impl MetadataPublisher {
+    /// Applies every image as it comes.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut images = self.node.quorum.subscribe();
+        let mut before = images.borrow().clone();
+        loop {
+            let image = images.borrow_and_update().clone();
+            self.publish(image.clone()).await;
+            for topic in before
+                .topics()
+                .filter(|t| image.topic_by_id(t.id).is_none())
+            {
+                self.groups.topic_deleted(&topic.name);
+            }
+            before = image;
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = images.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(CREATION_RETRY), if self.partitions.has_postponed() => {}
+            }
+        }
+    }
+
+    pub async fn publish(&self, image: Arc<ClusterImage>) {
+        let config = node_config(&self.node.settings, &image);
+        self.node.set_config(config.clone());
+        let windows = |prefix: &str| {
+            let seconds = config.number(&format!("{prefix}.size.seconds")).max(1);
+            let number = config.number(&format!("{prefix}.num")).clamp(1, 1000);
+            (Duration::from_secs(seconds as u64), number as u32)
+        };
+        let windows = QuotaWindows {
+            clients: windows("quota.window"),
+            mutations: windows("controller.quota.window"),
+        };
+        self.quotas.follow(image.quotas(), windows);
+        self.authorization.follow(&image.security, &config);
+        self.partitions.log_dirs.set_reserve(reserve_bytes(&config));
+        let rate = |key: &str| config.number(key);
+        self.leader_throttle
+            .set_rate(rate("leader.replication.throttled.rate"));
+        self.fetchers
+            .set_throttled_rate(rate("follower.replication.throttled.rate"));
+        if let Some(tier) = &self.tier {
+            tier.follow(&config);
+        }
+        let partitions = &self.partitions;
+        let level = image.feature_level(STRANDLINE_VERSION);
+        partitions.log_dirs.set_level(level);
+        let is_first = partitions.applied_index() == 0;
+        partitions.apply(image.clone(), config.clone()).await;
+        if is_first {
+            partitions.lower_checkpoints().await;
+        }
+        self.node
+            .metrics
+            .follow(image.topics().map(|t| (t.id.0, t.name.clone())));
+        self.node.quorum.set_context(ControllerContext {
+            broker: config.clone(),
+            remote_enabled: self.tier.is_some(),
+            ..ControllerContext::default()
+        });
+        self.fetchers.follow(&image);
+        // A leader that has stepped aside, or still takes over, keeps its coordinators: they wait for it.
+        let own = BrokerId(self.node.id());
+        let led = |topic: &str| -> Vec<_> {
+            let partitions = self.partitions.of_topic(topic).into_iter();
+            let led = partitions.filter(|p| p.role().leader == Some(own));
+            led.collect()
+        };
+        let memory = &self.memory.groups;
+        let groups = &self.groups;
+        groups.follow_partitions(&led(OFFSETS_TOPIC), &config, memory);
+        let version = image.feature_level(TRANSACTION_VERSION);
+        let transactions = &self.transactions;
+        transactions.follow(&led(TRANSACTIONS_TOPIC), &config, version, memory);
+    }
+}

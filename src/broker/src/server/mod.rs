@@ -1,0 +1,20 @@
+//! Starts, wires and stops a process. No other layer knows all components.
+//!
+//! `process` has the order of a start, `broker` that of a broker's components, `wiring` builds those, and
+//! `metadata_publisher` hands each new image to them.
+
+mod broker;
+mod founding;
+mod metadata_migration;
+mod metadata_place;
+mod metadata_publisher;
+mod process;
+mod quorum_options;
+mod start_check;
+mod start_error;
+mod wiring;
+
+pub use founding::check_founding;
+pub use process::Server;
+pub use start_check::check_start;
+pub use start_error::StartError;

@@ -1,0 +1,257 @@
+//! Starting and stopping a process.
+//!
+//! Order of start: HTTP pages, quorum, controller, broker (`broker.rs`). The stop goes the reverse way. Deadlines: `stop.rs`.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use strandline_log::LogDir;
+use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::controller::ControllerContext;
+use strandline_quorum::Quorum;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use uuid::Uuid;
+
+use crate::admin::http::{self, Pages};
+use crate::cluster::controller;
+use crate::config::Settings;
+use crate::config::reserve_bytes;
+use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http};
+use crate::remote::cluster_of;
+use crate::replica::partition::{LogDirs, SetApart, UntouchedLogDirs};
+use crate::runtime::descriptors;
+use crate::runtime::stop::{self, within};
+use crate::security::{ControllerGuard, follow_controllers, read_first_keys, security_warnings};
+use crate::server::broker::{Broker, BrokerParts};
+use crate::server::founding::{Founding, first_records, forget_first_start};
+use crate::server::metadata_migration::migrate_metadata;
+use crate::server::metadata_place::{MetadataPlace, note_cluster_id};
+use crate::server::quorum_options::{metadata_parent, quorum_options};
+use crate::server::start_check::Prepared;
+use crate::server::start_error::StartError;
+
+/// The parts of a process that has started.
+type Started = (Arc<Quorum>, Option<Broker>, MetadataPlace);
+
+/// A running process: a broker, a controller, or both.
+pub struct Server {
+    quorum: Arc<Quorum>,
+    broker: Option<Broker>,
+    http_address: Option<SocketAddr>,
+    /// Where the metadata lies.
+    metadata_dir: MetadataPlace,
+    /// Ends what belongs to no broker, also when the server is dropped without a shutdown.
+    stop: DropGuard,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Server {
+    /// Starts the process; returns when a broker accepts connections.
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        let started = Self::start_unless(settings, &CancellationToken::new()).await?;
+        Ok(started.expect("nothing cancels the token"))
+    }
+
+    /// The same, but `cancel` ends every wait of the start. The process then stops cleanly, and the result is `None`.
+    pub async fn start_unless(
+        settings: Settings,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Self>, StartError> {
+        descriptors::raise();
+        strandline_log::limit_open_files(descriptors::segments());
+        let Prepared {
+            plan,
+            guard,
+            founding,
+        } = Prepared::new(&settings)?;
+        let warnings = security_warnings(&settings);
+        if let Some(warning) = settings.address_warning() {
+            tracing::warn!("{warning}");
+        }
+        // Bind first: a port that another process has taken is reported before anything is changed on disk.
+        let listeners = bind_all(&plan)?;
+        let http_listener = bind_http(&settings)?
+            .map(TcpListener::from_std)
+            .transpose()?;
+        let http_address = http_listener
+            .as_ref()
+            .map(TcpListener::local_addr)
+            .transpose()?;
+        let mut start = Start {
+            pages: Pages::new(&settings, plan.http),
+            cancel,
+            stop: CancellationToken::new(),
+            tasks: Vec::new(),
+            quorum: None,
+        };
+        if let Some(listener) = http_listener {
+            cancel
+                .run_until_cancelled(read_first_keys(&start.pages.security))
+                .await;
+            let serving = http::serve(
+                start.pages.clone(),
+                listener,
+                settings.file(),
+                start.stop.clone(),
+            );
+            start.tasks.push(tokio::spawn(serving));
+        }
+        let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
+        // At the end of the start, where they are seen.
+        for warning in warnings {
+            tracing::warn!("{}", warning.text);
+        }
+        if let Ok(Some((quorum, broker, metadata_dir))) = started {
+            return Ok(Some(Self {
+                quorum,
+                broker,
+                http_address,
+                metadata_dir,
+                stop: start.stop.drop_guard(),
+                tasks: start.tasks,
+            }));
+        }
+        start.stop.cancel();
+        stop::join(start.tasks).await;
+        if let Some(quorum) = start.quorum {
+            within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
+        }
+        started.map(|_| None)
+    }
+
+    /// Addresses of the client listeners, in the order of `listeners`.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        self.broker.as_ref().map_or(&[], |b| &b.addresses)
+    }
+
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http_address
+    }
+
+    pub fn quorum(&self) -> &Arc<Quorum> {
+        &self.quorum
+    }
+
+    /// Returns the reason when the process cannot continue as a member of its cluster.
+    pub async fn failed(&self) -> String {
+        let registration = async {
+            match &self.broker {
+                Some(broker) => broker.registration_lost().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            reason = self.quorum.failed() => reason,
+            reason = self.metadata_dir.lost() => reason,
+            reason = registration => reason,
+        }
+    }
+
+    /// Stops cleanly: other brokers take over the leaderships, and no acknowledged record needs recovery at the next
+    /// start.
+    pub async fn shutdown(self) {
+        if let Some(broker) = self.broker {
+            broker.shutdown().await;
+        }
+        drop(self.stop);
+        stop::join(self.tasks).await;
+        within(stop::QUORUM, "the metadata log", self.quorum.shutdown()).await;
+    }
+}
+
+/// A start behind the HTTP pages, with the parts that must be stopped if it ends early.
+struct Start<'a> {
+    pages: Arc<Pages>,
+    cancel: &'a CancellationToken,
+    stop: CancellationToken,
+    tasks: Vec<JoinHandle<()>>,
+    quorum: Option<Arc<Quorum>>,
+}
+
+impl Start<'_> {
+    async fn run(
+        &mut self,
+        settings: Settings,
+        founding: Founding,
+        guard: Arc<ControllerGuard>,
+        listeners: Vec<Bound>,
+    ) -> Result<Option<Started>, StartError> {
+        let file = settings.file();
+        migrate_metadata(&settings)?;
+        let log_dirs = settings
+            .roles
+            .broker
+            .then(|| open_log_dirs(&settings, &file));
+        let log_dirs = log_dirs.transpose()?;
+        let metadata_directory = metadata_parent(&settings).to_path_buf();
+        let incarnation = Uuid::new_v4();
+        let options = quorum_options(&settings, &file, incarnation, &founding)?;
+        let further = settings.further_controller_listeners.iter();
+        let further = further.map(|endpoint| bind_blocking(endpoint, &file));
+        let further = further.collect::<Result<_, _>>()?;
+        if self
+            .cancel
+            .run_until_cancelled(guard.read_first_keys())
+            .await
+            .is_none()
+        {
+            return Ok(None);
+        }
+        let cluster_id =
+            LogDir::stored_cluster_id(&metadata_directory).or_else(|| cluster_of(&settings));
+        let quorum = Quorum::open_guarded(options, guard.clone(), further, cluster_id).await?;
+        let quorum = self.quorum.insert(Arc::new(quorum)).clone();
+        let metadata_dir = MetadataPlace::of(&metadata_directory)?;
+        quorum.set_context(ControllerContext {
+            broker: file.clone(),
+            remote_enabled: file.boolean("remote.log.storage.system.enable"),
+            first_records: first_records(&settings),
+            ..ControllerContext::default()
+        });
+        self.pages.show_quorum(quorum.clone());
+        let following =
+            follow_controllers(guard, settings.clone(), quorum.clone(), self.stop.clone());
+        self.tasks.push(tokio::spawn(following));
+        if settings.roles.controller {
+            let duties = controller::run(quorum.clone(), file, self.stop.clone());
+            self.tasks.push(quorum.threads().spawn(duties));
+        }
+        let Some(log_dirs) = log_dirs else {
+            let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
+            let noting = self.stop.clone().run_until_cancelled_owned(noting);
+            self.tasks.push(tokio::spawn(async move {
+                noting.await;
+            }));
+            return Ok(Some((quorum, None, metadata_dir)));
+        };
+        let parts = BrokerParts {
+            settings,
+            incarnation,
+            quorum: quorum.clone(),
+            log_dirs,
+            listeners,
+        };
+        let Some(broker) = Broker::start(parts, &self.pages, self.cancel).await? else {
+            return Ok(None);
+        };
+        forget_first_start(&metadata_directory);
+        Ok(Some((quorum, Some(broker), metadata_dir)))
+    }
+}
+
+fn open_log_dirs(settings: &Settings, file: &BrokerConfig) -> Result<UntouchedLogDirs, StartError> {
+    let journal_bytes = file.number("strandline.log.dir.journal.bytes");
+    let set_apart = SetApart {
+        reserved_bytes: reserve_bytes(file),
+        journal_bytes: u64::try_from(journal_bytes).unwrap_or(0),
+    };
+    Ok(UntouchedLogDirs::new(LogDirs::open(
+        &settings.log_dirs,
+        settings.node_id,
+        settings.cluster_id.as_deref(),
+        set_apart,
+        metadata_parent(settings),
+    )?))
+}

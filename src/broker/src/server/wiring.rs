@@ -1,0 +1,295 @@
+//! Builds the components of a broker, from the lowest layer up, and starts their tasks.
+
+use std::sync::Arc;
+
+use strandline_coordinator::transaction::Effect;
+use strandline_metadata::Listener;
+use strandline_security::ClientSecurity;
+use strandline_types::BrokerId;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::metadata_publisher::MetadataPublisher;
+use super::start_error::StartError;
+use crate::admin::http::Pages;
+use crate::admin::{AuditWriter, Observed, write_audit};
+use crate::api::fetch_session::FetchSessions;
+use crate::api::{RequestHandler, Services};
+use crate::cluster::{Lifecycle, TopicCreator};
+use crate::coordinators::transactions::{
+    Origin, TransactionService, end_hanging_transactions, send_markers,
+};
+use crate::coordinators::{Groups, report_full_memory};
+use crate::limits::memory::Memory;
+use crate::limits::quotas::ClientQuotas;
+use crate::limits::throttle::Throttle;
+use crate::network::endpoints::try_bind;
+use crate::network::{ConnectionParts, Reconfigurer, SocketServer};
+use crate::node::Node;
+use crate::remote::{
+    Reconciler, RemoteLogManager, Tier, keep_cache_out_of_reserve, take_over_partitions,
+};
+use crate::replica::cleaner::{LogCleaner, clean_logs};
+use crate::replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
+use crate::replica::retention::retention;
+use crate::replica::timers::{checkpoints, housekeeping};
+use crate::replica::{
+    BrokerConnections, FetcherParts, LeadershipCheck, RemoteStates, ReplicaFetchers,
+    forward_isr_requests, monitor_log_dirs,
+};
+use crate::security::{
+    Audit, Authorization, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
+};
+
+/// The results of the steps of a start that may wait.
+pub(super) struct Foundation {
+    pub node: Arc<Node>,
+    pub log_dirs: UntouchedLogDirs,
+    pub tier: Option<Arc<Tier>>,
+    pub advertised: Vec<Listener>,
+    pub dynamic_security: DynamicSecurity,
+    pub inter_broker: Arc<ClientSecurity>,
+}
+
+/// The receiving ends of the channels by which components reach tasks.
+pub(super) struct Channels {
+    pub isr_requests: mpsc::UnboundedReceiver<IsrRequest>,
+    pub marker_effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
+    pub reconfigurations: ReconfigurationRequests,
+}
+
+/// The components that the start and the stop need.
+pub(super) struct Components {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    cleaner: Arc<LogCleaner>,
+    pub fetchers: Arc<ReplicaFetchers>,
+    pub tier: Option<Arc<Tier>>,
+    pub groups: Arc<Groups>,
+    pub transactions: Arc<TransactionService>,
+    pub listeners: Arc<ListenerTable>,
+    pub socket_server: Arc<SocketServer>,
+    pub reconfigurer: Arc<Reconfigurer>,
+    pub audit_writer: Arc<AuditWriter>,
+    pub publisher: Arc<MetadataPublisher>,
+}
+
+/// Threads that own partitions.
+fn shards() -> usize {
+    let processors = std::thread::available_parallelism().map_or(2, usize::from);
+    processors.clamp(1, 8)
+}
+
+impl Components {
+    /// Shows the components on `pages`. Opens no log and no listener.
+    pub fn build(foundation: Foundation, pages: &Pages) -> Result<(Self, Channels), StartError> {
+        let Foundation {
+            node,
+            log_dirs,
+            tier,
+            advertised,
+            dynamic_security,
+            inter_broker,
+        } = foundation;
+        let file = node.settings.file();
+
+        let memory = Arc::new(Memory::of(&file));
+        let quotas = Arc::<ClientQuotas>::default();
+        let leader_throttle = Arc::<Throttle>::default();
+
+        let authorization = Arc::<Authorization>::default();
+        let audit = Arc::new(Audit::of(&file)?);
+        let token_secret = token_secret(&file)?.map(Arc::new);
+        let dynamic_security = Arc::new(dynamic_security);
+        let (listeners, reconfigurations) =
+            ListenerTable::new(advertised, pages.security.clone(), try_bind);
+        let listeners = Arc::new(listeners);
+
+        let (isr_sender, isr_requests) = mpsc::unbounded_channel();
+        let partitions =
+            PartitionManager::new(BrokerId(node.id()), log_dirs.take(), shards(), isr_sender);
+        let partitions = Arc::new(partitions?);
+        let connections = Arc::new(BrokerConnections::new(node.clone(), inter_broker));
+        let leadership = Arc::new(LeadershipCheck::new(node.clone(), connections.clone()));
+        let cleaner = Arc::new(LogCleaner::new(
+            node.clone(),
+            partitions.clone(),
+            connections.clone(),
+        )?);
+        let fetchers = Arc::new(ReplicaFetchers::new(FetcherParts {
+            node: node.clone(),
+            partitions: partitions.clone(),
+            connections: connections.clone(),
+            cleaner: cleaner.clone(),
+            remote: tier
+                .clone()
+                .map(|tier| Box::new(tier) as Box<dyn RemoteStates>),
+            throttle: Throttle::default(),
+        }));
+
+        let topics = Arc::new(TopicCreator::new(node.clone(), partitions.clone()));
+        let groups = Arc::<Groups>::default();
+        let (outbox, marker_effects) = mpsc::unbounded_channel();
+        let transactions = Arc::new(TransactionService::new(
+            node.clone(),
+            partitions.clone(),
+            connections.clone(),
+            groups.clone(),
+            tier.clone(),
+            outbox,
+        ));
+        groups.confirm_with(leadership.clone());
+        transactions.running.confirm_with(leadership.clone());
+
+        let session_slots = file.number("max.incremental.fetch.session.cache.slots");
+        let fetch_sessions = Arc::new(FetchSessions::new(session_slots));
+        let handler = RequestHandler::new(Services {
+            node: node.clone(),
+            partitions: partitions.clone(),
+            leadership,
+            fetch_sessions: fetch_sessions.clone(),
+            tier: tier.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            topics: topics.clone(),
+            memory: memory.clone(),
+            quotas: quotas.clone(),
+            leader_throttle: leader_throttle.clone(),
+            authorization: authorization.clone(),
+            audit: audit.clone(),
+            token_secret: token_secret.clone(),
+            dynamic_security: dynamic_security.clone(),
+            listeners: listeners.clone(),
+        });
+
+        let socket_server = Arc::new(SocketServer::new(ConnectionParts {
+            node: node.clone(),
+            handler,
+            listeners: listeners.clone(),
+            memory: memory.clone(),
+            quotas: quotas.clone(),
+            audit: audit.clone(),
+            token_secret,
+            tier: tier.clone(),
+        }));
+        let reconfigurer = Arc::new(Reconfigurer {
+            server: socket_server.clone(),
+            security: dynamic_security,
+            connections: connections.clone(),
+        });
+
+        let audit_writer = Arc::new(AuditWriter {
+            node: node.clone(),
+            audit: audit.clone(),
+            connections: connections.clone(),
+            topics,
+        });
+        pages.show_broker(Arc::new(Observed {
+            node: node.clone(),
+            partitions: partitions.clone(),
+            cleaner: cleaner.clone(),
+            tier: tier.clone(),
+            groups: groups.clone(),
+            fetch_sessions,
+            memory: memory.clone(),
+            quotas: quotas.clone(),
+            audit,
+            listeners: listeners.clone(),
+            connections,
+        }));
+
+        let publisher = Arc::new(MetadataPublisher {
+            node: node.clone(),
+            partitions: partitions.clone(),
+            fetchers: fetchers.clone(),
+            tier: tier.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            memory,
+            quotas,
+            leader_throttle,
+            authorization,
+        });
+        let components = Self {
+            node,
+            partitions,
+            cleaner,
+            fetchers,
+            tier,
+            groups,
+            transactions,
+            listeners,
+            socket_server,
+            reconfigurer,
+            audit_writer,
+            publisher,
+        };
+        Ok((
+            components,
+            Channels {
+                isr_requests,
+                marker_effects,
+                reconfigurations,
+            },
+        ))
+    }
+
+    /// Starts the tasks behind connections and coordinators.
+    pub fn spawn_tasks(
+        &self,
+        isr_requests: mpsc::UnboundedReceiver<IsrRequest>,
+        marker_effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
+        lifecycle: &Arc<Lifecycle>,
+        stop: &CancellationToken,
+    ) -> Vec<JoinHandle<()>> {
+        let (node, partitions) = (|| self.node.clone(), || self.partitions.clone());
+        let (transactions, stop) = (|| self.transactions.clone(), || stop.clone());
+        let (quorum, id, metrics) = (
+            node().quorum.clone(),
+            BrokerId(self.node.id()),
+            node().metrics.clone(),
+        );
+        let reconciler = Arc::new(Reconciler {
+            node: node(),
+            partitions: partitions(),
+            tier: self.tier.clone(),
+        });
+        let mut tasks = vec![
+            tokio::spawn(forward_isr_requests(
+                quorum,
+                id,
+                metrics,
+                isr_requests,
+                stop(),
+            )),
+            tokio::spawn(self.publisher.clone().run(stop())),
+            tokio::spawn(take_over_partitions(reconciler, stop())),
+            tokio::spawn(monitor_log_dirs(node(), partitions(), stop())),
+            tokio::spawn(lifecycle.clone().keep_registered(partitions(), stop())),
+            tokio::spawn(write_audit(self.audit_writer.clone(), stop())),
+            tokio::spawn(housekeeping(node(), partitions(), stop())),
+            tokio::spawn(checkpoints(partitions(), stop())),
+            tokio::spawn(retention(node(), partitions(), stop())),
+            tokio::spawn(clean_logs(self.cleaner.clone(), stop())),
+            tokio::spawn(report_full_memory(
+                self.publisher.memory.groups.clone(),
+                stop(),
+            )),
+            tokio::spawn(end_hanging_transactions(transactions(), stop())),
+            tokio::spawn(send_markers(transactions(), marker_effects, stop())),
+        ];
+        if let Some(tier) = &self.tier {
+            let manager =
+                RemoteLogManager::new(node(), partitions(), self.cleaner.clone(), tier.clone());
+            tasks.push(tier.threads.handle().spawn(Arc::new(manager).run(stop())));
+            tasks.push(tokio::spawn(keep_cache_out_of_reserve(
+                node(),
+                partitions(),
+                tier.clone(),
+                stop(),
+            )));
+        }
+        tasks
+    }
+}

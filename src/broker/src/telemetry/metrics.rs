@@ -1,0 +1,146 @@
+//! The counters of a broker.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, RwLock};
+use std::time::Duration;
+
+use strandline_wire::produce::TopicKey;
+use strandline_wire::{ApiKey, ErrorCode};
+
+use super::disconnects::Disconnects;
+use super::latencies::Latencies;
+
+/// The counters of a broker.
+#[derive(Default)]
+pub struct Metrics {
+    pub topics: RwLock<HashMap<Arc<str>, Arc<TopicCounters>>>,
+    names: Mutex<HashMap<uuid::Uuid, Arc<str>>>,
+    pub requests: RwLock<HashMap<i16, Arc<Latencies>>>,
+    pub errors: RequestErrors,
+    /// Connections of clients, by listener.
+    pub connections: OpenConnections,
+    pub disconnects: Disconnects,
+    /// Times that a leader here has taken a replica out of its ISR, or into it.
+    pub isr_shrinks: AtomicU64,
+    pub isr_expands: AtomicU64,
+    /// Bytes that replicas here have fetched from leaders, and that leaders here have sent to replicas elsewhere.
+    pub replication_bytes_in: AtomicU64,
+    pub replication_bytes_out: AtomicU64,
+    pub hanging_transactions_ended: AtomicU64,
+    /// Orphans at this broker's last listing of the bucket.
+    pub orphan_objects: AtomicU64,
+    pub orphan_bytes: AtomicU64,
+}
+
+/// Bytes and records of one topic.
+#[derive(Default)]
+pub struct TopicCounters {
+    pub bytes_in: AtomicU64,
+    pub bytes_out: AtomicU64,
+    pub messages_in: AtomicU64,
+}
+
+impl Metrics {
+    fn topic(&self, name: &str) -> Arc<TopicCounters> {
+        if let Some(counters) = self.topics.read().expect("no holder panics").get(name) {
+            return counters.clone();
+        }
+        let mut topics = self.topics.write().expect("no holder panics");
+        topics.entry(name.into()).or_default().clone()
+    }
+
+    pub fn produced(&self, topic: &str, bytes: u64, records: u64) {
+        let counters = self.topic(topic);
+        counters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
+        counters.messages_in.fetch_add(records, Ordering::Relaxed);
+    }
+
+    pub fn fetched(&self, topic: &TopicKey, bytes: u64) {
+        let name = match topic {
+            TopicKey::Name(_) => topic.name().map(Into::into),
+            TopicKey::Id(id) => self
+                .names
+                .lock()
+                .expect("no holder panics")
+                .get(id)
+                .cloned(),
+        };
+        if let Some(name) = name {
+            let name: Arc<str> = name;
+            self.topic(&name)
+                .bytes_out
+                .fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Learns the names behind topic ids, and forgets deleted topics.
+    pub fn follow(&self, topics: impl Iterator<Item = (uuid::Uuid, Arc<str>)>) {
+        let names: HashMap<_, _> = topics.collect();
+        let kept: HashSet<_> = names.values().cloned().collect();
+        self.topics
+            .write()
+            .expect("no holder panics")
+            .retain(|name, _| kept.contains(name));
+        *self.names.lock().expect("no holder panics") = names;
+    }
+}
+
+impl Metrics {
+    pub fn request_done(&self, key: ApiKey, elapsed: Duration) {
+        let known = self
+            .requests
+            .read()
+            .expect("no holder panics")
+            .get(&(key as i16))
+            .cloned();
+        let latencies = known.unwrap_or_else(|| {
+            let mut requests = self.requests.write().expect("no holder panics");
+            requests.entry(key as i16).or_default().clone()
+        });
+        latencies.record(elapsed);
+    }
+}
+
+/// Key of the API and code of the error; no more pairs than APIs and codes make.
+#[derive(Default)]
+pub struct RequestErrors(pub Mutex<BTreeMap<(i16, i16), u64>>);
+
+impl Metrics {
+    /// Counts a code of an answer; 0 is no error.
+    pub fn answered(&self, key: ApiKey, code: i16) {
+        if code != ErrorCode::None.code() {
+            let mut counts = self.errors.0.lock().expect("no holder panics");
+            *counts.entry((key as i16, code)).or_default() += 1;
+        }
+    }
+}
+
+/// The listeners, of which there are as many as the settings name.
+#[derive(Default)]
+pub struct OpenConnections(pub Mutex<BTreeMap<Arc<str>, Arc<AtomicUsize>>>);
+
+/// Counts as one open connection as long as it lives.
+pub struct OpenConnection(Arc<AtomicUsize>);
+
+impl OpenConnection {
+    /// The open connections of the same listener, this one included.
+    pub fn of_listener(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl OpenConnections {
+    pub fn opened(&self, listener: &Arc<str>) -> OpenConnection {
+        let mut listeners = self.0.lock().expect("no holder panics");
+        let count = listeners.entry(listener.clone()).or_default().clone();
+        count.fetch_add(1, Ordering::Relaxed);
+        OpenConnection(count)
+    }
+}
