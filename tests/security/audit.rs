@@ -137,7 +137,7 @@ async fn an_audit_log_that_fails_holds_up_no_request_and_counts_the_lines_that_i
     let mut bob = connection_of(&broker, "bob").await;
     let _: Raw = bob.call(ApiKey::Metadata, 9, &request).await.unwrap();
     let page = broker.http_get("/metrics").await;
-    let dropped = crate::monitoring::sample(&page, "strandline_audit_dropped_lines_total");
+    let dropped = crate::admin::monitoring::sample(&page, "strandline_audit_dropped_lines_total");
     assert!(dropped > 0);
     std::fs::create_dir(path.parent().unwrap()).unwrap();
     eventually("the log reports its gap", || async {

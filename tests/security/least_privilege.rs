@@ -6,9 +6,9 @@ use strandline_tests::{TestCluster, topic_name};
 use strandline_wire::ErrorCode;
 
 use super::*;
-use crate::compaction::{OFTEN, read_keys, write};
-use crate::compaction_settings::put;
-use crate::tombstones::{KEY, SHORT_LIVED};
+use crate::replica::compaction::{OFTEN, read_keys, write};
+use crate::replica::compaction_settings::put;
+use crate::replica::tombstones::{KEY, SHORT_LIVED};
 
 async fn allow(broker: &TestBroker, entry: &str) {
     assert!(

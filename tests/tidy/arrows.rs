@@ -52,7 +52,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "cli",
         &[
             "types", "wire", "broker", "client", "metadata", "security", "tiering", "tools",
-            "platform", "net",
+            "platform",
         ],
     ),
 ];

@@ -10,11 +10,11 @@ use crate::source::{is_test, production};
 /// Files that read the wall clock, and what for.
 const READERS: &[(&str, &str)] = &[
     (
-        "src/broker/src/clock.rs",
+        "src/broker/src/runtime/clock.rs",
         "a broker's only reading; callers write records or compare with what is in records",
     ),
     (
-        "src/broker/src/tier/sweeping.rs",
+        "src/broker/src/remote/sweeping.rs",
         "compared with the times that the store gives to objects",
     ),
     (

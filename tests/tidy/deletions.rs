@@ -26,7 +26,7 @@ fn only_the_garbage_collector_deletes_objects() {
     let files = production().into_iter();
     let found: BTreeSet<String> = files
         .filter(|file| {
-            file.path.starts_with("tiering/") || file.path.starts_with("src/broker/src/tier/")
+            file.path.starts_with("tiering/") || file.path.starts_with("src/broker/src/remote/")
         })
         .filter(|file| deletes(&file.tree))
         .map(|file| file.path)

@@ -23,8 +23,6 @@ mod arrows;
 #[cfg(test)]
 mod callers;
 #[cfg(test)]
-mod circles;
-#[cfg(test)]
 mod clocks;
 #[cfg(test)]
 mod comparisons;
@@ -34,6 +32,8 @@ mod deletions;
 mod fields;
 #[cfg(test)]
 mod formats;
+#[cfg(test)]
+mod layers;
 #[cfg(test)]
 mod limits;
 #[cfg(test)]

@@ -1,17 +1,16 @@
-//! One request over HTTP/1.1 to a broker's own HTTP listener, with TLS and a login where the client's settings have them.
+//! Requests to a broker's own HTTP listener, with TLS and authentication where the client's settings have them.
 
+use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use reqwest::{Client, Method, redirect};
 use strandline_security::ClientSecurity;
 use strandline_security::sasl::Mechanism;
 use strandline_tools::client_options;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// How long the listener may take to accept.
-const CONNECT: Duration = Duration::from_secs(5);
+/// For the look-up of the name, TCP and TLS together.
+const CONNECT: Duration = Duration::from_secs(15);
 
 /// How a command reaches the pages of brokers.
 #[derive(Clone, Debug, clap::Args)]
@@ -59,50 +58,37 @@ impl Pages {
 
     async fn send(&self, method: &str, address: &str, path: &str) -> Result<(u16, String), String> {
         let url = url(address, path);
-        let is_secure = url.starts_with("https://");
-        let place = address.split("://").last().unwrap_or(address);
-        let place = place.trim_end_matches('/');
-        let security = self.security(is_secure)?;
-        let failed = |e: std::io::Error| format!("{url}: {e}");
-        let unreachable = |e: std::io::Error| {
-            format!(
-                "{url}: {e} (--http is the broker's strandline.http.listener, and the broker must run)"
-            )
+        let security = self.security(url.starts_with("https://"))?;
+        let failed = |error: reqwest::Error| {
+            let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
+            let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+            if error.is_connect() || error.is_builder() {
+                format!(
+                    "{url}: {cause} (--http is the broker's strandline.http.listener, and the broker must run)"
+                )
+            } else {
+                format!("{url}: no HTTP response: {cause}")
+            }
         };
-        let late = |_| std::io::ErrorKind::TimedOut.into();
-        let host = place.rsplit_once(':').map_or(place, |(host, _)| host);
-        let stream = strandline_net::connect(place, CONNECT).await;
-        let securing = security.secure(stream.map_err(unreachable)?, host);
-        let secured = tokio::time::timeout(CONNECT, securing).await;
-        let mut stream = secured.map_err(late).flatten().map_err(unreachable)?;
-        let login = security.login().await.map_err(|e| format!("{url}: {e}"))?;
-        let login = login.map_or(String::new(), |(mechanism, login)| {
-            let password = login.password.expose();
-            let proof = match mechanism {
-                Mechanism::Bearer => format!("Bearer {password}"),
-                _ => format!(
-                    "Basic {}",
-                    STANDARD.encode(format!("{}:{password}", login.user))
-                ),
-            };
-            format!("Authorization: {proof}\r\n")
-        });
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {place}\r\n{login}Connection: close\r\n\r\n"
-        );
-        stream.write_all(request.as_bytes()).await.map_err(failed)?;
-        stream.flush().await.map_err(failed)?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.map_err(failed)?;
-        let answer = String::from_utf8_lossy(&answer);
-        let malformed = || format!("{url}: the response is not HTTP");
-        let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(malformed)?;
-        let status = head
-            .split(' ')
-            .nth(1)
-            .and_then(|s| s.parse().ok())
-            .ok_or_else(malformed)?;
-        Ok((status, body.to_owned()))
+        // Credentials go to this address and to no other.
+        let client = Client::builder()
+            .no_proxy()
+            .redirect(redirect::Policy::none());
+        let client = match security.tls() {
+            Some(tls) => client.tls_backend_preconfigured(tls.config()),
+            None => client.tls_certs_only([]),
+        };
+        let client = client.connect_timeout(CONNECT).build().map_err(failed)?;
+        let method = Method::from_bytes(method.as_bytes()).map_err(|e| e.to_string())?;
+        let request = client.request(method, &url);
+        let request = match security.login().await.map_err(|e| format!("{url}: {e}"))? {
+            None => request,
+            Some((Mechanism::Bearer, login)) => request.bearer_auth(login.password.expose()),
+            Some((_, login)) => request.basic_auth(&login.user, Some(login.password.expose())),
+        };
+        let response = request.send().await.map_err(failed)?;
+        let status = response.status().as_u16();
+        Ok((status, response.text().await.map_err(failed)?))
     }
 
     /// The client's settings, as far as they suit the address: no password goes to a listener without TLS that belongs to one with it.

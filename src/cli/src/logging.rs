@@ -3,7 +3,7 @@
 
 use std::io::IsTerminal;
 
-use strandline_broker::log_levels;
+use strandline_broker::log_levels::{self, with_moved_modules};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -37,7 +37,7 @@ pub fn start(json: bool, default: &str) {
             default.to_owned()
         }
     };
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(&levels));
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(with_moved_modules(&levels)));
     let registry = tracing_subscriber::registry().with(filter);
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
@@ -49,7 +49,7 @@ pub fn start(json: bool, default: &str) {
             .init();
     }
     log_levels::start(&levels, move |changed| {
-        let filter = EnvFilter::try_new(changed).map_err(|e| e.to_string())?;
+        let filter = EnvFilter::try_new(with_moved_modules(changed)).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     });
 }

@@ -76,19 +76,19 @@ pub(crate) fn format_epochs(epochs: &[EpochStart]) -> String {
 
 /// The contents of a small file, or its defect.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Found<T> {
+pub(crate) enum FileContents<T> {
     Whole(T),
     Missing,
     /// Its bytes are no file of this kind.
     Damaged,
 }
 
-pub(crate) fn read_epochs(path: &Path) -> io::Result<Found<Vec<EpochStart>>> {
+pub(crate) fn read_epochs(path: &Path) -> io::Result<FileContents<Vec<EpochStart>>> {
     let bytes = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(FileContents::Missing),
         read => read?,
     };
-    Ok(decode_leader_epochs(&bytes).map_or(Found::Damaged, Found::Whole))
+    Ok(decode_leader_epochs(&bytes).map_or(FileContents::Damaged, FileContents::Whole))
 }
 
 /// The lineage in a `leader-epoch-checkpoint` file's bytes.

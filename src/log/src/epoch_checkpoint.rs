@@ -12,7 +12,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::checkpoint::{Found, read_epochs, write_epochs};
+use crate::checkpoint::{FileContents, read_epochs, write_epochs};
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 
@@ -27,8 +27,8 @@ pub fn write_leader_epochs(directory: &Path, epochs: &LeaderEpochs) -> std::io::
 pub(crate) fn read_leader_epochs(directory: &Path) -> Result<Option<LeaderEpochs>, LogError> {
     let path = directory.join(EPOCH_FILE);
     Ok(match read_epochs(&path).map_err(LogError::io(&path))? {
-        Found::Whole(entries) => Some(LeaderEpochs::from_entries(entries)),
-        Found::Missing | Found::Damaged => None,
+        FileContents::Whole(entries) => Some(LeaderEpochs::from_entries(entries)),
+        FileContents::Missing | FileContents::Damaged => None,
     })
 }
 

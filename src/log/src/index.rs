@@ -27,12 +27,12 @@ pub(crate) struct IndexFile {
     file: OnceLock<PooledFile>,
     bytes: AtomicU64,
     /// The state of the file when it was opened.
-    pub found: Found,
+    pub found: IndexState,
 }
 
 /// The state of an index file when it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum IndexState {
     /// There was no file.
     Missing,
     /// The last entry is incomplete.
@@ -48,14 +48,14 @@ impl IndexFile {
             Ok(file) => {
                 let length = file.metadata()?.len();
                 let found = if length % entry_bytes == 0 {
-                    Found::Whole
+                    IndexState::Whole
                 } else {
-                    Found::Torn
+                    IndexState::Torn
                 };
                 (PooledFile::new(&path, file)?.into(), length, found)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                (OnceLock::new(), 0, Found::Missing)
+                (OnceLock::new(), 0, IndexState::Missing)
             }
             Err(error) => return Err(error),
         };
@@ -360,11 +360,11 @@ mod tests {
         let path = directory.path().join("a.index");
         let open = || OffsetIndex::open(&path).unwrap();
         let index = open();
-        assert_eq!(index.0.found, Found::Missing);
+        assert_eq!(index.0.found, IndexState::Missing);
         index.push(1, 2).unwrap();
-        assert_eq!(open().0.found, Found::Whole);
+        assert_eq!(open().0.found, IndexState::Whole);
         std::fs::write(&path, [0; 11]).unwrap();
         let torn = open();
-        assert_eq!((torn.0.found, torn.0.bytes()), (Found::Torn, 8));
+        assert_eq!((torn.0.found, torn.0.bytes()), (IndexState::Torn, 8));
     }
 }

@@ -10,7 +10,7 @@ use strandline_wire::batch::BatchHeader;
 
 use crate::error::LogError;
 use crate::header_walk::HeaderWalk;
-use crate::index::{EntrySpacing, Found};
+use crate::index::{EntrySpacing, IndexState};
 use crate::index_builder::IndexBuilder;
 use crate::segment::Segment;
 
@@ -26,10 +26,10 @@ pub(crate) fn damage(
 ) -> Result<Option<&'static str>, LogError> {
     let bytes = segment.bytes();
     let found = [segment.offset_index.0.found, segment.time_index.0.found];
-    if bytes > 0 && found.contains(&Found::Missing) {
+    if bytes > 0 && found.contains(&IndexState::Missing) {
         return Ok(Some("an index is missing"));
     }
-    if found.contains(&Found::Torn) {
+    if found.contains(&IndexState::Torn) {
         return Ok(Some("the last entry of an index is truncated"));
     }
     let last = segment

@@ -13,7 +13,7 @@ use tracing::warn;
 use crate::aborted_scan::AbortedScan;
 use crate::error::LogError;
 use crate::header_walk::HeaderWalk;
-use crate::index::Found;
+use crate::index::IndexState;
 use crate::producer_state::{ProducerState, load_snapshot};
 use crate::segment::{Segment, file_name};
 use crate::transaction_checksums::{TransactionChecksums, checksum};
@@ -93,7 +93,7 @@ fn trust(
     checksums: &TransactionChecksums,
     is_unknown: bool,
 ) -> Result<Trust, LogError> {
-    let lost_indexes = segment.bytes() > 0 && segment.offset_index.0.found == Found::Missing;
+    let lost_indexes = segment.bytes() > 0 && segment.offset_index.0.found == IndexState::Missing;
     Ok(
         match (checksum(segment)?, checksums.stored(segment, end_offset)) {
             (Some(found), Some(stored)) if found == stored => Trust::Whole,

@@ -233,7 +233,7 @@ impl Node {
         let closing = link.close_on_drop();
         let other = self.greet(&link, address, wanted).await?;
         closing.disarm();
-        self.door.opened();
+        self.rejections.admitted();
         self.peers.dialled(address, other.clone(), link.clone());
         let connected = Connected {
             link: link.clone(),
@@ -288,7 +288,7 @@ impl Node {
                 "a controller outside the quorum refuses this node: {reason}"
             )));
         }
-        self.door.refused(reason.clone());
+        self.rejections.refused(reason.clone());
         Err(Failure::new(reason, REDIAL))
     }
 

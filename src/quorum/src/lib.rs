@@ -17,7 +17,6 @@ mod alive;
 #[cfg(test)]
 mod damage_tests;
 mod dialling;
-mod door;
 mod election_gate;
 mod forming;
 mod forms;
@@ -33,6 +32,7 @@ mod presence;
 mod quorum;
 mod read_index;
 mod recovery;
+mod rejections;
 mod rpc;
 mod runtime;
 mod state_machine;

@@ -16,12 +16,12 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::alive::{Alive, MAX_SUSPECTS};
-use crate::door::Door;
 use crate::guard::LinkGuard;
 use crate::link::{Link, RefusedLinks};
 use crate::log_store::LogStore;
 use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
+use crate::rejections::Rejections;
 use crate::rpc::{
     Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
 };
@@ -83,7 +83,7 @@ pub(crate) struct Node {
     /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
     pub suspects: StdMutex<BTreeSet<i32>>,
     /// Whether controllers let this process in.
-    pub door: Door,
+    pub rejections: Rejections,
     pub refused_links: Arc<RefusedLinks>,
     /// Its log directories belong to a cluster, though its metadata is new: no quorum is founded with this process.
     pub remembers: bool,

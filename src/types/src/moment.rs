@@ -2,7 +2,7 @@
 //! [`TimestampMs`](crate::TimestampMs) goes into a record, or is compared with one.
 //!
 //! An administrator, NTP or a resumed virtual machine may set the wall clock by hours at any moment. A deadline on the
-//! wall clock then expires at once, or for hours never. The broker reads both clocks in one file, `broker/src/clock.rs`.
+//! wall clock then expires at once, or for hours never. The broker reads both clocks in one file, `broker/src/runtime/clock.rs`.
 
 use crate::TimestampMs;
 

@@ -257,15 +257,15 @@ impl DiskCache {
 
 /// The files of an earlier process.
 #[derive(Default)]
-struct Found {
+struct ExistingFiles {
     /// With their lengths.
     chunks: Vec<(ChunkKey, u64)>,
     unfinished: Vec<PathBuf>,
 }
 
 /// Looks at every file without touching any.
-fn look(directory: &Path) -> Result<Found, DiskCacheError> {
-    let mut found = Found::default();
+fn look(directory: &Path) -> Result<ExistingFiles, DiskCacheError> {
+    let mut found = ExistingFiles::default();
     for folder in entries(directory)? {
         let name = folder.file_name().and_then(|n| n.to_str()).unwrap_or("");
         if name == OF_FILE_SYSTEM {

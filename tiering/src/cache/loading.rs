@@ -1,7 +1,7 @@
 //! Loads chunks, side objects and manifest pages from the bucket, and checks them.
 //!
 //! One damaged answer says nothing about the object: a bit may have been flipped on the way, a proxy may have cut the body.
-//! So the bytes are fetched again, and then from another angle ([`Angle`]). Only what is wrong each time is damaged.
+//! So the bytes are fetched again, and then from another strategy ([`RetryStrategy`]). Only what is wrong each time is damaged.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::{combine_crc32c, crc32c};
 
 /// How a range is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Angle {
+enum RetryStrategy {
     Straight,
     /// The same once more.
     Again,
@@ -31,11 +31,15 @@ enum Angle {
     Halves,
 }
 
-const ANGLES: [Angle; 3] = [Angle::Straight, Angle::Again, Angle::Halves];
+const RETRY_STRATEGIES: [RetryStrategy; 3] = [
+    RetryStrategy::Straight,
+    RetryStrategy::Again,
+    RetryStrategy::Halves,
+];
 /// Before the bytes are fetched again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-impl Angle {
+impl RetryStrategy {
     fn parts(self, range: &Range<u64>) -> Vec<Range<u64>> {
         let middle = range.start + range.end.saturating_sub(range.start) / 2;
         if self == Self::Halves && middle > range.start {
@@ -244,11 +248,11 @@ impl Inner {
         check: impl Fn(Bytes, u32) -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
         let mut damage = None;
-        for angle in ANGLES {
+        for strategy in RETRY_STRATEGIES {
             if damage.is_some() {
                 tokio::time::sleep(PAUSE).await;
             }
-            let got = self.get(pieces, angle).await;
+            let got = self.get(pieces, strategy).await;
             let (bytes, crc32c) = got.map_err(|e| {
                 let (key, reason) = (pieces.key(), describe(&e));
                 match e {
@@ -271,16 +275,20 @@ impl Inner {
     }
 
     /// The bytes of all pieces and their CRC-32C.
-    async fn get(&self, pieces: &Pieces<'_>, angle: Angle) -> object_store::Result<(Bytes, u32)> {
+    async fn get(
+        &self,
+        pieces: &Pieces<'_>,
+        strategy: RetryStrategy,
+    ) -> object_store::Result<(Bytes, u32)> {
         let mut buffer = self.buffers.take(pieces.length as usize);
         let mut filled = 0;
         let mut checksum = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
         for piece in &pieces.pieces {
-            let client: &dyn ObjectStore = match angle {
-                Angle::Straight | Angle::Again => &piece.store.reads,
-                Angle::Halves => &piece.store.uploads,
+            let client: &dyn ObjectStore = match strategy {
+                RetryStrategy::Straight | RetryStrategy::Again => &piece.store.reads,
+                RetryStrategy::Halves => &piece.store.uploads,
             };
-            for part in angle.parts(&piece.range) {
+            for part in strategy.parts(&piece.range) {
                 let options = GetOptions {
                     range: Some(part.into()),
                     ..GetOptions::default()
@@ -322,11 +330,11 @@ mod tests {
     #[test]
     fn another_angle_asks_for_the_same_bytes_by_other_ranges() {
         for (range, halves) in [(0..10, vec![0..5, 5..10]), (7..10, vec![7..8, 8..10])] {
-            assert_eq!(Angle::Halves.parts(&range), halves);
-            assert_eq!(Angle::Straight.parts(&range), vec![range]);
+            assert_eq!(RetryStrategy::Halves.parts(&range), halves);
+            assert_eq!(RetryStrategy::Straight.parts(&range), vec![range]);
         }
         for tiny in [3..4, 3..3] {
-            assert_eq!(Angle::Halves.parts(&tiny), vec![tiny]);
+            assert_eq!(RetryStrategy::Halves.parts(&tiny), vec![tiny]);
         }
     }
 }

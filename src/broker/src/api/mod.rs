@@ -47,6 +47,7 @@ use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
 use strandline_wire::schema::check_request;
 use strandline_wire::text;
+use tracing::Instrument;
 
 use self::access::Rights;
 use self::call::Call;
@@ -125,6 +126,8 @@ impl RequestHandler {
                 }
             }
         };
+        let span = tracing::debug_span!("request", api = ?key, version = frame.api_version, correlation_id = frame.correlation_id);
+        let beginning = beginning.instrument(span.clone());
         let pending = match meter {
             None => beginning.await?,
             Some(meter) => {
@@ -135,6 +138,7 @@ impl RequestHandler {
         };
         Ok(pending
             .inspect(move |_| metrics.request_done(key, started.elapsed()))
+            .instrument(span)
             .boxed())
     }
 }

@@ -14,7 +14,7 @@ use strandline_quorum::{Presence, Presences, Quorum, SIGN_OF_LIFE, SubmitError};
 use tokio_util::sync::CancellationToken;
 
 use super::attention::Attention;
-use super::verdict::{Limits, Senses, Signs, Verdict, judge};
+use super::verdict::{DetectorState, Limits, Signs, Verdict, judge};
 use crate::runtime::clock::now_ms;
 
 /// How often deadlines are looked at where nothing happens.
@@ -113,13 +113,13 @@ async fn watch_brokers(
         let signs = signs(broker, &presences, &speaks);
         let mut others = image.brokers.values().filter(|other| other.id != id);
         let (awake, alert) = attention.times();
-        let senses = Senses {
+        let detector = DetectorState {
             in_office: since.elapsed(),
             awake,
             alert,
             hears_others: others.any(|o| presences.of(o.id.0, o.incarnation).is_some_and(speaks)),
         };
-        let command = match judge(broker.fenced, signs, limits, senses) {
+        let command = match judge(broker.fenced, signs, limits, detector) {
             Verdict::Fence => Command::FenceBroker { id, epoch },
             Verdict::Unfence => Command::UnfenceBroker { id, epoch },
             Verdict::Leave => continue,

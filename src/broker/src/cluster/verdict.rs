@@ -44,7 +44,7 @@ pub(super) struct Limits {
 
 /// How well this controller can judge.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Senses {
+pub(super) struct DetectorState {
     /// Time since it became the active one.
     pub in_office: Duration,
     /// Time since it was paused for a second or longer.
@@ -60,11 +60,11 @@ pub(super) fn judge(
     is_fenced: bool,
     signs: Option<Signs>,
     limits: Limits,
-    senses: Senses,
+    detector: DetectorState,
 ) -> Verdict {
     let Some(signs) = signs else {
         // Brokers that have not connected to a new controller yet get the time to do so.
-        let absent = senses.in_office > limits.session && senses.awake > limits.session;
+        let absent = detector.in_office > limits.session && detector.awake > limits.session;
         return if absent && !is_fenced {
             Verdict::Fence
         } else {
@@ -80,10 +80,12 @@ pub(super) fn judge(
             Verdict::Leave
         };
     }
-    let silent = signs.silence.min(senses.awake) > limits.session;
-    let gone = signs.gone.filter(|_| senses.awake > GONE_GRACE_AFTER_PAUSE);
+    let silent = signs.silence.min(detector.awake) > limits.session;
+    let gone = signs
+        .gone
+        .filter(|_| detector.awake > GONE_GRACE_AFTER_PAUSE);
     let gone = gone.is_some_and(|gone| gone > GONE_GRACE);
-    if gone || silent || is_believed_silent(signs, limits, senses) {
+    if gone || silent || is_believed_silent(signs, limits, detector) {
         Verdict::Fence
     } else {
         Verdict::Leave
@@ -100,11 +102,11 @@ fn confirmed(limit: Duration) -> Duration {
     limit.saturating_mul(5) / 8
 }
 
-fn is_believed_silent(signs: Signs, limits: Limits, senses: Senses) -> bool {
-    let Some(limit) = suspicion(signs, limits).filter(|_| senses.hears_others) else {
+fn is_believed_silent(signs: Signs, limits: Limits, detector: DetectorState) -> bool {
+    let Some(limit) = suspicion(signs, limits).filter(|_| detector.hears_others) else {
         return false;
     };
-    let silence = signs.silence.min(senses.alert);
+    let silence = signs.silence.min(detector.alert);
     silence > limit || (signs.is_suspected && silence > confirmed(limit))
 }
 
@@ -125,7 +127,7 @@ mod tests {
         is_suspected: false,
         has_caught_up: true,
     };
-    const SHARP: Senses = Senses {
+    const SHARP: DetectorState = DetectorState {
         in_office: Duration::from_secs(100),
         awake: Duration::from_secs(100),
         alert: Duration::from_secs(100),
@@ -188,15 +190,15 @@ mod tests {
 
     #[test]
     fn a_controller_that_was_late_or_hears_nobody_suspects_nobody() {
-        let late = |after_ms| Senses {
+        let late = |after_ms| DetectorState {
             alert: ms(after_ms),
             ..SHARP
         };
-        let deaf = Senses {
+        let deaf = DetectorState {
             hears_others: false,
             ..SHARP
         };
-        for (signs, senses, expected) in [
+        for (signs, detector, expected) in [
             (silent(8000), late(1900), Verdict::Leave),
             (silent(8000), late(2100), Verdict::Fence),
             (suspected(8000), late(1200), Verdict::Leave),
@@ -207,9 +209,9 @@ mod tests {
             (silent(9100), late(10), Verdict::Fence),
         ] {
             assert_eq!(
-                judge(false, Some(signs), LIMITS, senses),
+                judge(false, Some(signs), LIMITS, detector),
                 expected,
-                "{signs:?}, {senses:?}"
+                "{signs:?}, {detector:?}"
             );
         }
         let off = Limits {
@@ -224,28 +226,28 @@ mod tests {
 
     #[test]
     fn a_controller_that_was_paused_hears_brokers_again_before_it_fences_them() {
-        let woken = |since_ms| Senses {
+        let woken = |since_ms| DetectorState {
             awake: ms(since_ms),
             alert: ms(since_ms),
             ..SHARP
         };
-        for (signs, senses, expected) in [
+        for (signs, detector, expected) in [
             (silent(20_000), woken(1000), Verdict::Leave),
             (silent(20_000), woken(9100), Verdict::Fence),
             (gone(100), woken(100), Verdict::Leave),
             (gone(100), woken(600), Verdict::Fence),
         ] {
             assert_eq!(
-                judge(false, Some(signs), LIMITS, senses),
+                judge(false, Some(signs), LIMITS, detector),
                 expected,
-                "{signs:?}, {senses:?}"
+                "{signs:?}, {detector:?}"
             );
         }
     }
 
     #[test]
     fn a_new_controller_waits_a_session_for_brokers_it_never_heard_of() {
-        let since = |ms_in_office| Senses {
+        let since = |ms_in_office| DetectorState {
             in_office: ms(ms_in_office),
             ..SHARP
         };
@@ -273,7 +275,7 @@ mod tests {
             );
         }
         // A controller that has just woken has heard nobody: its own pause makes no silent broker well.
-        let woken = Senses {
+        let woken = DetectorState {
             awake: Duration::ZERO,
             alert: Duration::ZERO,
             ..SHARP

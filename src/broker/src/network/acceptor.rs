@@ -8,6 +8,7 @@ use std::time::Duration;
 use strandline_metadata::config::BrokerConfig;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use super::{ConnectionParts, SocketServer};
 use crate::limits::quotas::CreationRate;
@@ -165,6 +166,7 @@ pub async fn accept(
             refuse(Cause::TooMany, reason);
             continue;
         }
+        let span = tracing::debug_span!("connection", listener = %name, peer = %address);
         // A future that another one takes has its place twice, and there are thousands of these.
         let served = Box::pin(connection::serve(
             parts.clone(),
@@ -179,7 +181,7 @@ pub async fn accept(
             // A quota on connections may delay the connection.
             let waiting = stopped.run_until_cancelled(tokio::time::sleep(wait));
             if wait.is_zero() || waiting.await.is_some() {
-                served.await;
+                served.instrument(span).await;
             }
             drop((place, open));
         });

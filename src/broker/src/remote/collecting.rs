@@ -91,7 +91,11 @@ impl RemoteLogManager {
         }
         let commits = futures::stream::iter(commands).map(|command| self.commit(command));
         let committed: Vec<_> = commits.buffer_unordered(COMMITS).collect().await;
-        errors.extend(committed.into_iter().filter_map(Result::err));
+        errors.extend(
+            committed
+                .into_iter()
+                .filter_map(|result| Some(result.err()?.to_string())),
+        );
         errors
     }
 

@@ -7,7 +7,8 @@ use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
 use strandline_tiering::upload::SegmentFiles;
 use strandline_types::RemoteLogSegmentMetadata;
 
-use super::passes::{RemoteLogManager, StepError};
+use super::error::RemoteLogError;
+use super::passes::RemoteLogManager;
 use super::sections::{Claimed, Compacted};
 use super::segment_check::BatchCheck;
 use crate::replica::partition::Partition;
@@ -18,7 +19,7 @@ impl RemoteLogManager {
         &self,
         partition: &Arc<Partition>,
         started: &RemoteLogSegmentMetadata,
-    ) -> Result<RemoteLogSegmentMetadata, StepError> {
+    ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
         let (base, end) = (started.base_offset, started.end_offset);
         let found = partition.run(move |owned| {
             let log = owned.log();
@@ -26,9 +27,8 @@ impl RemoteLogManager {
             let sealed = sealed.find(|s| (s.base_offset, s.end_offset) == (base, end))?;
             Some((sealed, log.epoch_range(0, end), Arc::new(log.view())))
         });
-        let found = found.await.map_err(|e| e.to_string())?;
-        let (sealed, lineage, view) =
-            found.ok_or_else(|| format!("the local segment at offset {base} is gone"))?;
+        let found = found.await?;
+        let (sealed, lineage, view) = found.ok_or(RemoteLogError::SegmentGone(base))?;
         let (config, image) = (partition.config(), self.node.quorum.image());
         let level = image.feature_level(STRANDLINE_VERSION);
         let topic = image.topic_by_id(started.partition.topic_id);
@@ -56,7 +56,7 @@ impl RemoteLogManager {
         }));
         let uploader = &self.tier.uploader;
         let upload = uploader.upload_named(started, &files, check, topic.as_deref());
-        upload.await.map_err(|e| e.to_string())
+        upload.await.map_err(Into::into)
     }
 }
 
@@ -64,13 +64,13 @@ impl RemoteLogManager {
 async fn aborted_transactions(
     view: &Arc<LogView>,
     segment: &RemoteLogSegmentMetadata,
-) -> Result<Vec<AbortedTransaction>, StepError> {
+) -> Result<Vec<AbortedTransaction>, RemoteLogError> {
     if !view.has_aborted_transactions() {
         return Ok(Vec::new());
     }
     let (view, range) = (view.clone(), segment.base_offset..segment.end_offset);
     let reading =
         tokio::task::spawn_blocking(move || view.aborted_transactions(range.start, range.end));
-    let found = reading.await.map_err(|e| e.to_string())?;
-    found.map_err(|e| e.to_string())
+    let found = reading.await?;
+    found.map_err(Into::into)
 }

@@ -9,9 +9,11 @@ use strandline_metadata::controller::Command;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::machine::{Action, Effect, Event, Outcome, PartitionMachine, Step, Task};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tracing::Instrument;
 
+use super::error::RemoteLogError;
 use super::pages::rebuilt_page;
-use super::passes::{RemoteLogManager, StepError};
+use super::passes::RemoteLogManager;
 use crate::replica::partition::Partition;
 use crate::runtime::clock::now_ms;
 
@@ -86,35 +88,46 @@ impl RemoteLogManager {
         if is_announcement {
             slot = self.tier.copy_slots.take().await;
         }
-        let result = self.act(partition, action).await;
+        let span = tracing::debug_span!("remote_log", partition = %partition.topic_partition);
+        let result = Box::pin(self.act(partition, action).instrument(span)).await;
+        // The state machine keeps only the text, for the status.
+        let result = result.map_err(|error| error.to_string());
         (Event::Done(task, result), slot.filter(|_| is_announcement))
     }
 
-    async fn act(&self, partition: &Arc<Partition>, action: Action) -> Result<Outcome, StepError> {
+    async fn act(
+        &self,
+        partition: &Arc<Partition>,
+        action: Action,
+    ) -> Result<Outcome, RemoteLogError> {
         match action {
             Action::Commit(command) | Action::Announce(command) => {
                 self.commit(*command).await.map(|()| Outcome::Done)
             }
             Action::UploadSegment(started) => {
-                let finished = self.upload_segment(partition, &started).await?;
+                let span = tracing::debug_span!("upload", segment = %started.id, base_offset = started.base_offset);
+                let finished = self
+                    .upload_segment(partition, &started)
+                    .instrument(span)
+                    .await?;
                 Ok(Outcome::Uploaded(Box::new(finished)))
             }
             Action::UploadPage(mut entry, page) => {
                 let uploaded = self.tier.uploader.upload_page(&mut entry, page.encode());
-                uploaded.await.map_err(|e| e.to_string())?;
+                uploaded.await?;
                 Ok(Outcome::Uploaded(entry))
             }
             Action::ReadPage(entry) => match self.tier.page(&entry).await {
                 Ok(page) => Ok(Outcome::Page(page)),
                 Err(FetchError::Page { .. }) => Ok(Outcome::PageLost),
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(error.into()),
             },
             Action::RebuildPage(entry) => {
                 let image = self.node.quorum.image();
                 let log = image.remote_log(entry.partition).cloned();
                 let log = log.unwrap_or_default();
                 let rebuilt = rebuilt_page(&self.tier.store, &log, &entry).await;
-                let page = rebuilt.map_err(|e| format!("page {} is lost: {e}", entry.id))?;
+                let page = rebuilt.map_err(|e| RemoteLogError::PageLost(entry.id, e))?;
                 Ok(Outcome::Page(Arc::new(page)))
             }
             Action::ChangeLog(leader_epoch, change) => {
@@ -124,10 +137,10 @@ impl RemoteLogManager {
         }
     }
 
-    pub(super) async fn commit(&self, command: Command) -> Result<(), StepError> {
+    pub(super) async fn commit(&self, command: Command) -> Result<(), RemoteLogError> {
         let submitted = self.node.quorum.submit(command);
         let committed = self.tier.uploader.stop.run_until_cancelled(submitted).await;
-        let committed = committed.ok_or("the broker stops")?;
-        committed.map(drop).map_err(|e| e.to_string())
+        let committed = committed.ok_or(RemoteLogError::Stopping)?;
+        committed.map(drop).map_err(Into::into)
     }
 }

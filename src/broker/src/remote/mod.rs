@@ -5,6 +5,7 @@ mod cache_reserve;
 mod collecting;
 mod copy_slots;
 mod copying;
+mod error;
 mod executor;
 mod opening;
 mod ownership;

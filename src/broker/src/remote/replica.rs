@@ -7,7 +7,8 @@ use strandline_tiering::machine::{LocalReplica, LogChange, Observation, Role, Se
 use strandline_tiering::planner::{CleaningProgress, LocalSegment, TierRules};
 use strandline_types::{BrokerId, LeaderEpoch, Mutant, is_mutant};
 
-use super::passes::{RemoteLogManager, StepError};
+use super::error::RemoteLogError;
+use super::passes::RemoteLogManager;
 use crate::replica::partition::{OwnedPartition, Partition, Reach};
 use crate::runtime::clock::now_ms;
 
@@ -113,7 +114,7 @@ impl RemoteLogManager {
         partition: &Arc<Partition>,
         leader_epoch: LeaderEpoch,
         change: LogChange,
-    ) -> Result<(), StepError> {
+    ) -> Result<(), RemoteLogError> {
         let image = self.node.quorum.image();
         let remote = image.remote_log(partition.id()).cloned();
         let changed = partition.run(move |owned| match change {
@@ -129,7 +130,7 @@ impl RemoteLogManager {
                 owned.reconcile_as_follower(election, &remote.unwrap_or_default())
             }
         });
-        let changed = changed.await.map_err(|e| e.to_string())?;
-        changed.map_err(|e| e.to_string())
+        let changed = changed.await?;
+        changed.map_err(Into::into)
     }
 }

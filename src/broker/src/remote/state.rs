@@ -9,14 +9,14 @@ use strandline_tiering::lineage::lineage_of;
 use strandline_types::Offset;
 
 use super::Tier;
-use crate::replica::{RemoteState, RemoteStates};
+use crate::replica::{RemoteState, RemoteStateError, RemoteStates};
 
 impl RemoteStates for Arc<Tier> {
     fn state_at<'a>(
         &'a self,
         log: &'a RemoteLogImage,
         offset: Offset,
-    ) -> BoxFuture<'a, Result<RemoteState, String>> {
+    ) -> BoxFuture<'a, Result<RemoteState, RemoteStateError>> {
         Box::pin(state_at(self, log, offset))
     }
 }
@@ -26,14 +26,14 @@ pub async fn state_at(
     tier: &Arc<Tier>,
     log: &RemoteLogImage,
     offset: Offset,
-) -> Result<RemoteState, String> {
+) -> Result<RemoteState, RemoteStateError> {
     let before = offset - 1;
     let entry = log.segment_for(before).cloned();
-    let entry = entry.ok_or_else(|| format!("no remote segment holds offset {before}"))?;
-    let segments = tier.segments_of(&entry).await.map_err(|e| e.to_string())?;
+    let entry = entry.ok_or(RemoteStateError::NoSegment(before))?;
+    let segments = tier.segments_of(&entry).await?;
     let mut newest = segments.into_iter().rev();
     let segment = newest.find(|s| (s.base_offset..s.end_offset).contains(&before));
-    let segment = segment.ok_or_else(|| format!("page {} has no offset {before}", entry.id))?;
+    let segment = segment.ok_or(RemoteStateError::NotInPage(entry.id, before))?;
     let known = lineage_of(log.readable());
     if segment.is_gap() {
         return Ok((known, ProducerState::default()));
@@ -41,13 +41,7 @@ pub async fn state_at(
     let (reader, end) = (tier.clone(), segment.end_offset);
     let reading = async move { reader.reader.state_at_end(&segment).await };
     // Connections to the store belong to the threads that opened them.
-    let (lineage, snapshot) = tier
-        .threads
-        .handle()
-        .spawn(reading)
-        .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())?;
+    let (lineage, snapshot) = tier.threads.handle().spawn(reading).await??;
     // A side object without a lineage is one of a leader that had lost its own.
     let lineage = decode_leader_epochs(&lineage).filter(|lineage| !lineage.is_empty());
     let mut lineage = lineage.unwrap_or(known);

@@ -15,11 +15,12 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::Tier;
+use super::error::RemoteLogError;
 use super::state::state_at;
 use crate::node::Node;
-use crate::replica::RemoteState;
 use crate::replica::partition::PartitionManager;
 use crate::replica::partition::{OwnedPartition, Partition};
+use crate::replica::{RemoteState, RemoteStateError};
 use crate::runtime::clock::now_ms;
 
 /// Between two attempts; doubled up to the second one.
@@ -78,12 +79,15 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
 }
 
 /// Compares once, and does the repair if one is needed.
-async fn step(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) -> Result<(), String> {
+async fn step(
+    reconciler: &Arc<Reconciler>,
+    partition: &Arc<Partition>,
+) -> Result<(), RemoteLogError> {
     let image = reconciler.node.quorum.image();
     let log = image.remote_state(partition.id()).cloned();
     let log = log.unwrap_or_default();
     let Some(named) = image.partition(partition.id()).map(|p| p.leader_epoch) else {
-        return Err("the partition was deleted".into());
+        return Err(RemoteLogError::Deleted);
     };
     let is_tiered = image.is_tiered(partition.id().topic_id);
     let compared = {
@@ -95,8 +99,8 @@ async fn step(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) -> Resul
             }
             owned.try_takeover(&log, is_tiered)
         });
-        let compared = compared.await.map_err(|e| e.to_string())?;
-        compared.map_err(|e| e.to_string())?
+        let compared = compared.await?;
+        compared?
     };
     let Some((leader_epoch, decision)) = compared else {
         return Ok(());
@@ -105,7 +109,7 @@ async fn step(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) -> Resul
     let name = &partition.topic_partition;
     match decision {
         Takeover::Lead { .. } | Takeover::Resign { .. } => {}
-        Takeover::RepairEpochs(_) => return Err("the repaired leader epochs still differ".into()),
+        Takeover::RepairEpochs(_) => return Err(RemoteLogError::EpochsDiffer),
         Takeover::AdvanceLogStart(offset) => {
             commit(
                 reconciler,
@@ -145,9 +149,7 @@ async fn step(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) -> Resul
         } => {
             let (lineage, producers) = if offset > log_start_offset {
                 let tier = reconciler.tier.as_ref();
-                let tier = tier.ok_or(
-                    "tiered storage is disabled on this broker (remote.log.storage.system.enable)",
-                )?;
+                let tier = tier.ok_or(RemoteStateError::Disabled)?;
                 state_at(tier, &log, offset).await?
             } else {
                 RemoteState::default()
@@ -161,7 +163,7 @@ async fn step(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) -> Resul
             change(partition, leader_epoch, restart).await?;
             let manager = reconciler.partitions.clone();
             let written = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
-            written.map_err(|e| e.to_string())?;
+            written?;
             tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
         }
     }
@@ -175,10 +177,10 @@ async fn commit(
     partition: &Partition,
     leader: (BrokerId, LeaderEpoch),
     action: TierAction,
-) -> Result<(), String> {
+) -> Result<(), RemoteLogError> {
     if let Some(command) = tier_command(image, partition.id(), leader, action) {
         let committed = reconciler.node.quorum.submit(command).await;
-        committed.map_err(|e| e.to_string())?;
+        committed?;
     }
     Ok(())
 }
@@ -188,7 +190,7 @@ async fn change(
     partition: &Partition,
     leader_epoch: LeaderEpoch,
     change: impl FnOnce(&mut OwnedPartition) -> Result<(), LogError> + Send + 'static,
-) -> Result<(), String> {
+) -> Result<(), RemoteLogError> {
     let changed = partition.run(move |owned| {
         if owned.takeover_epoch() == Some(leader_epoch) {
             change(owned)
@@ -196,6 +198,6 @@ async fn change(
             Ok(())
         }
     });
-    let changed = changed.await.map_err(|e| e.to_string())?;
-    changed.map_err(|e| e.to_string())
+    let changed = changed.await?;
+    changed.map_err(Into::into)
 }

@@ -157,7 +157,7 @@ impl LeadershipCheck {
 
 /// One replica's knowledge of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Testimony {
+enum ProbeResult {
     KnowsNoSuccessor,
     KnowsSuccessor,
     Silent,
@@ -182,13 +182,13 @@ fn witnesses(state: &PartitionImage, own: BrokerId) -> impl Iterator<Item = Brok
 }
 
 /// Every in-sync replica must respond. Any other replica is usually down.
-fn decide(isr: &[BrokerId], testimonies: impl Iterator<Item = (BrokerId, Testimony)>) -> Outcome {
+fn decide(isr: &[BrokerId], testimonies: impl Iterator<Item = (BrokerId, ProbeResult)>) -> Outcome {
     let mut outcome = Outcome::Confirmed;
     for (replica, testimony) in testimonies {
         match testimony {
-            Testimony::KnowsSuccessor => return Outcome::Replaced,
-            Testimony::Silent if isr.contains(&replica) => outcome = Outcome::Unknown,
-            Testimony::Silent | Testimony::KnowsNoSuccessor => {}
+            ProbeResult::KnowsSuccessor => return Outcome::Replaced,
+            ProbeResult::Silent if isr.contains(&replica) => outcome = Outcome::Unknown,
+            ProbeResult::Silent | ProbeResult::KnowsNoSuccessor => {}
         }
     }
     outcome
@@ -226,7 +226,7 @@ async fn ask_replicas(
         let id = claim.partition.id();
         let testimony = |replica| {
             let found = heard.get(&(replica, id)).copied();
-            (replica, found.unwrap_or(Testimony::Silent))
+            (replica, found.unwrap_or(ProbeResult::Silent))
         };
         let outcome = image.partition(id).map_or(Outcome::Replaced, |state| {
             decide(&state.isr, witnesses(state, own).map(testimony))
@@ -248,7 +248,7 @@ async fn probe(
     check: &LeadershipCheck,
     broker: BrokerId,
     epochs: &Epochs,
-) -> Vec<((BrokerId, TopicIdPartition), Testimony)> {
+) -> Vec<((BrokerId, TopicIdPartition), ProbeResult)> {
     let own = check.node.id();
     let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
     for (id, epoch) in epochs {
@@ -297,26 +297,26 @@ async fn probe(
     heard
 }
 
-fn testimony_of(response: &PartitionData, own: i32, epoch: LeaderEpoch) -> Testimony {
+fn testimony_of(response: &PartitionData, own: i32, epoch: LeaderEpoch) -> ProbeResult {
     let known = &response.current_leader;
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
             if known.leader_epoch > epoch.0 && known.leader_id.0 != own =>
         {
-            Testimony::KnowsSuccessor
+            ProbeResult::KnowsSuccessor
         }
         Some(
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch,
-        ) => Testimony::KnowsNoSuccessor,
-        _ => Testimony::Silent,
+        ) => ProbeResult::KnowsNoSuccessor,
+        _ => ProbeResult::Silent,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Testimony::{KnowsNoSuccessor, KnowsSuccessor, Silent};
+    use super::ProbeResult::{KnowsNoSuccessor, KnowsSuccessor, Silent};
     use super::*;
 
     #[test]

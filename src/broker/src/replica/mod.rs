@@ -24,7 +24,7 @@ pub use connections::BrokerConnections;
 pub use fetcher::{FetcherParts, ReplicaFetchers};
 pub use leadership_check::{Freshness, LeaderClaim, LeadershipCheck};
 pub use log_dir_monitor::monitor_log_dirs;
-pub use remote_log::{RemoteState, RemoteStates, last_copied_offset, local_log};
+pub use remote_log::{RemoteState, RemoteStateError, RemoteStates, last_copied_offset, local_log};
 
 use self::partition::PartitionManager;
 use crate::node::Node;

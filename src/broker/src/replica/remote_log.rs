@@ -3,11 +3,28 @@
 use futures::future::BoxFuture;
 use strandline_log::{LogView, ProducerState};
 use strandline_metadata::RemoteLogImage;
+use strandline_tiering::cache::FetchError;
 use strandline_tiering::lineage::{LocalLog, agreed_end_offset};
-use strandline_types::{EpochStart, Offset};
+use strandline_types::{EpochStart, Offset, RemoteLogSegmentId};
+use thiserror::Error;
+use tokio::task::JoinError;
 
 /// Leader epochs and producers as of an offset.
 pub type RemoteState = (Vec<EpochStart>, ProducerState);
+
+#[derive(Debug, Error)]
+pub enum RemoteStateError {
+    #[error("tiered storage is disabled on this broker (remote.log.storage.system.enable)")]
+    Disabled,
+    #[error("no remote segment holds offset {0}")]
+    NoSegment(Offset),
+    #[error("page {0} has no offset {1}")]
+    NotInPage(RemoteLogSegmentId, Offset),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
 
 /// Reads the state with which a log begins behind its remote segments.
 pub trait RemoteStates: Send + Sync {
@@ -15,7 +32,7 @@ pub trait RemoteStates: Send + Sync {
         &'a self,
         log: &'a RemoteLogImage,
         offset: Offset,
-    ) -> BoxFuture<'a, Result<RemoteState, String>>;
+    ) -> BoxFuture<'a, Result<RemoteState, RemoteStateError>>;
 }
 
 pub fn local_log(view: &LogView) -> LocalLog<'_> {

@@ -4,15 +4,25 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use strandline_log::LogError;
+use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
 use crate::node::Node;
-use crate::replica::partition::Partition;
+use crate::replica::partition::{Partition, PartitionError};
 use crate::runtime::clock::{monotonic, now_ms};
 
 /// The shortest time between looks at retention, unless a shorter one is configured.
 const RETENTION_TICK: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Error)]
+enum RetentionError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
 
 /// How often retention is applied: as configured, or, where a topic keeps its records for less, as often as they expire.
 /// So a change of a topic's retention (Kafka's recipe to empty a topic) takes effect within seconds.
@@ -97,7 +107,7 @@ pub async fn retention(
 }
 
 /// Seals the active segment if all its records have expired, so that it can be deleted.
-async fn roll_if_expired(partition: &Partition) -> Result<(), String> {
+async fn roll_if_expired(partition: &Partition) -> Result<(), RetentionError> {
     let config = partition.config();
     if !config.cleanup_policy.delete {
         return Ok(());
@@ -106,14 +116,11 @@ async fn roll_if_expired(partition: &Partition) -> Result<(), String> {
     let rolled = partition
         .run(move |owned| owned.change_log(|log| log.roll_if_expired(retention_ms, now_ms())))
         .await;
-    rolled
-        .map_err(|e| e.to_string())?
-        .map(|_| ())
-        .map_err(|e| e.to_string())
+    rolled?.map(|_| ()).map_err(Into::into)
 }
 
 /// Deletes whole segments that `retention.*` has expired, of a partition without copies in the cold tier.
-async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), String> {
+async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), RetentionError> {
     let config = partition.config();
     if !config.cleanup_policy.delete {
         return Ok(());
@@ -133,7 +140,5 @@ async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), String>
             start.map_or(Ok(()), |to| owned.change_log(|log| log.retain_from(to)))
         })
         .await;
-    applied
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())
+    applied?.map_err(Into::into)
 }

@@ -9,16 +9,63 @@ use std::sync::{Mutex, OnceLock};
 pub const ROOT: &str = "root";
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Modules that always have a line in a description.
-const KNOWN: [&str; 8] = [
+const KNOWN: [&str; 11] = [
     "strandline_broker",
     "strandline_broker::api",
     "strandline_broker::cluster",
+    "strandline_broker::network",
     "strandline_broker::partition",
+    "strandline_broker::remote",
+    "strandline_broker::replica",
     "strandline_broker::tier",
     "strandline_log",
     "strandline_quorum",
     "strandline_tiering",
 ];
+
+/// The modules of release 6b1f8dc that have moved, and where their code is now.
+const MOVED: &[(&str, &[&str])] = &[
+    ("cleaning", &["replica::cleaner"]),
+    (
+        "cluster",
+        &[
+            "replica::alter_partition",
+            "replica::connections",
+            "replica::fetcher",
+            "replica::leadership_check",
+            "replica::log_dir_monitor",
+        ],
+    ),
+    ("cluster::fetcher", &["replica::fetcher"]),
+    ("cluster::isr", &["replica::alter_partition"]),
+    ("connection", &["network::connection"]),
+    ("disconnects", &["telemetry::disconnects"]),
+    ("http", &["admin::http"]),
+    ("listener", &["network::acceptor"]),
+    ("partition", &["replica::partition"]),
+    ("retention", &["replica::retention"]),
+    ("tier", &["remote"]),
+    ("transactions", &["coordinators::transactions"]),
+];
+
+/// A filter in which the former name of a module also applies to its present place.
+pub fn with_moved_modules(filter: &str) -> String {
+    const CRATE: &str = "strandline_broker::";
+    let mut directives = Vec::new();
+    for directive in filter.split(',') {
+        let name = directive.trim().strip_prefix(CRATE).unwrap_or_default();
+        for (former, places) in MOVED {
+            let rest = name.strip_prefix(former);
+            if let Some(rest) = rest.filter(|rest| rest.is_empty() || rest.starts_with(['=', ':']))
+            {
+                directives.extend(places.iter().map(|place| format!("{CRATE}{place}{rest}")));
+            }
+        }
+    }
+    // Of two directives for one module the later one counts.
+    directives.push(filter.to_owned());
+    directives.join(",")
+}
 
 type Install = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
@@ -134,6 +181,34 @@ pub fn change(changes: Vec<(String, Option<String>)>) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_former_name_of_a_module_still_sets_its_level() {
+        for (filter, added) in [
+            (
+                "info,strandline_broker=debug,strandline_broker::tiering=off",
+                "",
+            ),
+            (
+                "info,strandline_broker::tier=debug",
+                "strandline_broker::remote=debug,",
+            ),
+            (
+                "strandline_broker::partition::flusher",
+                "strandline_broker::replica::partition::flusher,",
+            ),
+        ] {
+            assert_eq!(with_moved_modules(filter), format!("{added}{filter}"));
+        }
+        let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        for place in MOVED.iter().flat_map(|(_, places)| *places) {
+            let path = source.join(place.replace("::", "/"));
+            assert!(
+                path.is_dir() || path.with_extension("rs").is_file(),
+                "{place}"
+            );
+        }
+    }
 
     #[test]
     fn levels_are_inherited_checked_and_taken_away() {

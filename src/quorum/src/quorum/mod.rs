@@ -257,7 +257,7 @@ impl Quorum {
     /// Returns the reason when the controllers refuse this process: another one that lives has its `node.id`, or its release
     /// does not support the cluster's levels.
     pub async fn refused(&self) -> String {
-        self.node.door.shut().await
+        self.node.rejections.exhausted().await
     }
 
     /// Returns when a process connected, disconnected, or reported its applied index.

@@ -15,7 +15,6 @@ use tokio_util::task::TaskTracker;
 
 use super::QuorumError;
 use super::options::{QuorumOptions, SIGN_OF_LIFE};
-use crate::door::Door;
 use crate::guard::LinkGuard;
 use crate::link::RefusedLinks;
 use crate::log_store::VOTE;
@@ -24,6 +23,7 @@ use crate::node::Node;
 use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
 use crate::recovery::{Recovered, recover};
+use crate::rejections::Rejections;
 use crate::state_machine::SNAPSHOT;
 use crate::storage_file::read;
 use crate::timers::SharedGate;
@@ -114,7 +114,7 @@ pub(super) async fn start(
         last_contact: StdMutex::new(None),
         speaks_every: options.heartbeat_interval.min(SIGN_OF_LIFE),
         suspects: StdMutex::default(),
-        door: Door::new(),
+        rejections: Rejections::new(),
         refused_links: Arc::new(RefusedLinks::new()),
         remembers: options.remembers,
         guard,

@@ -135,7 +135,8 @@ impl ClientTls {
             })
     }
 
-    pub(crate) fn config(&self) -> ClientConfig {
+    /// For HTTP clients.
+    pub fn config(&self) -> ClientConfig {
         ClientConfig::clone(&self.config)
     }
 }

@@ -33,7 +33,7 @@ use crate::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 /// Pages for everybody: they say no more than whether the process serves.
 const OPEN: [&str; 2] = ["/livez", "/readyz"];
 
-pub(super) struct Door {
+pub(super) struct AccessControl {
     pub pages: Arc<Pages>,
     /// The properties of the process.
     pub file: BrokerConfig,
@@ -45,7 +45,7 @@ pub(super) struct Door {
 }
 
 pub(super) async fn admit(
-    State(door): State<Arc<Door>>,
+    State(control): State<Arc<AccessControl>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     request: Request,
     next: Next,
@@ -56,7 +56,7 @@ pub(super) async fn admit(
         AclOperation::Describe
     };
     if !OPEN.contains(&request.uri().path())
-        && let Err(refusal) = door.look(&caller, request.headers(), operation).await
+        && let Err(refusal) = control.look(&caller, request.headers(), operation).await
     {
         return refusal;
     }
@@ -74,7 +74,7 @@ fn refused(status: StatusCode, reason: String) -> Response {
     (status, Json(json!({"reason": reason}))).into_response()
 }
 
-impl Door {
+impl AccessControl {
     /// The configuration as it is now.
     pub fn config(&self) -> Arc<BrokerConfig> {
         match self.pages.broker.get() {

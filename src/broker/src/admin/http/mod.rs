@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use self::access::Door;
+use self::access::AccessControl;
 use self::listener::HttpListener;
 use crate::admin::Observed;
 use crate::admin::home::{self, Home};
@@ -118,7 +118,7 @@ pub(crate) async fn serve(
 ) {
     let security = pages.security.clone();
     let disconnects = Arc::new(Disconnects::default());
-    let door = Arc::new(Door {
+    let control = Arc::new(AccessControl {
         pages: pages.clone(),
         file,
         security: security.clone(),
@@ -140,23 +140,23 @@ pub(crate) async fn serve(
         .route("/tier/verify", get(tier_verify))
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
         .route("/upgrade/status", get(upgrade))
-        .layer(from_fn_with_state(door.clone(), access::admit))
+        .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);
     tokio::select! {
         () = listener.serve(router, stop) => {}
         // A broker follows the files of all its listeners.
-        () = follow_files(&door), if door.pages.is_controller_only => {}
+        () = follow_files(&control), if control.pages.is_controller_only => {}
         () = follow_keys(&security) => {}
     }
 }
 
-async fn follow_files(door: &Arc<Door>) {
+async fn follow_files(control: &Arc<AccessControl>) {
     loop {
         tokio::time::sleep(LOOK).await;
-        let door = door.clone();
+        let control = control.clone();
         // Reads files.
-        let looking = tokio::task::spawn_blocking(move || match with_secrets(&door.config()) {
-            Ok(config) => door.security.follow(&config),
+        let looking = tokio::task::spawn_blocking(move || match with_secrets(&control.config()) {
+            Ok(config) => control.security.follow(&config),
             Err(error) => {
                 tracing::warn!(%error, "the settings of the HTTP listener stay as they were");
             }

@@ -25,7 +25,7 @@ use crate::admin::lag::group_lags;
 
 /// The whole page.
 pub async fn render(broker: &Observed) -> String {
-    let mut page = Page::new();
+    let mut page = Page::default();
     let partitions = broker.partitions.all();
     topics::render(&mut page, &broker.node.metrics);
     partitions::render_replication(&mut page, &broker.node.metrics);
@@ -50,7 +50,7 @@ pub async fn render(broker: &Observed) -> String {
 
 /// The page of a process that is a controller only.
 pub fn render_controller(quorum: &Quorum) -> String {
-    let mut page = Page::new();
+    let mut page = Page::default();
     quorum::render(&mut page, quorum);
     process::render(&mut page);
     page.into_text()

@@ -1,53 +1,123 @@
-//! A page in Prometheus' text format.
+//! Collects the current values of all metrics; the `prometheus` crate encodes them.
+
+use prometheus::TextEncoder;
+use prometheus::proto::{
+    Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Quantile, Summary,
+};
 
 use crate::telemetry::latencies::Latencies;
 
-/// Escapes a label's value for Prometheus' text format.
-fn escape(value: &str) -> String {
-    value
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n")
+/// A number that a sample can have.
+pub(super) trait Value {
+    fn to_f64(self) -> f64;
 }
 
-pub(super) struct Page(String);
+macro_rules! values {
+    ($($number:ty),*) => {$(
+        impl Value for $number {
+            #[allow(clippy::cast_lossless)]
+            fn to_f64(self) -> f64 {
+                self as f64
+            }
+        }
+    )*};
+}
+values!(u8, i32, i64, u64, usize, f64);
+
+#[derive(Default)]
+pub(super) struct Page(Vec<MetricFamily>);
 
 impl Page {
-    pub fn new() -> Self {
-        Self(String::new())
+    /// Begins a metric of the kind `counter`, `gauge` or `summary`.
+    pub fn family(&mut self, name: &str, kind: &str, help: &str) {
+        let mut family = MetricFamily::default();
+        family.set_name(name.to_owned());
+        family.set_help(help.to_owned());
+        family.set_field_type(match kind {
+            "counter" => MetricType::COUNTER,
+            "summary" => MetricType::SUMMARY,
+            _ => MetricType::GAUGE,
+        });
+        self.0.push(family);
+    }
+
+    /// A summary of times, in milliseconds.
+    pub fn summary(&mut self, name: &str, labels: &[(&str, &str)], times: &Latencies) {
+        let quantiles = [0.5, 0.95, 0.99, 0.999].map(|rank| {
+            let mut quantile = Quantile::default();
+            quantile.set_quantile(rank);
+            quantile.set_value(times.quantile_ms(rank));
+            quantile
+        });
+        let mut summary = Summary::default();
+        summary.set_quantile(quantiles.into());
+        summary.set_sample_sum(times.sum_ms());
+        summary.set_sample_count(times.count());
+        self.add(name, labels, |metric| metric.set_summary(summary));
+    }
+
+    /// A sample of a counter or a gauge.
+    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Value) {
+        let (mut counter, mut gauge, value) =
+            (Counter::default(), Gauge::default(), value.to_f64());
+        counter.set_value(value);
+        gauge.set_value(value);
+        self.add(name, labels, |metric| {
+            metric.set_counter(counter);
+            metric.set_gauge(gauge);
+        });
+    }
+
+    fn add(&mut self, name: &str, labels: &[(&str, &str)], fill: impl FnOnce(&mut Metric)) {
+        let labels = labels.iter().map(|(name, value)| {
+            let mut pair = LabelPair::default();
+            pair.set_name((*name).to_owned());
+            pair.set_value((*value).to_owned());
+            pair
+        });
+        let mut metric = Metric::default();
+        metric.set_label(labels.collect());
+        fill(&mut metric);
+        if let Some(family) = self.0.iter_mut().rfind(|family| family.name() == name) {
+            family.mut_metric().push(metric);
+        } else {
+            tracing::error!(name, "a sample has no metric family");
+        }
     }
 
     pub fn into_text(self) -> String {
-        self.0
-    }
-
-    /// The head of a metric, before its samples.
-    pub fn family(&mut self, name: &str, kind: &str, help: &str) {
-        self.0
-            .push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-    }
-
-    /// The samples of a summary of times, in milliseconds.
-    pub fn summary(&mut self, name: &str, labels: &[(&str, &str)], times: &Latencies) {
-        for quantile in [0.5, 0.95, 0.99, 0.999] {
-            let text = quantile.to_string();
-            let mut with_quantile = labels.to_vec();
-            with_quantile.push(("quantile", &text));
-            self.sample(name, &with_quantile, times.quantile_ms(quantile));
+        let mut text = String::new();
+        for family in self.0 {
+            if TextEncoder
+                .encode_utf8(std::slice::from_ref(&family), &mut text)
+                .is_err()
+            {
+                // The encoder rejects a metric without samples, whose name and help are still of use.
+                let (name, help) = (family.name(), family.help());
+                let kind = match family.get_field_type() {
+                    MetricType::COUNTER => "counter",
+                    MetricType::SUMMARY => "summary",
+                    _ => "gauge",
+                };
+                text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
+            }
         }
-        self.sample(&format!("{name}_sum"), labels, times.sum_ms());
-        self.sample(&format!("{name}_count"), labels, times.count());
+        text
     }
+}
 
-    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
-        self.0.push_str(name);
-        if !labels.is_empty() {
-            let labels: Vec<_> = labels
-                .iter()
-                .map(|(k, v)| format!("{k}=\"{}\"", escape(v)))
-                .collect();
-            self.0.push_str(&format!("{{{}}}", labels.join(",")));
-        }
-        self.0.push_str(&format!(" {value}\n"));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_escaped_and_a_metric_without_samples_is_named() {
+        let mut page = Page::default();
+        page.family("a_total", "counter", "First.");
+        page.family("b", "gauge", "Second.");
+        page.sample("a_total", &[("user", "x\"y\\\n")], 1u64 << 40);
+        let expected = "# HELP a_total First.\n# TYPE a_total counter\na_total{user=\"x\\\"y\\\\\\n\"} 1099511627776\n\
+                        # HELP b Second.\n# TYPE b gauge\n";
+        assert_eq!(page.into_text(), expected);
     }
 }

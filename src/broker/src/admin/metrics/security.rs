@@ -14,7 +14,7 @@ pub(super) fn render(page: &mut Page, broker: &Observed) {
         "Requests that exceeded a quota of their user.",
     );
     for ((quota, user), (requests, _)) in &throttled {
-        page.sample(REQUESTS, &[("quota", quota), ("user", user)], requests);
+        page.sample(REQUESTS, &[("quota", quota), ("user", user)], *requests);
     }
     page.family(
         SECONDS,

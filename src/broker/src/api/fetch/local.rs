@@ -57,7 +57,7 @@ pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: 
 }
 
 /// Records, and the aborted transactions among them.
-pub(super) struct Found {
+pub(super) struct LocalRecords {
     pub records: Piece,
     pub aborted: Aborted,
 }
@@ -69,7 +69,7 @@ async fn read_one(
     max_bytes: usize,
     reader: &Reader,
     room: &mut Room<'_>,
-) -> Result<Option<Found>, ReadError> {
+) -> Result<Option<LocalRecords>, ReadError> {
     let Some(slice) = view.slice(offset, max_bytes, reader.limit(view))? else {
         return Ok(None);
     };
@@ -90,7 +90,7 @@ async fn read_one(
     if let Some(range) = slice.checked_in_cache()? {
         let aborted = aborted(slice, range.length).await?;
         room.add(range.length);
-        return Ok(Some(Found {
+        return Ok(Some(LocalRecords {
             records: Piece::File(range),
             aborted,
         }));
@@ -101,7 +101,7 @@ async fn read_one(
     let bytes = read_batches(slice.clone()).await?;
     let aborted = aborted(slice, bytes.len()).await?;
     room.add(bytes.len());
-    Ok(Some(Found {
+    Ok(Some(LocalRecords {
         records: held.until_dropped(bytes).into(),
         aborted,
     }))

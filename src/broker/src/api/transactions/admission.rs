@@ -15,7 +15,7 @@ use strandline_wire::produce::{ProduceRequest, TopicKey};
 use crate::api::Call;
 use crate::api::internal_topics::{Act, refuse};
 use crate::api::look_up::find_led;
-use crate::coordinators::transactions::{Question, ask, remote_end_offset};
+use crate::coordinators::transactions::{VerificationRequest, ask, remote_end_offset};
 
 /// First version whose question adds the partition.
 const ADDS: i16 = 12;
@@ -127,7 +127,7 @@ pub(in crate::api) async fn admit(call: &Call, request: &ProduceRequest) -> Admi
     }
     let codes = if adds || call.services.node.verifies_transactions() {
         let partitions = questions.iter().map(|(_, tp, _)| tp.clone());
-        let question = Question {
+        let question = VerificationRequest {
             transactional_id: id.to_owned(),
             producer,
             partitions: partitions.collect(),

@@ -13,7 +13,7 @@ use strandline_wire::batch::BatchHeader;
 
 use crate::api::Call;
 use crate::api::groups::{home, optional, string};
-use crate::coordinators::transactions::{Question, ask};
+use crate::coordinators::transactions::{VerificationRequest, ask};
 use crate::runtime::clock::now_ms;
 
 /// The version that adds the partition of the positions by itself (KIP-890).
@@ -131,7 +131,7 @@ async fn verify(
         return Ok(None);
     };
     if adds || call.services.node.verifies_transactions() {
-        let question = Question {
+        let question = VerificationRequest {
             transactional_id: request.transactional_id.to_string(),
             producer,
             partitions: vec![TopicPartition::new(OFFSETS_TOPIC, partition)],

@@ -13,7 +13,7 @@ use strandline_wire::ErrorCode;
 use super::{coordinator, failure, fenced};
 use crate::api::Call;
 use crate::coordinators::partition_for;
-use crate::coordinators::transactions::{Question, answer, respond_with_statuses};
+use crate::coordinators::transactions::{VerificationRequest, answer, respond_with_statuses};
 
 /// From this version on, brokers ask for their producers, with several transactions in a request.
 const OF_BROKERS: i16 = 4;
@@ -133,7 +133,7 @@ async fn for_brokers(
     }
     let mut results = Vec::with_capacity(request.transactions.len());
     for transaction in request.transactions {
-        let question = Question {
+        let question = VerificationRequest {
             transactional_id: transaction.transactional_id.to_string(),
             producer: Producer {
                 id: transaction.producer_id.0,

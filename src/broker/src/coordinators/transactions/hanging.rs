@@ -29,9 +29,9 @@ use strandline_wire::batch::TransactionResult;
 use tokio_util::sync::CancellationToken;
 
 use super::TransactionService;
+use super::marker_writer::write_own_marker;
 use super::remote_result::{remote_end_offset, remote_result};
 use super::status::ask_all_coordinators;
-use super::writing::write_own_marker;
 use crate::replica::partition::{OpenTransaction, Partition, Trust};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -124,7 +124,8 @@ async fn check_with_remote_log(
         (Some(tier), Some(log), Some(first_offset)) => {
             let reading = remote_result(tier, log, producer.id, first_offset);
             let read = tokio::time::timeout(STORE_TIMEOUT, reading).await;
-            read.unwrap_or_else(|elapsed| Err(elapsed.to_string()))
+            read.map_err(|elapsed| elapsed.to_string())
+                .and_then(|read| read.map_err(|e| e.to_string()))
         }
         _ => Ok(None),
     };

@@ -5,20 +5,20 @@
 //! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `asking.rs` (a leader's questions), `sending.rs` and
 //! `writing.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
 
-mod asking;
 mod coordinator;
 mod hanging;
 mod home;
+mod marker_sender;
+mod marker_writer;
 mod remote_result;
-mod sending;
 mod status;
-mod writing;
+mod verification;
 
-pub use asking::{Question, answer, ask};
 pub use coordinator::{Origin, TransactionMachine, TransactionService};
 pub use hanging::end_hanging_transactions;
 pub use home::home_here;
+pub use marker_sender::send_markers;
+pub use marker_writer::{Destination, write_markers};
 pub use remote_result::remote_end_offset;
-pub use sending::send_markers;
 pub use status::respond_with_statuses;
-pub use writing::{Destination, write_markers};
+pub use verification::{VerificationRequest, answer, ask};

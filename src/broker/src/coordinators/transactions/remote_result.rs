@@ -14,6 +14,7 @@ use strandline_wire::batch::TransactionResult;
 
 use crate::node::Node;
 use crate::remote::Tier;
+use crate::replica::RemoteStateError;
 
 /// The offset behind the last remote segment of a partition; 0 without one.
 pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {
@@ -32,7 +33,7 @@ pub(super) async fn remote_result(
     log: &RemoteLogImage,
     producer_id: i64,
     first_offset: Offset,
-) -> Result<Option<TransactionResult>, String> {
+) -> Result<Option<TransactionResult>, RemoteStateError> {
     let overlaps = |s: &RemoteLogSegmentMetadata| !s.is_gap() && s.end_offset > first_offset;
     let entries: Vec<_> = log.readable().filter(|entry| overlaps(entry)).collect();
     let mut result = None;
@@ -40,7 +41,7 @@ pub(super) async fn remote_result(
     // first and the last segment of the transaction are read.
     for (entry, is_last) in [(entries.first(), false), (entries.last(), true)] {
         let Some(entry) = entry else { continue };
-        let segments = tier.segments_of(entry).await.map_err(|e| e.to_string())?;
+        let segments = tier.segments_of(entry).await?;
         let mut segments = segments.into_iter().filter(overlaps);
         let segment = if is_last {
             segments.next_back()
@@ -52,9 +53,9 @@ pub(super) async fn remote_result(
         // Connections to the store belong to the threads that opened them.
         let reading = async move { reader.reader.cache.side(&segment).await };
         let side = tier.threads.handle().spawn(reading).await;
-        let side = match side.map_err(|e| e.to_string())? {
+        let side = match side? {
             Ok(side) => side,
-            Err(error @ FetchError::Store { .. }) => return Err(error.to_string()),
+            Err(error @ FetchError::Store { .. }) => return Err(error.into()),
             // The side object is lost or corrupt.
             Err(_) => continue,
         };

@@ -13,6 +13,7 @@ use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
 use super::append::append;
+use super::error::FollowError;
 use super::missing_marker::transaction_without_marker;
 use super::positions::is_throttled;
 use super::round::{BACKOFF, Fetcher};
@@ -21,7 +22,7 @@ use crate::replica::partition::{Partition, PartitionError, has_gaps};
 
 /// A partition that a round works on, and the leader epoch that its request named.
 #[derive(Clone)]
-pub(super) struct Asked {
+pub(super) struct RequestedPartition {
     pub partition: Arc<Partition>,
     pub leader_epoch: LeaderEpoch,
 }
@@ -41,7 +42,7 @@ impl Fetcher {
                     continue;
                 };
                 self.session.changed.insert(id);
-                let one = Asked {
+                let one = RequestedPartition {
                     partition: partition.clone(),
                     leader_epoch: told.leader_epoch,
                 };
@@ -100,7 +101,7 @@ impl Fetcher {
             // After a kill, the gaps must still be known.
             self.write_checkpoints().await;
         }
-        let failed: Vec<(Asked, PartitionError)> = join_all(appends)
+        let failed: Vec<(RequestedPartition, PartitionError)> = join_all(appends)
             .await
             .into_iter()
             .filter_map(|(one, result)| Some((one, result.err()?)))
@@ -110,7 +111,7 @@ impl Fetcher {
             if error.code() == ErrorCode::NotLeaderOrFollower {
                 self.leave_alone(&one, &error.to_string());
             } else {
-                self.does_not_follow(&one, &error.to_string());
+                self.does_not_follow(&one, &error.into());
             }
         }
         self.truncate(truncations, open).await;
@@ -119,7 +120,7 @@ impl Fetcher {
     /// Drops a log that lacks the marker of the transaction at `first_offset`. The replica is not in sync.
     async fn copy_again(
         &mut self,
-        one: &Asked,
+        one: &RequestedPartition,
         first_offset: Offset,
         answer: &PartitionData,
         open: &mut Connection,
@@ -134,14 +135,14 @@ impl Fetcher {
     }
 
     /// A replica that cannot take its leader's records never gets in sync, so the log must report it.
-    fn does_not_follow(&mut self, one: &Asked, reason: &str) {
+    fn does_not_follow(&mut self, one: &RequestedPartition, reason: &FollowError) {
         if let Some(untold) = self.refused.note(one.partition.id(), Instant::now()) {
             tracing::warn!(partition = %one.partition.topic_partition, leader = %self.leader, %reason, untold, "a replica cannot follow its leader");
         }
-        self.leave_alone(one, reason);
+        self.leave_alone(one, &reason.to_string());
     }
 
-    fn leave_alone(&mut self, one: &Asked, reason: &str) {
+    fn leave_alone(&mut self, one: &RequestedPartition, reason: &str) {
         tracing::debug!(partition = %one.partition.topic_partition, leader = %self.leader, %reason, "the partition is fetched again after a back-off");
         self.backoff
             .insert(one.partition.id(), Instant::now() + BACKOFF);

@@ -5,15 +5,15 @@ use std::future::Future;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_types::EpochStart;
 
-use super::answer::Asked;
+use super::answer::RequestedPartition;
 use crate::replica::partition::{FetchedRecords, PartitionError};
 
 /// Appends one answer. Completes when the records are durable.
 pub(super) fn append(
-    one: Asked,
+    one: RequestedPartition,
     answer: PartitionData,
     leader_epochs: Vec<EpochStart>,
-) -> impl Future<Output = (Asked, Result<(), PartitionError>)> {
+) -> impl Future<Output = (RequestedPartition, Result<(), PartitionError>)> {
     let records = answer.records.unwrap_or_default();
     let view = one.partition.view();
     let news = !records.is_empty()

@@ -10,9 +10,11 @@ use strandline_types::{EpochStart, Offset};
 use strandline_wire::special_timestamp::EARLIEST_LOCAL;
 use strandline_wire::{ApiKey, ErrorCode, text};
 
-use super::answer::Asked;
+use super::answer::RequestedPartition;
+use super::error::FollowError;
 use super::round::Fetcher;
 use super::truncation::{Cut, Truncation};
+use crate::replica::RemoteStateError;
 use crate::replica::partition::Partition;
 
 /// First version that knows the special timestamp −4.
@@ -23,11 +25,11 @@ impl Fetcher {
     /// cold tier, or its log ends before this one does.
     pub(super) async fn begin_again(
         &self,
-        one: &Asked,
+        one: &RequestedPartition,
         code: ErrorCode,
         answer: &PartitionData,
         open: &mut Connection,
-    ) -> Result<(), String> {
+    ) -> Result<(), FollowError> {
         let log_start = answer.log_start_offset;
         let ends_before = one.partition.view().log_end_offset < log_start;
         if ends_before || code == ErrorCode::OffsetMovedToTieredStorage {
@@ -51,10 +53,10 @@ impl Fetcher {
     /// lineage and producer state then come from there. The caller writes the checkpoints.
     pub(super) async fn begin_where_leader_begins(
         &self,
-        one: &Asked,
+        one: &RequestedPartition,
         log_start: Offset,
         open: &mut Connection,
-    ) -> Result<(), String> {
+    ) -> Result<(), FollowError> {
         let partition = &one.partition;
         let start = self.leaders_local_start(one, open).await?;
         let (epochs, producers) = if start > log_start {
@@ -73,18 +75,16 @@ impl Fetcher {
                 })
             })
             .await;
-        begun
-            .map_err(|e| e.to_string())?
-            .map_err(|e| e.to_string())?;
+        begun??;
         tracing::info!(partition = %partition.topic_partition, start, log_start, "truncated the whole log; replication restarts at the leader's local log start offset");
         Ok(())
     }
 
     async fn leaders_local_start(
         &self,
-        one: &Asked,
+        one: &RequestedPartition,
         open: &mut Connection,
-    ) -> Result<Offset, String> {
+    ) -> Result<Offset, FollowError> {
         let tp = &one.partition.topic_partition;
         let wanted = ListOffsetsPartition::default()
             .with_partition_index(tp.partition)
@@ -98,13 +98,12 @@ impl Fetcher {
             .with_topics(vec![topic]);
         let response: m::ListOffsetsResponse = open
             .call(ApiKey::ListOffsets, LIST_OFFSETS_VERSION, &request)
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         let answer = response.topics.iter().flat_map(|t| &t.partitions).next();
         match answer {
             Some(found) if found.error_code == 0 => Ok(found.offset),
-            Some(refused) => Err(format!("local start: error {}", refused.error_code)),
-            None => Err("local log start offset: no response".into()),
+            Some(refused) => Err(FollowError::LocalStart(refused.error_code)),
+            None => Err(FollowError::NoPartition),
         }
     }
 
@@ -113,12 +112,14 @@ impl Fetcher {
         &self,
         partition: &Arc<Partition>,
         offset: Offset,
-    ) -> Result<(Vec<EpochStart>, strandline_log::ProducerState), String> {
-        let tier = self.parts.remote.as_ref().ok_or(
-            "tiered storage is disabled on this broker (remote.log.storage.system.enable)",
-        )?;
+    ) -> Result<(Vec<EpochStart>, strandline_log::ProducerState), FollowError> {
+        let tier = self
+            .parts
+            .remote
+            .as_ref()
+            .ok_or(RemoteStateError::Disabled)?;
         let image = self.parts.node.quorum.image();
         let log = image.remote_log(partition.id()).cloned();
-        tier.state_at(&log.unwrap_or_default(), offset).await
+        Ok(tier.state_at(&log.unwrap_or_default(), offset).await?)
     }
 }

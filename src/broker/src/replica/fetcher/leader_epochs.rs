@@ -12,7 +12,8 @@ use strandline_types::{EpochStart, LeaderEpoch, Offset};
 use strandline_wire::batch::split_batches;
 use strandline_wire::{ApiKey, text};
 
-use super::answer::Asked;
+use super::answer::RequestedPartition;
+use super::error::FollowError;
 use super::round::Fetcher;
 
 /// First flexible version of `OffsetForLeaderEpoch`.
@@ -23,10 +24,10 @@ impl Fetcher {
     /// the batches show every start.
     pub(super) async fn leader_epochs_for(
         &self,
-        one: &Asked,
+        one: &RequestedPartition,
         records: &[u8],
         open: &mut Connection,
-    ) -> Result<Vec<EpochStart>, String> {
+    ) -> Result<Vec<EpochStart>, FollowError> {
         let view = one.partition.view();
         let log_end = view.log_end_offset;
         let own = view.epochs.epoch_of(log_end.saturating_sub(1));
@@ -60,10 +61,10 @@ impl Fetcher {
     /// The leader's largest epoch at or below `epoch`, and where it ends (exclusive).
     pub(super) async fn leaders_end_of(
         &self,
-        one: &Asked,
+        one: &RequestedPartition,
         epoch: LeaderEpoch,
         open: &mut Connection,
-    ) -> Result<(LeaderEpoch, Offset), String> {
+    ) -> Result<(LeaderEpoch, Offset), FollowError> {
         let tp = &one.partition.topic_partition;
         let wanted = OffsetForLeaderPartition::default()
             .with_partition(tp.partition)
@@ -81,17 +82,17 @@ impl Fetcher {
                 OFFSET_FOR_LEADER_EPOCH_VERSION,
                 &request,
             )
-            .await
-            .map_err(|e| e.to_string())?;
+            .await?;
         match response.topics.iter().flat_map(|t| &t.partitions).next() {
             Some(found) if found.error_code == 0 && found.end_offset >= 0 => {
                 Ok((LeaderEpoch(found.leader_epoch), found.end_offset))
             }
-            Some(found) => Err(format!(
-                "end of epoch {epoch} at the leader: error {}, offset {}",
-                found.error_code, found.end_offset
-            )),
-            None => Err(format!("end of epoch {epoch} at the leader: no response")),
+            Some(found) => Err(FollowError::EpochEnd {
+                epoch,
+                code: found.error_code,
+                end_offset: found.end_offset,
+            }),
+            None => Err(FollowError::NoPartition),
         }
     }
 }
@@ -105,15 +106,17 @@ fn last_epoch_behind_gap(
     records: &[u8],
     (mut epoch, mut end): (Option<LeaderEpoch>, Offset),
     leader_epoch: LeaderEpoch,
-) -> Result<Option<LeaderEpoch>, String> {
+) -> Result<Option<LeaderEpoch>, FollowError> {
     let mut found = None;
     for (_, header) in split_batches(records).map_while(Result::ok) {
         let next = LeaderEpoch(header.partition_leader_epoch);
         if next > leader_epoch || Some(next) < epoch {
             let offset = header.base_offset;
-            return Err(format!(
-                "the batch at offset {offset} has epoch {next}, which does not continue the log in epoch {leader_epoch}"
-            ));
+            return Err(FollowError::EpochOrder {
+                offset,
+                epoch: next,
+                leader_epoch,
+            });
         }
         if header.base_offset > end && Some(next) != epoch {
             found = Some(next);
@@ -141,7 +144,9 @@ mod tests {
             records.extend(&batch[16..]);
         }
         let found = last_epoch_behind_gap(&records, (Some(LeaderEpoch(2)), 10), LeaderEpoch(5));
-        found.map(|epoch| epoch.map(|epoch| epoch.0))
+        found
+            .map(|epoch| epoch.map(|epoch| epoch.0))
+            .map_err(|e| e.to_string())
     }
 
     #[test]

@@ -13,6 +13,7 @@
 mod answer;
 mod append;
 mod bootstrap;
+mod error;
 mod leader_epochs;
 mod missing_marker;
 mod positions;
@@ -31,6 +32,7 @@ use strandline_types::BrokerId;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use super::cleaner::LogCleaner;
 use super::partition::PartitionManager;
@@ -117,7 +119,8 @@ impl ReplicaFetchers {
                     refused: RefusedBatches::default(),
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),
                 };
-                let task = tokio::spawn(fetcher.run(stop.clone()));
+                let span = tracing::debug_span!("fetcher", %leader);
+                let task = tokio::spawn(fetcher.run(stop.clone()).instrument(span));
                 Running {
                     followed,
                     stop,

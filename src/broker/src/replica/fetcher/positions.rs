@@ -7,7 +7,7 @@ use strandline_types::{BrokerId, TopicIdPartition};
 
 use super::FetcherParts;
 use super::round::{BACKOFF, Fetcher};
-use super::session::{Position, Telling};
+use super::session::{Position, SessionUpdate};
 use crate::replica::partition::{Partition, Wait};
 
 /// Before a partition is asked for again whose disk is full.
@@ -15,7 +15,7 @@ const FULL_BACKOFF: Duration = Duration::from_millis(250);
 
 impl Fetcher {
     /// Positions that the leader does not know yet, and partitions that the leader must leave out for now.
-    pub(super) fn what_to_tell(&mut self) -> Telling {
+    pub(super) fn what_to_tell(&mut self) -> SessionUpdate {
         let now = Instant::now();
         let session = &mut self.session;
         self.backoff.retain(|id, until| {
@@ -25,7 +25,7 @@ impl Fetcher {
             }
             waits
         });
-        let mut telling = Telling::default();
+        let mut telling = SessionUpdate::default();
         let candidates: Vec<TopicIdPartition> = if session.all_changed {
             let known = session
                 .told

@@ -9,10 +9,10 @@ use kafka_protocol::messages::fetch_request::{
 use strandline_types::TopicId;
 
 use super::round::{BACKOFF, Fetcher};
-use super::session::Telling;
+use super::session::SessionUpdate;
 
 impl Fetcher {
-    pub(super) fn request(&self, telling: &Telling) -> m::FetchRequest {
+    pub(super) fn request(&self, telling: &SessionUpdate) -> m::FetchRequest {
         let config = self.parts.node.config();
         let max_bytes = config.number("replica.fetch.max.bytes") as i32;
         let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();

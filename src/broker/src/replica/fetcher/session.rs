@@ -28,14 +28,14 @@ pub(super) struct Position {
 
 /// The changes that one request tells the leader.
 #[derive(Default)]
-pub(super) struct Telling {
+pub(super) struct SessionUpdate {
     pub positions: Vec<(TopicIdPartition, Position)>,
     pub forgotten: Vec<TopicIdPartition>,
 }
 
 impl Session {
     /// Notes that the leader has answered a request.
-    pub(super) fn note(&mut self, telling: Telling, id: i32) {
+    pub(super) fn note(&mut self, telling: SessionUpdate, id: i32) {
         if self.epoch == 0 {
             self.id = id;
         }

@@ -5,7 +5,7 @@ use strandline_log::LogError;
 use strandline_replication::{must_begin_again, truncation_offset};
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
 
-use super::answer::Asked;
+use super::answer::RequestedPartition;
 use super::round::Fetcher;
 use crate::replica::partition::{Partition, Reach};
 
@@ -20,7 +20,7 @@ pub(super) enum Cut {
 }
 
 pub(super) struct Truncation {
-    pub one: Asked,
+    pub one: RequestedPartition,
     pub cut: Cut,
     pub leaders_log_start: Offset,
 }
@@ -108,7 +108,7 @@ impl Fetcher {
                     self.begin_where_leader_begins(one, leaders_log_start, open)
                         .await
                 }
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(error.into()),
             };
             if let Err(error) = result {
                 tracing::error!(partition = %partition.topic_partition, %error, "the log could not be truncated");

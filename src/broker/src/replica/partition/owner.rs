@@ -17,7 +17,7 @@ const MAILBOX: usize = 1024;
 const SHORT_BYTES: usize = 32 << 10;
 
 /// A shard's partitions, in the hands of one thread at a time.
-pub(super) struct Desk {
+pub(super) struct SharedShard {
     shard: Mutex<Shard>,
     /// Messages that were sent and are not done; a later message must not overtake them.
     outstanding: AtomicUsize,
@@ -26,11 +26,11 @@ pub(super) struct Desk {
 /// How many threads that serve connections may work at shards at the same time: one fewer than there are, so that a disk which
 /// hangs keeps one at most from its other work.
 #[derive(Default)]
-pub(super) struct Guests(AtomicUsize);
+pub(super) struct InlineWorkers(AtomicUsize);
 
-struct Place<'a>(&'a Guests);
+struct Place<'a>(&'a InlineWorkers);
 
-impl Guests {
+impl InlineWorkers {
     fn enter(&self) -> Option<Place<'_>> {
         let threads = tokio::runtime::Handle::try_current().ok()?;
         let places = threads.metrics().num_workers().saturating_sub(1);
@@ -52,55 +52,55 @@ impl Drop for Place<'_> {
 #[derive(Clone)]
 pub(super) struct Owner {
     mailbox: mpsc::Sender<ShardMessage>,
-    desk: Arc<Desk>,
-    guests: Arc<Guests>,
+    shared: Arc<SharedShard>,
+    inline_workers: Arc<InlineWorkers>,
 }
 
 /// Does not keep the shard's partitions.
 #[derive(Clone)]
 pub struct WeakOwner {
     mailbox: mpsc::WeakSender<ShardMessage>,
-    desk: Weak<Desk>,
-    guests: Weak<Guests>,
+    shared: Weak<SharedShard>,
+    inline_workers: Weak<InlineWorkers>,
 }
 
 impl Owner {
-    /// A shard without partitions, and its mailbox for [`Desk::serve`].
-    pub fn new(guests: Arc<Guests>) -> (Self, mpsc::Receiver<ShardMessage>) {
+    /// A shard without partitions, and its mailbox for [`SharedShard::serve`].
+    pub fn new(inline_workers: Arc<InlineWorkers>) -> (Self, mpsc::Receiver<ShardMessage>) {
         let (mailbox, receiver) = mpsc::channel(MAILBOX);
-        let desk = Arc::new_cyclic(|desk: &Weak<Desk>| Desk {
+        let shared = Arc::new_cyclic(|shared: &Weak<SharedShard>| SharedShard {
             shard: Mutex::new(Shard::new(WeakOwner {
                 mailbox: mailbox.downgrade(),
-                desk: desk.clone(),
-                guests: Arc::downgrade(&guests),
+                shared: shared.clone(),
+                inline_workers: Arc::downgrade(&inline_workers),
             })),
             outstanding: AtomicUsize::new(0),
         });
         let owner = Self {
             mailbox,
-            desk,
-            guests,
+            shared,
+            inline_workers,
         };
         (owner, receiver)
     }
 
-    pub fn desk(&self) -> Arc<Desk> {
-        self.desk.clone()
+    pub fn shared(&self) -> Arc<SharedShard> {
+        self.shared.clone()
     }
 
     #[cfg(test)]
     pub fn downgrade(&self) -> WeakOwner {
         WeakOwner {
             mailbox: self.mailbox.downgrade(),
-            desk: Arc::downgrade(&self.desk),
-            guests: Arc::downgrade(&self.guests),
+            shared: Arc::downgrade(&self.shared),
+            inline_workers: Arc::downgrade(&self.inline_workers),
         }
     }
 
     /// Puts a message into the mailbox, behind all that were sent before. Waits while it is full.
     pub async fn send(&self, message: ShardMessage) -> Result<(), SendError<()>> {
         let place = self.mailbox.reserve().await?;
-        self.desk.outstanding.fetch_add(1, Ordering::AcqRel);
+        self.shared.outstanding.fetch_add(1, Ordering::AcqRel);
         place.send(message);
         Ok(())
     }
@@ -112,10 +112,10 @@ impl Owner {
         bytes: usize,
     ) -> Result<(), SendError<()>> {
         let place = (bytes <= SHORT_BYTES)
-            .then(|| self.guests.enter())
+            .then(|| self.inline_workers.enter())
             .flatten();
         let refused = match place {
-            Some(_place) => self.desk.work(message),
+            Some(_place) => self.shared.work(message),
             None => Err(message),
         };
         match refused {
@@ -126,7 +126,7 @@ impl Owner {
 
     /// As [`Owner::do_or_send`], from a thread that may block.
     pub fn do_or_blocking_send(&self, message: ShardMessage) -> Result<(), SendError<()>> {
-        match self.desk.work(message) {
+        match self.shared.work(message) {
             Ok(()) => Ok(()),
             Err(message) => self.blocking_send(message),
         }
@@ -134,7 +134,7 @@ impl Owner {
 
     /// As [`Owner::send`], from a thread that may block.
     pub fn blocking_send(&self, message: ShardMessage) -> Result<(), SendError<()>> {
-        self.desk.outstanding.fetch_add(1, Ordering::AcqRel);
+        self.shared.outstanding.fetch_add(1, Ordering::AcqRel);
         // The count stays where the shard has ended: nobody works there any more.
         self.mailbox
             .blocking_send(message)
@@ -146,13 +146,13 @@ impl WeakOwner {
     pub fn upgrade(&self) -> Option<Owner> {
         Some(Owner {
             mailbox: self.mailbox.upgrade()?,
-            desk: self.desk.upgrade()?,
-            guests: self.guests.upgrade()?,
+            shared: self.shared.upgrade()?,
+            inline_workers: self.inline_workers.upgrade()?,
         })
     }
 }
 
-impl Desk {
+impl SharedShard {
     /// Handles a message, unless somebody else is at work or has sent one.
     fn work(&self, message: ShardMessage) -> Result<(), ShardMessage> {
         if self.outstanding.load(Ordering::Acquire) > 0 {
@@ -205,7 +205,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_message_is_handled_at_once_unless_another_was_sent_before() {
         let (owner, mailbox) = Owner::new(Arc::default());
-        let desk = owner.desk();
+        let shared = owner.shared();
         let (first, mut first_done) = message();
         owner.do_or_send(first, SHORT_BYTES).await.unwrap();
         first_done
@@ -218,7 +218,7 @@ mod tests {
         for done in [&mut long_done, &mut behind_done] {
             done.try_recv().expect_err("they wait in the mailbox");
         }
-        let thread = std::thread::spawn(move || desk.serve(mailbox));
+        let thread = std::thread::spawn(move || shared.serve(mailbox));
         long_done.await.unwrap();
         behind_done.await.unwrap();
         let stopping = owner.clone();
@@ -231,16 +231,16 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
     async fn a_thread_that_serves_connections_is_left_whatever_hangs() {
-        let guests = Guests::default();
-        let hanging: Vec<_> = (0..2).map(|_| guests.enter()).collect();
+        let inline_workers = InlineWorkers::default();
+        let hanging: Vec<_> = (0..2).map(|_| inline_workers.enter()).collect();
         assert!(hanging.iter().all(Option::is_some));
-        assert!(guests.enter().is_none());
+        assert!(inline_workers.enter().is_none());
         drop(hanging);
-        assert!(guests.enter().is_some());
+        assert!(inline_workers.enter().is_some());
     }
 
     #[tokio::test]
     async fn the_only_thread_never_works_at_a_shard() {
-        assert!(Guests::default().enter().is_none());
+        assert!(InlineWorkers::default().enter().is_none());
     }
 }

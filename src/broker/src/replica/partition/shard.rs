@@ -14,7 +14,7 @@ use super::gathered::Gathered;
 use super::handle::{Acks, AppendReply, FetchedRecords, PartitionError, ReplicaFetch};
 use super::housekeeping::Look;
 use super::owned::OwnedPartition;
-use super::owner::{Guests, Owner, WeakOwner};
+use super::owner::{InlineWorkers, Owner, WeakOwner};
 
 /// Messages that a shard takes at once, so that their appends share writes and flushes.
 const DRAIN: usize = 256;
@@ -74,15 +74,15 @@ pub struct ShardPool {
 
 impl ShardPool {
     pub fn start(count: usize) -> std::io::Result<Self> {
-        let guests = Arc::new(Guests::default());
+        let inline_workers = Arc::new(InlineWorkers::default());
         let mut shards = Vec::new();
         let mut threads = Vec::new();
         for number in 0..count.max(1) {
-            let (owner, mailbox) = Owner::new(guests.clone());
-            let desk = owner.desk();
+            let (owner, mailbox) = Owner::new(inline_workers.clone());
+            let shared = owner.shared();
             let thread = std::thread::Builder::new()
                 .name(format!("shard-{number}"))
-                .spawn(move || desk.serve(mailbox))?;
+                .spawn(move || shared.serve(mailbox))?;
             shards.push(owner);
             threads.push(thread);
         }
@@ -165,7 +165,29 @@ impl Shard {
         self.partitions.clear();
     }
 
+    /// Names the partition in the log lines of the work on it.
+    fn span(&self, key: u64) -> tracing::Span {
+        let name = || {
+            Some(
+                self.partitions
+                    .get(&key)?
+                    .handle
+                    .topic_partition
+                    .to_string(),
+            )
+        };
+        tracing::debug_span!("partition", name = name())
+    }
+
     fn handle(&mut self, message: ShardMessage) {
+        let _span = match &message {
+            ShardMessage::Flushed { key, .. }
+            | ShardMessage::AppendFetched { key, .. }
+            | ShardMessage::ReplicaFetched { key, .. }
+            | ShardMessage::Run { key, .. }
+            | ShardMessage::Remove { key, .. } => Some(self.span(*key).entered()),
+            _ => None,
+        };
         match message {
             ShardMessage::Append {
                 key,

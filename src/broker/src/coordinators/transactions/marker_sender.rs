@@ -1,0 +1,355 @@
+//! Markers on their way from a coordinator to the leaders of partitions.
+//!
+//! Each broker gets one request at a time; markers that come meanwhile share the next one. A marker is sent until its partition has
+//! it, until the partition is deleted, or until the coordinator is another one. The coordinator is told of every partition that is
+//! done. Crash consistency: nothing here is durable; the next coordinator sends the markers of every transaction that is prepared.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use strandline_coordinator::ProducerMarker;
+use strandline_coordinator::transaction::{Effect, Outcome};
+use strandline_types::{BrokerId, TRANSACTIONS_TOPIC, TopicPartition};
+use strandline_wire::batch::TransactionResult;
+use strandline_wire::txn_markers::with_transaction_version;
+use strandline_wire::{ApiKey, ErrorCode, text};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::TransactionService;
+use super::coordinator::Origin;
+use super::{Destination, write_markers};
+
+/// The version in which brokers send markers to each other; the transaction's version is a tagged field.
+const VERSION: i16 = 1;
+const TIMEOUT: Duration = Duration::from_secs(6);
+/// Before a marker is sent again whose partition could not take it.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Markers of one request.
+const SHARED: usize = 1024;
+
+/// One marker for one partition.
+#[derive(Clone, Debug)]
+struct PendingMarker {
+    transactional_id: Arc<str>,
+    from: Origin,
+    destination: Destination,
+}
+
+impl PendingMarker {
+    /// The next coordinator sends its own markers. Behind those, this one could end the producer's next transaction.
+    fn is_wanted(&self) -> bool {
+        self.from.strong_count() > 0
+    }
+}
+
+/// One of the markers of a transaction, and the partitions that have its marker.
+type Marked = (PendingMarker, Vec<TopicPartition>);
+
+type Delivery = (BrokerId, Vec<(PendingMarker, ErrorCode)>);
+
+#[derive(Default)]
+struct TransactionMarkerSender {
+    /// Letters without a leader yet, or that wait for their next turn.
+    waiting: Vec<PendingMarker>,
+    again_at: Option<Instant>,
+    queues: HashMap<BrokerId, Vec<PendingMarker>>,
+    busy: HashSet<BrokerId>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Delivery>>,
+    /// News for coordinators. Markers wait neither for the quorum nor for a full mailbox.
+    reports: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+/// Does what coordinators want done.
+pub async fn send_markers(
+    service: Arc<TransactionService>,
+    mut effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
+    stop: CancellationToken,
+) {
+    let mut sender = TransactionMarkerSender::default();
+    loop {
+        let again_at = sender.again_at;
+        tokio::select! {
+            () = stop.cancelled() => return,
+            effect = effects.recv() => {
+                let Some((from, effect)) = effect else { return };
+                sender.take(&service, from, effect);
+                while let Ok((from, effect)) = effects.try_recv() {
+                    sender.take(&service, from, effect);
+                }
+                sender.sort(&service);
+            }
+            Some((broker, results)) = sender.in_flight.next() => {
+                sender.busy.remove(&broker);
+                for marked in sender.delivered(results) {
+                    sender.reports.push(Box::pin(report(service.clone(), marked)));
+                }
+            }
+            Some(()) = sender.reports.next() => {}
+            () = until(again_at) => {
+                sender.again_at = None;
+                sender.sort(&service);
+            }
+        }
+        sender.ship(&service);
+    }
+}
+
+/// Fetches a producer id for a coordinator, which asks again if it gets none.
+async fn supply_producer_id(service: Arc<TransactionService>, coordinator: Origin) {
+    match service.producer_ids.next(&service.node.quorum).await {
+        Ok(id) => {
+            let supplied = service.tell(coordinator, move |state, _| {
+                state.supply(id);
+                Outcome::default()
+            });
+            supplied.await;
+        }
+        Err(error) => {
+            tracing::warn!(%error, "no producer id could be reserved for a transaction");
+        }
+    }
+}
+
+/// Tells a coordinator of partitions that need no marker any more.
+async fn report(service: Arc<TransactionService>, (pending, partitions): Marked) {
+    let (id, marker) = (pending.transactional_id, pending.destination.marker);
+    let told = service.tell(pending.from, move |state, now| {
+        state.partitions_marked(
+            &id,
+            marker.producer.id,
+            marker.coordinator_epoch,
+            &partitions,
+            now,
+        )
+    });
+    told.await;
+}
+
+async fn until(at: Option<Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}
+
+impl TransactionMarkerSender {
+    fn take(&mut self, service: &Arc<TransactionService>, from: Origin, effect: Effect) {
+        match effect {
+            Effect::SendMarkers(markers) => {
+                let marker = ProducerMarker {
+                    producer: markers.producer,
+                    result: markers.result,
+                    coordinator_epoch: markers.coordinator_epoch,
+                    transaction_version: markers.version,
+                };
+                let id: Arc<str> = markers.transactional_id.into();
+                let pending_markers =
+                    markers
+                        .partitions
+                        .into_iter()
+                        .map(|partition| PendingMarker {
+                            transactional_id: id.clone(),
+                            from: from.clone(),
+                            destination: Destination { marker, partition },
+                        });
+                self.waiting.extend(pending_markers);
+            }
+            Effect::NeedProducerId => {
+                self.reports
+                    .push(Box::pin(supply_producer_id(service.clone(), from)));
+            }
+        }
+    }
+
+    /// Gives the markers that wait to the leaders of their partitions.
+    fn sort(&mut self, service: &Arc<TransactionService>) {
+        let image = service.node.quorum.image();
+        let coordinators = image.topic(TRANSACTIONS_TOPIC);
+        let waiting = std::mem::take(&mut self.waiting);
+        for pending in waiting {
+            // Another coordinator sends its own markers.
+            let epoch = pending.destination.marker.coordinator_epoch;
+            let home =
+                coordinators.and_then(|topic| topic.partitions.get(&*pending.from.upgrade()?));
+            if home.is_none_or(|p| p.leader_epoch.0 != epoch) {
+                continue;
+            }
+            let tp = &pending.destination.partition;
+            let topic = image.topic(&tp.topic);
+            match topic.and_then(|topic| topic.partitions.get(&tp.partition)) {
+                None => {
+                    let deleted = vec![tp.clone()];
+                    self.reports
+                        .push(Box::pin(report(service.clone(), (pending, deleted))));
+                }
+                Some(partition) => match partition.leader {
+                    Some(leader) => self.queues.entry(leader).or_default().push(pending),
+                    None => self.wait(pending),
+                },
+            }
+        }
+    }
+
+    fn wait(&mut self, pending: PendingMarker) {
+        self.waiting.push(pending);
+        self.again_at.get_or_insert(Instant::now() + PAUSE);
+    }
+
+    /// Begins a request to each broker that has markers and no request under way.
+    fn ship(&mut self, service: &Arc<TransactionService>) {
+        for (broker, queue) in &mut self.queues {
+            if self.busy.contains(broker) {
+                continue;
+            }
+            queue.retain(PendingMarker::is_wanted);
+            if queue.is_empty() {
+                continue;
+            }
+            self.busy.insert(*broker);
+            let pending_markers = {
+                let kept = queue.split_off(queue.len().min(SHARED));
+                std::mem::replace(queue, kept)
+            };
+            let (service, broker) = (service.clone(), *broker);
+            self.in_flight.push(Box::pin(async move {
+                let codes = deliver(&service, broker, &pending_markers).await;
+                (broker, pending_markers.into_iter().zip(codes).collect())
+            }));
+        }
+        self.queues.retain(|_, queue| !queue.is_empty());
+    }
+
+    /// Returns the markers that are written, by transaction; the others are sent again, where that helps.
+    fn delivered(&mut self, results: Vec<(PendingMarker, ErrorCode)>) -> Vec<Marked> {
+        let mut done = BTreeMap::<_, Marked>::new();
+        for (pending, code) in results
+            .into_iter()
+            .filter(|(pending, _)| pending.is_wanted())
+        {
+            let tp = &pending.destination.partition;
+            match code {
+                // A broker that cannot take markers has no transactions.
+                ErrorCode::None
+                | ErrorCode::UnsupportedForMessageFormat
+                | ErrorCode::UnsupportedVersion => {
+                    let transaction = (pending.from.as_ptr(), pending.transactional_id.clone());
+                    let marked = done
+                        .entry(transaction)
+                        .or_insert_with(|| (pending.clone(), Vec::new()));
+                    marked.1.push(tp.clone());
+                }
+                ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
+                    let id = &pending.transactional_id;
+                    tracing::info!(transactional_id = %id, partition = %tp, ?code, "a transaction marker is rejected: a newer coordinator, or a newer producer, has written");
+                }
+                _ => self.wait(pending),
+            }
+        }
+        done.into_values().collect()
+    }
+}
+
+/// Sends the markers to one broker; one code for each.
+async fn deliver(
+    service: &TransactionService,
+    broker: BrokerId,
+    pending_markers: &[PendingMarker],
+) -> Vec<ErrorCode> {
+    if broker.0 == service.node.id() {
+        let destinations = pending_markers
+            .iter()
+            .map(|pending| pending.destination.clone());
+        return write_markers(service, destinations.collect()).await;
+    }
+    // One marker of the request for each marker: the answers have the same order.
+    let markers = pending_markers.iter().map(|pending| {
+        let Destination { marker, partition } = &pending.destination;
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(m::TopicName(text(&*partition.topic)))
+            .with_partition_indexes(vec![partition.partition]);
+        let written = WritableTxnMarker::default()
+            .with_producer_id(m::ProducerId(marker.producer.id))
+            .with_producer_epoch(marker.producer.epoch)
+            .with_transaction_result(marker.result == TransactionResult::Commit)
+            .with_coordinator_epoch(marker.coordinator_epoch)
+            .with_topics(vec![topic]);
+        with_transaction_version(written, marker.transaction_version)
+    });
+    let request = m::WriteTxnMarkersRequest::default().with_markers(markers.collect());
+    let api = (ApiKey::WriteTxnMarkers, VERSION);
+    let response: Result<m::WriteTxnMarkersResponse, _> = service
+        .connections
+        .call(broker, api, &request, TIMEOUT)
+        .await;
+    let response = match response {
+        Ok(response) => response,
+        Err(error) => {
+            tracing::debug!(%broker, %error, "markers could not be sent");
+            return vec![ErrorCode::NetworkException; pending_markers.len()];
+        }
+    };
+    let mut answers = response.markers.iter().map(|marker| {
+        let topic = marker.topics.first();
+        let partition = topic.and_then(|topic| topic.partitions.first());
+        partition.and_then(|p| ErrorCode::from_code(p.error_code))
+    });
+    let each = pending_markers.iter().map(|_| answers.next().flatten());
+    each.map(|code| code.unwrap_or(ErrorCode::UnknownServerError))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_coordinator::Producer;
+
+    use super::*;
+
+    #[test]
+    fn the_markers_of_a_coordinator_that_is_gone_are_neither_sent_again_nor_reported() {
+        let marker = ProducerMarker {
+            producer: Producer { id: 7, epoch: 0 },
+            result: TransactionResult::Commit,
+            coordinator_epoch: 1,
+            transaction_version: 1,
+        };
+        let pending = |from: &Arc<i32>, partition| PendingMarker {
+            transactional_id: "x".into(),
+            from: Arc::downgrade(from),
+            destination: Destination {
+                marker,
+                partition: TopicPartition::new("t", partition),
+            },
+        };
+        let (gone, reloaded) = (Arc::new(0), Arc::new(0));
+        let results = vec![
+            (pending(&gone, 0), ErrorCode::NetworkException),
+            (pending(&gone, 1), ErrorCode::None),
+            (pending(&reloaded, 0), ErrorCode::None),
+            (pending(&reloaded, 1), ErrorCode::NetworkException),
+        ];
+        drop(gone);
+        let mut sender = TransactionMarkerSender::default();
+        let marked = sender
+            .delivered(results)
+            .into_iter()
+            .flat_map(|(_, partitions)| partitions);
+        assert!(marked.map(|tp| tp.partition).eq([0]));
+        assert!(
+            sender
+                .waiting
+                .iter()
+                .map(|pending| pending.destination.partition.partition)
+                .eq([1])
+        );
+    }
+}

@@ -1,0 +1,169 @@
+//! The question of a partition's leader, before it appends the first batch of a transaction: is the partition in the transaction?
+//! Since `transaction.version` 2 the question itself adds the partition (KIP-890).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use strandline_coordinator::Producer;
+use strandline_coordinator::transaction::{ClientVersion, Reply};
+use strandline_types::TopicPartition;
+use strandline_wire::{ApiKey, ErrorCode, text};
+use tokio::time::Instant;
+
+use super::TransactionService;
+use super::home::{home, home_here};
+
+/// The version in which brokers ask each other.
+const VERSION: i16 = 5;
+/// A coordinator answers when its record is committed.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Markers are written within a few milliseconds, mostly.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+
+/// A question about one transaction.
+#[derive(Clone, Debug)]
+pub struct VerificationRequest {
+    pub transactional_id: String,
+    pub producer: Producer,
+    pub partitions: Vec<TopicPartition>,
+    /// Partitions that are not in the transaction are added.
+    pub adds: bool,
+}
+
+/// Asks the coordinator, wherever it is. The answer has one code for each partition, or one for all.
+///
+/// While the markers of the last transaction are on their way, its producer may begin the next one: the question is asked again for a
+/// moment (`add.partitions.to.txn.retry.backoff.*`), because the client would wait longer.
+pub async fn ask(
+    service: &TransactionService,
+    question: VerificationRequest,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let config = service.node.config();
+    let time = |key: &str| {
+        let ms = config.number(&format!("add.partitions.to.txn.retry.backoff.{key}"));
+        Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+    };
+    let (longest, most) = (time("ms"), time("max.ms"));
+    let until = Instant::now() + most;
+    let mut pause = FIRST_PAUSE.min(longest);
+    loop {
+        let codes = ask_once(service, question.clone()).await;
+        let is_busy = match &codes {
+            Err(code) => *code == ErrorCode::ConcurrentTransactions,
+            Ok(codes) => codes.contains(&ErrorCode::ConcurrentTransactions),
+        };
+        if !question.adds || !is_busy || Instant::now() + pause > until {
+            return codes;
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(longest);
+    }
+}
+
+async fn ask_once(
+    service: &TransactionService,
+    question: VerificationRequest,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let (partition, leader) = home(&service.node, &question.transactional_id)?;
+    let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    if leader.0 == service.node.id() {
+        return answer(service, partition, question).await;
+    }
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for tp in &question.partitions {
+        topics.entry(&tp.topic).or_default().push(tp.partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        AddPartitionsToTxnTopic::default()
+            .with_name(m::TopicName(text(name)))
+            .with_partitions(partitions)
+    });
+    let id = m::TransactionalId(text(question.transactional_id.as_str()));
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(id)
+        .with_producer_id(m::ProducerId(question.producer.id))
+        .with_producer_epoch(question.producer.epoch)
+        .with_verify_only(!question.adds)
+        .with_topics(topics.collect());
+    let request = m::AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    let api = (ApiKey::AddPartitionsToTxn, VERSION);
+    let response: Result<m::AddPartitionsToTxnResponse, _> = service
+        .connections
+        .call(leader, api, &request, TIMEOUT)
+        .await;
+    let response = response.map_err(|error| {
+        tracing::debug!(%leader, %error, "a transaction's coordinator cannot be reached");
+        ErrorCode::NetworkException
+    })?;
+    let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    if response.error_code != 0 {
+        return Err(code(response.error_code));
+    }
+    let results = response.results_by_transaction.iter();
+    let topics = results.flat_map(|result| &result.topic_results);
+    let found: BTreeMap<(&str, i32), ErrorCode> = topics
+        .flat_map(|topic| {
+            let partitions = topic.results_by_partition.iter();
+            partitions.map(|p| ((topic.name.as_str(), p.partition_index), p))
+        })
+        .map(|(at, p)| (at, code(p.partition_error_code)))
+        .collect();
+    let asked = question.partitions.iter();
+    let each = asked.map(|tp| found.get(&(&*tp.topic, tp.partition)).copied());
+    Ok(each
+        .map(|code| code.unwrap_or(ErrorCode::UnknownServerError))
+        .collect())
+}
+
+/// Answers a question at the coordinator of `partition`, which must be here.
+pub async fn answer(
+    service: &TransactionService,
+    partition: i32,
+    question: VerificationRequest,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let VerificationRequest {
+        transactional_id: id,
+        producer,
+        partitions,
+        adds,
+    } = question;
+    if !adds {
+        let verify = move |machine: &super::TransactionMachine| {
+            machine.state.verify(&id, producer, &partitions)
+        };
+        return service.running.query(partition, verify).await?;
+    }
+    // A partition that a coordinator does not know counts as deleted, and gets no marker. The leader's metadata may be ahead.
+    let image = service.node.quorum.image();
+    let exists = |tp: &TopicPartition| {
+        image
+            .topic(&tp.topic)
+            .is_some_and(|topic| topic.partitions.contains_key(&tp.partition))
+    };
+    if !partitions.iter().all(exists) {
+        let codes = partitions.iter().map(|tp| {
+            if exists(tp) {
+                ErrorCode::OperationNotAttempted
+            } else {
+                ErrorCode::UnknownTopicOrPartition
+            }
+        });
+        return Ok(codes.collect());
+    }
+    // Checked afterwards: the next coordinator is elected later, so it knows the partitions, too.
+    home_here(&service.node, &id)?;
+    let count = partitions.len();
+    let added = service.ask(partition, move |state, token, now| {
+        let version = ClientVersion::V2;
+        state.add_partitions(token, &id, producer, partitions, version, now)
+    });
+    match added.await? {
+        Reply::AddPartitions(ErrorCode::None) => Ok(vec![ErrorCode::None; count]),
+        Reply::AddPartitions(error) => Err(error),
+        _ => Err(ErrorCode::UnknownServerError),
+    }
+}

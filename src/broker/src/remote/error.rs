@@ -1,0 +1,42 @@
+//! The failures of the work on a partition's remote log.
+
+use strandline_log::LogError;
+use strandline_quorum::SubmitError;
+use strandline_tiering::cache::FetchError;
+use strandline_tiering::manifest::RebuildError;
+use strandline_tiering::upload::UploadError;
+use strandline_types::{Offset, RemoteLogSegmentId};
+use thiserror::Error;
+use tokio::task::JoinError;
+
+use crate::replica::RemoteStateError;
+use crate::replica::partition::PartitionError;
+
+/// The step is tried again after each of these.
+#[derive(Debug, Error)]
+pub(super) enum RemoteLogError {
+    #[error("the broker stops")]
+    Stopping,
+    #[error("the partition was deleted")]
+    Deleted,
+    #[error("the local segment at offset {0} is gone")]
+    SegmentGone(Offset),
+    #[error("the repaired leader epochs still differ")]
+    EpochsDiffer,
+    #[error("page {0} is lost: {1}")]
+    PageLost(RemoteLogSegmentId, RebuildError),
+    #[error(transparent)]
+    Commit(#[from] SubmitError),
+    #[error(transparent)]
+    Upload(#[from] UploadError),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    State(#[from] RemoteStateError),
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}

@@ -1,0 +1,4 @@
+//! Metrics and readiness.
+
+pub(crate) mod monitoring;
+pub(crate) mod readiness;

@@ -1,0 +1,6 @@
+//! Membership, failover and the identity of nodes.
+
+pub(crate) mod internal_topic_creation;
+pub(crate) mod peer_identity;
+pub(crate) mod second_process;
+pub(crate) mod three_brokers;

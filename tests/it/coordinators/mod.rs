@@ -1,0 +1,10 @@
+//! Consumer groups and transactions.
+
+pub(crate) mod beside_kafka_groups;
+pub(crate) mod compacted_transactions;
+pub(crate) mod hanging_transactions;
+pub(crate) mod loading;
+pub(crate) mod open_transactions;
+pub(crate) mod positions_by_topic_id;
+pub(crate) mod transaction_answers;
+pub(crate) mod transactions;

@@ -1,0 +1,22 @@
+//! Tiered storage.
+
+pub(crate) mod cold_lineage;
+pub(crate) mod cold_owner;
+pub(crate) mod cold_side_objects;
+pub(crate) mod containers;
+pub(crate) mod disk_cache;
+pub(crate) mod leader_epochs;
+pub(crate) mod manifest_pages;
+pub(crate) mod object_store_faults;
+pub(crate) mod orphans;
+pub(crate) mod region;
+pub(crate) mod rolled_back;
+pub(crate) mod several_stores;
+pub(crate) mod slow_completions;
+pub(crate) mod slow_store_start;
+pub(crate) mod store_changes;
+pub(crate) mod store_fault_table;
+pub(crate) mod store_proofs;
+pub(crate) mod tier_by_default;
+pub(crate) mod tiering_disabled;
+pub(crate) mod tiers;

@@ -1,0 +1,15 @@
+//! Logs, log directories, replication and compaction.
+
+pub(crate) mod compaction;
+pub(crate) mod compaction_settings;
+pub(crate) mod directories;
+pub(crate) mod dying_directories;
+pub(crate) mod hot;
+pub(crate) mod log_dirs;
+pub(crate) mod log_starts;
+pub(crate) mod missing_files;
+pub(crate) mod producers;
+pub(crate) mod recovery;
+pub(crate) mod replica_life_cycle;
+pub(crate) mod stale_leaders;
+pub(crate) mod tombstones;

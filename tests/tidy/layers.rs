@@ -1,0 +1,206 @@
+//! Each layer of the broker uses only the layers below it. A layer is a folder or a file at the top of `src/broker/src`.
+//!
+//! A layer uses another one where its production code has a path into it: `crate::other`, or `super::other` at the top.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::Item;
+
+use crate::source::{SourceFile, is_test, production};
+
+const CRATE: &str = "broker";
+const ROOT: &str = "src/broker/src/";
+
+/// From the top down.
+const LAYERS: [&str; 14] = [
+    "server",
+    "admin",
+    "network",
+    "api",
+    "coordinators",
+    "remote",
+    "cluster",
+    "replica",
+    "node",
+    "security",
+    "limits",
+    "config",
+    "telemetry",
+    "runtime",
+];
+
+/// For each layer the layers that it needs, with a file in which it does.
+type Arrows<'f> = BTreeMap<&'f str, BTreeMap<String, &'f str>>;
+
+/// The layer of a file, and how deep its module lies below the crate's root.
+fn layer_of(path: &str) -> Option<(&str, usize)> {
+    let inside = path.strip_prefix(ROOT)?.strip_suffix(".rs")?;
+    let module = inside.strip_suffix("/mod").unwrap_or(inside);
+    let layer = module.split('/').next()?;
+    (layer != "lib").then(|| (layer, module.split('/').count()))
+}
+
+fn arrows(files: &[SourceFile]) -> Arrows<'_> {
+    let mut arrows = Arrows::new();
+    let layers: BTreeSet<&str> = files
+        .iter()
+        .filter_map(|f| Some(layer_of(&f.path)?.0))
+        .collect();
+    for file in files.iter().filter(|file| file.package == CRATE) {
+        let Some((layer, depth)) = layer_of(&file.path) else {
+            continue;
+        };
+        let mut needs = BTreeSet::new();
+        for item in file.tree.items.iter().filter(|item| !is_for_tests(item)) {
+            paths_from_root(item.to_token_stream(), depth, &mut needs);
+        }
+        needs.retain(|need| need != layer && layers.contains(need.as_str()));
+        let known = arrows.entry(layer).or_default();
+        for need in needs {
+            known.entry(need).or_insert(&file.path);
+        }
+    }
+    arrows
+}
+
+fn is_for_tests(item: &Item) -> bool {
+    match item {
+        Item::Mod(item) => is_test(&item.attrs),
+        Item::Use(item) => is_test(&item.attrs),
+        Item::Fn(item) => is_test(&item.attrs),
+        Item::Impl(item) => is_test(&item.attrs),
+        _ => false,
+    }
+}
+
+/// Collects the first names of paths that begin at the crate's root, which lies `depth` modules above.
+fn paths_from_root(tokens: TokenStream, depth: usize, found: &mut BTreeSet<String>) {
+    let trees: Vec<TokenTree> = tokens.into_iter().collect();
+    let is = |at: usize, word: &str| trees.get(at).is_some_and(|t| t.to_string() == word);
+    let colons = |at: usize| is(at, ":") && is(at + 1, ":");
+    let mut at = 0;
+    let mut supers = 0;
+    while let Some(tree) = trees.get(at) {
+        at += 1;
+        if let TokenTree::Group(group) = tree {
+            paths_from_root(group.stream(), depth, found);
+        }
+        let root = match tree {
+            TokenTree::Ident(word) if *word == "crate" => true,
+            TokenTree::Ident(word) if *word == "super" => {
+                supers += 1;
+                supers == depth
+            }
+            TokenTree::Punct(punct) if punct.as_char() == ':' => continue,
+            _ => false,
+        };
+        if root && colons(at) {
+            match trees.get(at + 2) {
+                Some(TokenTree::Ident(name)) => {
+                    found.insert(name.to_string());
+                }
+                Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Brace => {
+                    first_names(group.stream(), found);
+                }
+                _ => {}
+            }
+        }
+        if !matches!(tree, TokenTree::Ident(word) if *word == "super") {
+            supers = 0;
+        }
+    }
+}
+
+/// The names behind the commas of `{a::b, c, d::{e, f}}`.
+fn first_names(list: TokenStream, found: &mut BTreeSet<String>) {
+    let mut begins = true;
+    for tree in list {
+        match tree {
+            TokenTree::Ident(name) if begins => {
+                found.insert(name.to_string());
+                begins = false;
+            }
+            TokenTree::Punct(punct) if punct.as_char() == ',' => begins = true,
+            _ => {}
+        }
+    }
+}
+
+/// The dependencies that do not point down.
+fn upward(arrows: &Arrows<'_>, layers: &[&str]) -> Vec<String> {
+    let depth = |layer: &str| layers.iter().position(|known| *known == layer);
+    let mut complaints = Vec::new();
+    for (layer, needs) in arrows {
+        let above = needs.iter().filter(|(need, _)| depth(need) < depth(layer));
+        complaints.extend(above.map(|(need, file)| format!("{layer} uses {need} ({file})")));
+    }
+    complaints
+}
+
+#[test]
+fn each_layer_of_the_broker_uses_only_those_below() {
+    let files = production();
+    let arrows = arrows(&files);
+    let found: BTreeSet<&str> = arrows.keys().copied().collect();
+    assert_eq!(
+        found,
+        LAYERS.into(),
+        "a module belongs in one of the layers"
+    );
+    let complaints = upward(&arrows, &LAYERS);
+    assert!(
+        complaints.is_empty(),
+        "move the shared part down, or pass events up through a channel:\n{}",
+        complaints.join("\n")
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(path: &str, text: &str) -> SourceFile {
+        SourceFile {
+            package: CRATE.into(),
+            path: format!("{ROOT}{path}"),
+            tree: syn::parse_file(text).expect("Rust"),
+        }
+    }
+
+    fn complaints(files: &[SourceFile]) -> Vec<String> {
+        upward(&arrows(files), &["a", "b", "c", "z"])
+    }
+
+    #[test]
+    fn a_dependency_that_points_up_is_found() {
+        let files = [
+            file("a/x.rs", "use crate::b::B;"),
+            file("b.rs", "use std::io;\nuse crate::{z::Z, c};"),
+            file("c/mod.rs", "fn f() { let _ = vec![crate::a::x::g()]; }"),
+            file("z.rs", "struct Z;"),
+        ];
+        assert_eq!(complaints(&files), ["c uses a (src/broker/src/c/mod.rs)"]);
+    }
+
+    #[test]
+    fn paths_that_climb_to_the_root_are_read() {
+        let files = [
+            file("a/x/y.rs", "use super::super::super::b::B;"),
+            file("b/mod.rs", "use super::a; use self::a::Own;"),
+        ];
+        assert_eq!(complaints(&files), ["b uses a (src/broker/src/b/mod.rs)"]);
+        assert!(arrows(&files)["a"].contains_key("b"));
+    }
+
+    #[test]
+    fn paths_within_a_layer_and_those_of_tests_do_not_count() {
+        let files = [
+            file("a.rs", "use crate::b;"),
+            file("b/x.rs", "use super::a::A; use crate::b::a;"),
+            file("c.rs", "#[cfg(test)] mod tests { use crate::a; }"),
+        ];
+        assert_eq!(complaints(&files), [""; 0]);
+    }
+}
