@@ -89,7 +89,7 @@ fn some_of(partitions: &[String]) -> String {
     }
 }
 
-/// The knowledge of `broker` now.
+/// The broker's current state.
 pub(crate) fn facts(broker: &Observed) -> Facts {
     let image = broker.node.quorum.image();
     let own = BrokerId(broker.node.id());

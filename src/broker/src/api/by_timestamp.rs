@@ -19,8 +19,8 @@ use crate::remote::Tier;
 use crate::replica::partition::Partition;
 
 /// Offset, timestamp and the epoch that wrote the record.
-pub type Found = (i64, i64, i32);
-pub const NOTHING: Found = (-1, -1, -1);
+pub type OffsetAndTimestamp = (i64, i64, i32);
+pub const NOTHING: OffsetAndTimestamp = (-1, -1, -1);
 
 /// The first record at or above a timestamp, below `limit`.
 pub async fn find_timestamp(
@@ -29,7 +29,7 @@ pub async fn find_timestamp(
     view: &Arc<LogView>,
     at: TimestampMs,
     limit: Offset,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTimestamp, ErrorCode> {
     if let Some(tier) = &call.services.tier {
         // Where the largest timestamp is not known, the segment is searched.
         let is_older = |s: &RemoteLogSegmentMetadata| (0..at).contains(&s.max_timestamp_ms);
@@ -62,7 +62,7 @@ pub async fn find_max_timestamp(
     partition: &Arc<Partition>,
     view: &Arc<LogView>,
     limit: Offset,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTimestamp, ErrorCode> {
     let (searching, start) = (view.clone(), view.local_log_start_offset);
     let local = off_reactor(partition, move || {
         searching.find_max_timestamp(start, limit)
@@ -74,7 +74,7 @@ pub async fn find_max_timestamp(
     };
     // All cold records come before all local ones, so of equal timestamps the cold one wins.
     let is_older =
-        |s: &RemoteLogSegmentMetadata, best: Found| (0..best.1).contains(&s.max_timestamp_ms);
+        |s: &RemoteLogSegmentMetadata, best: OffsetAndTimestamp| (0..best.1).contains(&s.max_timestamp_ms);
     let mut entries = cold_entries(call, partition, view);
     entries.sort_by_key(|s| Reverse(s.max_timestamp_ms));
     for entry in entries {
@@ -144,7 +144,7 @@ async fn off_reactor<T: Send + 'static>(
         })
 }
 
-fn found_locally(view: &LogView, found: Option<FoundTimestamp>) -> Found {
+fn found_locally(view: &LogView, found: Option<FoundTimestamp>) -> OffsetAndTimestamp {
     found.map_or(NOTHING, |f| {
         let epoch = view.epochs.epoch_of(f.offset).map_or(-1, |e| e.0);
         (f.offset, f.timestamp_ms, epoch)
@@ -172,7 +172,7 @@ impl<'a> ColdSegment<'a> {
         }
     }
 
-    async fn first_at_or_above(&self, at: TimestampMs) -> Result<Option<Found>, ErrorCode> {
+    async fn first_at_or_above(&self, at: TimestampMs) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
         let mut from = self.start;
         // A batch may have its timestamp in records below the log start; the search then continues behind the batch.
         while let Some(batch) = self.batch(at, from).await? {
@@ -185,7 +185,7 @@ impl<'a> ColdSegment<'a> {
         Ok(None)
     }
 
-    async fn largest(&self) -> Result<Option<Found>, ErrorCode> {
+    async fn largest(&self) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
         if self.segment.max_timestamp_ms >= 0 {
             let known = self
                 .first_at_or_above(self.segment.max_timestamp_ms)
@@ -196,7 +196,7 @@ impl<'a> ColdSegment<'a> {
         }
         // The record with the largest timestamp is below the log start. Look at each batch whose timestamps exceed the
         // best so far.
-        let (mut from, mut best) = (self.start, None::<Found>);
+        let (mut from, mut best) = (self.start, None::<OffsetAndTimestamp>);
         loop {
             let above = best.map_or(0, |b| b.1.saturating_add(1));
             let Some(batch) = self.batch(above, from).await? else {
@@ -226,7 +226,7 @@ impl<'a> ColdSegment<'a> {
     }
 
     /// The records of a batch that count.
-    fn records(&self, batch: &[u8]) -> Result<Vec<Found>, ErrorCode> {
+    fn records(&self, batch: &[u8]) -> Result<Vec<OffsetAndTimestamp>, ErrorCode> {
         let header = BatchHeader::decode(batch).map_err(|_| ErrorCode::CorruptMessage)?;
         let mut records = Records::new(header, batch).map_err(|_| ErrorCode::CorruptMessage)?;
         let mut found = Vec::new();

@@ -24,7 +24,7 @@ use strandline_wire::special_timestamp::{
 };
 
 use super::Call;
-use super::by_timestamp::{Found, NOTHING, find_max_timestamp, find_timestamp};
+use super::by_timestamp::{OffsetAndTimestamp, NOTHING, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
 use crate::replica::cleaner::CleaningRequest;
@@ -133,7 +133,7 @@ fn find_first_dirty(
     call: &Call,
     topic: &m::TopicName,
     asked: &ListOffsetsPartition,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTimestamp, ErrorCode> {
     let partition = call
         .services
         .partitions
@@ -156,7 +156,7 @@ async fn find_offset(
     asked: &ListOffsetsPartition,
     isolation: i8,
     stale: &Stale,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTimestamp, ErrorCode> {
     if asked.timestamp < 0 && !is_known(asked.timestamp, call.version) {
         return Err(ErrorCode::UnsupportedVersion);
     }
@@ -195,7 +195,7 @@ async fn lookup(
     partition: &Arc<Partition>,
     timestamp: i64,
     isolation: i8,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTimestamp, ErrorCode> {
     let view = partition.view();
     let epoch_of = |offset: i64| view.epochs.epoch_of(offset).map_or(-1, |e| e.0);
     let limit = if isolation == READ_COMMITTED {

@@ -1,5 +1,5 @@
 //! SaslHandshake and SaslAuthenticate where no login can begin: at a listener without SASL, or when the client has logged in. Logins
-//! themselves are the connection's (`connection/login.rs`).
+//! themselves are the connection's (`network/connection/login.rs`).
 
 use kafka_protocol::messages as m;
 use strandline_wire::ErrorCode;

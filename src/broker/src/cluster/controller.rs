@@ -67,11 +67,11 @@ async fn keep_watch(
 ) {
     let limits = limits(config);
     let mut images = quorum.subscribe();
-    let mut office: Option<(u64, Instant)> = None;
+    let mut active: Option<(u64, Instant)> = None;
     let (mut balanced, mut tokens_seen) = (Instant::now(), Instant::now());
     loop {
         if let Some(term) = quorum.office() {
-            let (_, since) = *match &mut office {
+            let (_, since) = *match &mut active {
                 Some(same) if same.0 == term => same,
                 other => {
                     tracing::info!(term, "this process is the active controller");
@@ -87,7 +87,7 @@ async fn keep_watch(
                 return;
             }
         } else {
-            office = None;
+            active = None;
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -114,7 +114,7 @@ async fn watch_brokers(
         let mut others = image.brokers.values().filter(|other| other.id != id);
         let (awake, alert) = attention.times();
         let detector = DetectorState {
-            in_office: since.elapsed(),
+            active_for: since.elapsed(),
             awake,
             alert,
             hears_others: others.any(|o| presences.of(o.id.0, o.incarnation).is_some_and(speaks)),

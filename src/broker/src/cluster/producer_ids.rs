@@ -3,17 +3,28 @@
 
 use std::future::Future;
 use std::ops::Range;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use strandline_metadata::controller::{Answer, Command, PRODUCER_ID_BLOCK};
-use strandline_quorum::Quorum;
+use strandline_quorum::{Quorum, SubmitError};
+use thiserror::Error;
 use tokio::sync::watch;
+
+#[derive(Clone, Debug, Error)]
+pub enum ProducerIdError {
+    #[error(transparent)]
+    Quorum(Arc<SubmitError>),
+    #[error("unexpected response from the controller")]
+    UnexpectedResponse,
+    #[error("the request that reserved producer ids was cancelled")]
+    Cancelled,
+}
 
 /// Hands out producer ids; none is ever handed out twice in a cluster.
 pub struct ProducerIds {
     block: Mutex<Block>,
     /// The outcome of the last reservation.
-    reserved: watch::Sender<Result<(), String>>,
+    reserved: watch::Sender<Result<(), ProducerIdError>>,
 }
 
 #[derive(Default)]
@@ -25,7 +36,7 @@ struct Block {
 /// The part of a request that finds no id in the block.
 enum Turn {
     Reserves,
-    Waits(watch::Receiver<Result<(), String>>),
+    Waits(watch::Receiver<Result<(), ProducerIdError>>),
 }
 
 impl Default for ProducerIds {
@@ -40,7 +51,7 @@ impl Default for ProducerIds {
 /// Ends a reservation, also where its request has gone away.
 struct Reservation<'a> {
     ids: &'a ProducerIds,
-    outcome: Result<i64, String>,
+    outcome: Result<i64, ProducerIdError>,
 }
 
 impl Drop for Reservation<'_> {
@@ -52,27 +63,27 @@ impl Drop for Reservation<'_> {
                 block.left = first..first.saturating_add(PRODUCER_ID_BLOCK);
             }
         }
-        let outcome = self.outcome.as_ref().map(|_| ()).map_err(String::clone);
+        let outcome = self.outcome.as_ref().map(|_| ()).map_err(Clone::clone);
         let _ = self.ids.reserved.send_replace(outcome);
     }
 }
 
 impl ProducerIds {
-    pub async fn next(&self, quorum: &Quorum) -> Result<i64, String> {
+    pub async fn next(&self, quorum: &Quorum) -> Result<i64, ProducerIdError> {
         self.next_by(|| async {
             let change = quorum.submit(Command::AllocateProducerIds).await;
-            match change.map_err(|e| e.to_string())?.answer {
+            match change.map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?.answer {
                 Answer::FirstProducerId(first) => Ok(first),
-                _ => Err("unexpected response from the controller".into()),
+                _ => Err(ProducerIdError::UnexpectedResponse),
             }
         })
         .await
     }
 
     /// `reserve` gives the first id of a new block.
-    async fn next_by<F>(&self, reserve: impl Fn() -> F) -> Result<i64, String>
+    async fn next_by<F>(&self, reserve: impl Fn() -> F) -> Result<i64, ProducerIdError>
     where
-        F: Future<Output = Result<i64, String>>,
+        F: Future<Output = Result<i64, ProducerIdError>>,
     {
         loop {
             let turn = {
@@ -91,7 +102,7 @@ impl ProducerIds {
                 Turn::Reserves => {
                     let mut reservation = Reservation {
                         ids: self,
-                        outcome: Err("the request that reserved producer ids was cancelled".into()),
+                        outcome: Err(ProducerIdError::Cancelled),
                     };
                     reservation.outcome = reserve().await;
                     let outcome = reservation.outcome.clone();
@@ -111,7 +122,6 @@ impl ProducerIds {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicI64, Ordering};
     use std::time::Duration;
 
@@ -126,7 +136,7 @@ mod tests {
         let began = Instant::now();
         let reserve = || async {
             tokio::time::sleep(Duration::from_secs(15)).await;
-            Err::<i64, _>("no controller".to_owned())
+            Err::<i64, _>(ProducerIdError::UnexpectedResponse)
         };
         let all = join_all((0..10).map(|_| ids.next_by(reserve))).await;
         assert!(all.iter().all(Result::is_err));
@@ -139,7 +149,7 @@ mod tests {
         let next_block = AtomicI64::new(0);
         let hangs = || async {
             std::future::pending::<()>().await;
-            Err(String::new())
+            Err(ProducerIdError::Cancelled)
         };
         let gone = tokio::time::timeout(Duration::from_secs(1), ids.next_by(hangs)).await;
         assert!(gone.is_err());

@@ -46,7 +46,7 @@ pub(super) struct Limits {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DetectorState {
     /// Time since it became the active one.
-    pub in_office: Duration,
+    pub active_for: Duration,
     /// Time since it was paused for a second or longer.
     pub awake: Duration,
     /// Time since it was late by a few hundred milliseconds.
@@ -64,7 +64,7 @@ pub(super) fn judge(
 ) -> Verdict {
     let Some(signs) = signs else {
         // Brokers that have not connected to a new controller yet get the time to do so.
-        let absent = detector.in_office > limits.session && detector.awake > limits.session;
+        let absent = detector.active_for > limits.session && detector.awake > limits.session;
         return if absent && !is_fenced {
             Verdict::Fence
         } else {
@@ -128,7 +128,7 @@ mod tests {
         has_caught_up: true,
     };
     const SHARP: DetectorState = DetectorState {
-        in_office: Duration::from_secs(100),
+        active_for: Duration::from_secs(100),
         awake: Duration::from_secs(100),
         alert: Duration::from_secs(100),
         hears_others: true,
@@ -247,8 +247,8 @@ mod tests {
 
     #[test]
     fn a_new_controller_waits_a_session_for_brokers_it_never_heard_of() {
-        let since = |ms_in_office| DetectorState {
-            in_office: ms(ms_in_office),
+        let since = |active_ms| DetectorState {
+            active_for: ms(active_ms),
             ..SHARP
         };
         assert_eq!(judge(false, None, LIMITS, since(4500)), Verdict::Leave);

@@ -12,7 +12,7 @@ use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 
-use super::machine::{Machine, Token, Turn};
+use super::machine::{LoadError, Machine, Token, Turn};
 use super::table::Coordinators;
 use crate::replica::partition::Partition;
 
@@ -76,10 +76,9 @@ impl Machine for GroupCoordinator {
     type Reply = Reply;
     type Append = PendingAppend;
 
-    fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), String> {
-        let key = record.key.as_ref().ok_or("a record has no key")?;
-        let record = CoordinatorRecord::decode(key, record.value.as_ref());
-        let record = record.map_err(|e| e.to_string())?;
+    fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), LoadError> {
+        let key = record.key.as_ref().ok_or(LoadError::NoKey)?;
+        let record = CoordinatorRecord::decode(key, record.value.as_ref())?;
         match producer {
             Some(producer_id) => self.load_in_transaction(record, producer_id),
             None => GroupCoordinator::load(self, record, now),

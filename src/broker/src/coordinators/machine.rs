@@ -1,5 +1,8 @@
 //! The decisions of a kind of coordinator, without I/O.
 
+use strandline_coordinator::RecordDecodeError;
+use strandline_coordinator::transaction::TransactionRecordError;
+use thiserror::Error;
 use strandline_coordinator::BatchKind;
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
@@ -39,7 +42,7 @@ pub trait Machine: Sized + Send + 'static {
 
     /// Replays one record, which the transaction of `producer` wrote if there is one; an error names a record that is not
     /// understood, and is skipped.
-    fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), String>;
+    fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), LoadError>;
     /// Replays the end of a producer's transaction.
     fn load_end(&mut self, _producer_id: i64, _result: TransactionResult, _now: Now) {}
     /// The whole log has been replayed.
@@ -59,4 +62,15 @@ pub trait Machine: Sized + Send + 'static {
     /// Work that is done at intervals.
     fn upkeep(&mut self, now: Now) -> Turn<Self>;
     fn topic_deleted(&mut self, topic: &str) -> Turn<Self>;
+}
+
+/// A record that a coordinator does not understand.
+#[derive(Debug, Error)]
+pub enum LoadError {
+    #[error("a record has no key")]
+    NoKey,
+    #[error(transparent)]
+    Group(#[from] RecordDecodeError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionRecordError),
 }

@@ -1,6 +1,8 @@
 //! Replaying a partition of a coordinator's topic.
 
-use strandline_wire::batch::{BatchHeader, EndTransactionMarker, Records, split_batches};
+use strandline_log::{LogError, ReadError};
+use strandline_wire::batch::{BatchHeader, EndTransactionMarker, HeaderError, RecordError, Records, split_batches};
+use thiserror::Error;
 
 use super::machine::Machine;
 use crate::replica::partition::read_batches;
@@ -8,6 +10,20 @@ use crate::replica::partition::{Interest, Partition, Watch};
 use crate::runtime::clock::now;
 
 const READ_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Error)]
+pub(super) enum ReplayError {
+    #[error(transparent)]
+    Range(#[from] ReadError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Header(#[from] HeaderError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("a batch does not end where its length says")]
+    Truncated,
+}
 
 /// Waits until this broker leads the partition and every record that a new leader found in its log is committed: a
 /// coordinator must neither answer from records that may still be lost, nor miss records that will stay.
@@ -33,25 +49,23 @@ pub(super) async fn committed_to_the_end(partition: &Partition) {
 pub(super) async fn replay<M: Machine>(
     machine: &mut M,
     partition: &Partition,
-) -> Result<(), String> {
+) -> Result<(), ReplayError> {
     let view = partition.view();
     let mut offset = view.local_log_start_offset;
     while offset < view.high_watermark {
         let slice = view
-            .slice(offset, READ_BYTES, view.high_watermark)
-            .map_err(|e| e.to_string())?;
+            .slice(offset, READ_BYTES, view.high_watermark)?;
         let Some(slice) = slice else { break };
         let read = read_batches(slice).await;
         let bytes = read
             .inspect_err(|error| {
                 partition.report(error);
-            })
-            .map_err(|e| e.to_string())?;
+            })?;
         for found in split_batches(&bytes) {
-            let (at, header) = found.map_err(|e| e.to_string())?;
+            let (at, header) = found?;
             let batch = bytes
                 .get(at..at + header.size())
-                .ok_or("a batch does not end where its length says")?;
+                .ok_or(ReplayError::Truncated)?;
             replay_batch(machine, header, batch)?;
             offset = header.end_offset();
         }
@@ -63,7 +77,7 @@ fn replay_batch<M: Machine>(
     machine: &mut M,
     header: BatchHeader,
     batch: &[u8],
-) -> Result<(), String> {
+) -> Result<(), ReplayError> {
     if header.is_control() {
         if let Some(marker) = EndTransactionMarker::decode(&header, batch) {
             machine.load_end(header.producer_id, marker.result, now());
@@ -71,8 +85,8 @@ fn replay_batch<M: Machine>(
         return Ok(());
     }
     let producer = header.is_transactional().then_some(header.producer_id);
-    let mut records = Records::new(header, batch).map_err(|e| e.to_string())?;
-    while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
+    let mut records = Records::new(header, batch)?;
+    while let Some(record) = records.next_record()? {
         if let Err(error) = machine.load(&record, producer, now()) {
             tracing::debug!(offset = record.offset, %error, "a coordinator's record is skipped");
         }

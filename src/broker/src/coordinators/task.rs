@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::machine::Machine;
 use super::pipeline::Append;
-use super::replay::{committed_to_the_end, replay};
+use super::replay::{ReplayError, committed_to_the_end, replay};
 use super::serving::{End, Inputs, Serving};
 use crate::replica::partition::{Acks, Partition};
 
@@ -58,7 +58,7 @@ impl<M: Machine> Task<M> {
     }
 
     /// Waits for the leadership and replays the partition. `Err` ends the task.
-    async fn load(&mut self) -> Result<Result<M, String>, ()> {
+    async fn load(&mut self) -> Result<Result<M, ReplayError>, ()> {
         let mut machine = (self.make)(&self.partition);
         let partition = self.partition.clone();
         let loading = async move {

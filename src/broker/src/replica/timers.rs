@@ -1,4 +1,4 @@
-//! The periodic work of a broker: looks at its disks and partitions, writes checkpoints. `retention` is a file of its own.
+//! Periodic checks of disks and partitions, and the writing of checkpoints.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,7 +16,7 @@ use strandline_wire::batch::{Record, RecordToWrite};
 use tokio::sync::mpsc;
 
 use crate::cluster::producer_ids::ProducerIds;
-use crate::coordinators::{Coordinators, Groups, Machine, Token, Turn};
+use crate::coordinators::{LoadError, Coordinators, Groups, Machine, Token, Turn};
 use crate::node::Node;
 use crate::remote::Tier;
 use crate::replica::BrokerConnections;
@@ -157,10 +157,10 @@ impl Machine for TransactionMachine {
     /// With the `transaction.version` that its record is written in.
     type Append = (PendingTransaction, i16);
 
-    fn load(&mut self, record: &Record, _: Option<i64>, _: Now) -> Result<(), String> {
-        let key = record.key.as_ref().ok_or("a record has no key")?;
+    fn load(&mut self, record: &Record, _: Option<i64>, _: Now) -> Result<(), LoadError> {
+        let key = record.key.as_ref().ok_or(LoadError::NoKey)?;
         let record = TransactionRecord::decode(key, record.value.as_ref(), &record.headers);
-        self.state.load(record.map_err(|e| e.to_string())?);
+        self.state.load(record?);
         Ok(())
     }
 

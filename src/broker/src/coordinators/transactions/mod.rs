@@ -2,8 +2,8 @@
 //! transactions.
 //!
 //! A coordinator is a machine of the runtime that groups use ([`crate::coordinators`]); its decisions are
-//! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `asking.rs` (a leader's questions), `sending.rs` and
-//! `writing.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
+//! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `verification.rs` (a leader's requests), `marker_sender.rs` and
+//! `marker_writer.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
 
 mod coordinator;
 mod hanging;

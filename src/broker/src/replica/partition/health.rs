@@ -3,7 +3,7 @@
 //!
 //! A failed directory stays failed until the next start, because nobody knows what of it reached the disk. A full one has
 //! lost nothing: an append that did not fit is not in the log. A full directory is well again as soon as there is room. The reader of
-//! [`Health::changed`] takes replicas offline and tells the controller (`cluster/standing.rs`).
+//! [`Health::changed`] takes replicas offline and tells the controller (`replica/log_dir_monitor.rs`).
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -167,16 +167,8 @@ impl Shard {
 
     /// Names the partition in the log lines of the work on it.
     fn span(&self, key: u64) -> tracing::Span {
-        let name = || {
-            Some(
-                self.partitions
-                    .get(&key)?
-                    .handle
-                    .topic_partition
-                    .to_string(),
-            )
-        };
-        tracing::debug_span!("partition", name = name())
+        let name = || self.partitions.get(&key).map(|owned| &owned.handle.topic_partition);
+        tracing::debug_span!("partition", name = name().map(tracing::field::display))
     }
 
     fn handle(&mut self, message: ShardMessage) {
@@ -265,6 +257,8 @@ impl Shard {
         for (key, appends) in self.gathered.drain() {
             // The senders of appends to a partition that is gone see their channel closed.
             if let Some(owned) = self.partitions.get_mut(&key) {
+                let name = &owned.handle.topic_partition;
+                let _span = tracing::debug_span!("partition", %name).entered();
                 owned.append(appends);
                 owned.after_change(&self.itself);
             }
