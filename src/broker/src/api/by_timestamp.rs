@@ -73,8 +73,9 @@ pub async fn find_max_timestamp(
         return Ok(best);
     };
     // All cold records come before all local ones, so of equal timestamps the cold one wins.
-    let is_older =
-        |s: &RemoteLogSegmentMetadata, best: OffsetAndTimestamp| (0..best.1).contains(&s.max_timestamp_ms);
+    let is_older = |s: &RemoteLogSegmentMetadata, best: OffsetAndTimestamp| {
+        (0..best.1).contains(&s.max_timestamp_ms)
+    };
     let mut entries = cold_entries(call, partition, view);
     entries.sort_by_key(|s| Reverse(s.max_timestamp_ms));
     for entry in entries {
@@ -172,7 +173,10 @@ impl<'a> ColdSegment<'a> {
         }
     }
 
-    async fn first_at_or_above(&self, at: TimestampMs) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
+    async fn first_at_or_above(
+        &self,
+        at: TimestampMs,
+    ) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
         let mut from = self.start;
         // A batch may have its timestamp in records below the log start; the search then continues behind the batch.
         while let Some(batch) = self.batch(at, from).await? {

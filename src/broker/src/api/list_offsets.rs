@@ -24,7 +24,7 @@ use strandline_wire::special_timestamp::{
 };
 
 use super::Call;
-use super::by_timestamp::{OffsetAndTimestamp, NOTHING, find_max_timestamp, find_timestamp};
+use super::by_timestamp::{NOTHING, OffsetAndTimestamp, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
 use crate::replica::cleaner::CleaningRequest;

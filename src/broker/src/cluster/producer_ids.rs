@@ -72,7 +72,10 @@ impl ProducerIds {
     pub async fn next(&self, quorum: &Quorum) -> Result<i64, ProducerIdError> {
         self.next_by(|| async {
             let change = quorum.submit(Command::AllocateProducerIds).await;
-            match change.map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?.answer {
+            match change
+                .map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?
+                .answer
+            {
                 Answer::FirstProducerId(first) => Ok(first),
                 _ => Err(ProducerIdError::UnexpectedResponse),
             }

@@ -1,12 +1,12 @@
 //! The decisions of a kind of coordinator, without I/O.
 
+use strandline_coordinator::BatchKind;
 use strandline_coordinator::RecordDecodeError;
 use strandline_coordinator::transaction::TransactionRecordError;
-use thiserror::Error;
-use strandline_coordinator::BatchKind;
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
+use thiserror::Error;
 
 /// Names a request that waits for its answer.
 pub type Token = u64;

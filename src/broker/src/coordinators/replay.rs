@@ -1,7 +1,9 @@
 //! Replaying a partition of a coordinator's topic.
 
 use strandline_log::{LogError, ReadError};
-use strandline_wire::batch::{BatchHeader, EndTransactionMarker, HeaderError, RecordError, Records, split_batches};
+use strandline_wire::batch::{
+    BatchHeader, EndTransactionMarker, HeaderError, RecordError, Records, split_batches,
+};
 use thiserror::Error;
 
 use super::machine::Machine;
@@ -53,14 +55,12 @@ pub(super) async fn replay<M: Machine>(
     let view = partition.view();
     let mut offset = view.local_log_start_offset;
     while offset < view.high_watermark {
-        let slice = view
-            .slice(offset, READ_BYTES, view.high_watermark)?;
+        let slice = view.slice(offset, READ_BYTES, view.high_watermark)?;
         let Some(slice) = slice else { break };
         let read = read_batches(slice).await;
-        let bytes = read
-            .inspect_err(|error| {
-                partition.report(error);
-            })?;
+        let bytes = read.inspect_err(|error| {
+            partition.report(error);
+        })?;
         for found in split_batches(&bytes) {
             let (at, header) = found?;
             let batch = bytes

@@ -194,7 +194,12 @@ mod tests {
         type Reply = usize;
         type Append = (Token, u8);
 
-        fn load(&mut self, _: &Record, _: Option<i64>, _: Now) -> Result<(), crate::coordinators::machine::LoadError> {
+        fn load(
+            &mut self,
+            _: &Record,
+            _: Option<i64>,
+            _: Now,
+        ) -> Result<(), crate::coordinators::machine::LoadError> {
             Ok(())
         }
         fn finish_load(&mut self, _: Now) -> Turn<Self> {

@@ -16,7 +16,7 @@ use strandline_wire::batch::{Record, RecordToWrite};
 use tokio::sync::mpsc;
 
 use crate::cluster::producer_ids::ProducerIds;
-use crate::coordinators::{LoadError, Coordinators, Groups, Machine, Token, Turn};
+use crate::coordinators::{Coordinators, Groups, LoadError, Machine, Token, Turn};
 use crate::node::Node;
 use crate::remote::Tier;
 use crate::replica::BrokerConnections;

@@ -167,7 +167,11 @@ impl Shard {
 
     /// Names the partition in the log lines of the work on it.
     fn span(&self, key: u64) -> tracing::Span {
-        let name = || self.partitions.get(&key).map(|owned| &owned.handle.topic_partition);
+        let name = || {
+            self.partitions
+                .get(&key)
+                .map(|owned| &owned.handle.topic_partition)
+        };
         tracing::debug_span!("partition", name = name().map(tracing::field::display))
     }
 
