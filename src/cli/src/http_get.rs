@@ -1,6 +1,7 @@
 //! Requests to a broker's own HTTP listener, with TLS and authentication where the client's settings have them.
 
 use std::error::Error;
+use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ impl Pages {
             (200, body) => Ok(body),
             (status, body) => Err(format!(
                 "{} responded with {status}: {body}",
-                url(address, path)
+                url(address, path)?
             )),
         }
     }
@@ -57,7 +58,7 @@ impl Pages {
     }
 
     async fn send(&self, method: &str, address: &str, path: &str) -> Result<(u16, String), String> {
-        let url = url(address, path);
+        let url = url(address, path)?;
         let security = self.security(url.starts_with("https://"))?;
         let failed = |error: reqwest::Error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
@@ -107,11 +108,44 @@ impl Pages {
 }
 
 /// The whole address of a page.
-fn url(address: &str, path: &str) -> String {
-    let scheme = if address.contains("://") {
-        ""
-    } else {
-        "http://"
-    };
-    format!("{scheme}{}{path}", address.trim_end_matches('/'))
+fn url(address: &str, path: &str) -> Result<String, String> {
+    if address.contains('@') {
+        return Err("--http: put the user and the password into --command-config".to_owned());
+    }
+    let (scheme, place) = address.split_once("://").unwrap_or(("http", address));
+    let parts = place.trim_end_matches('/').rsplit_once(':');
+    let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '?', '#']);
+    match parts.filter(|(host, port)| is_host(host) && port.parse::<u16>().is_ok()) {
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => {
+            Ok(format!("{scheme}://[{host}]:{port}{path}"))
+        }
+        Some((host, port)) => Ok(format!("{scheme}://{host}:{port}{path}")),
+        None => Err(format!(
+            "--http: '{address}' is not HOST:PORT (the broker's strandline.http.listener)"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_a_host_and_a_port_and_holds_no_password() {
+        for (address, expected) in [
+            ("a:1", "http://a:1/p"),
+            ("https://a:1/", "https://a:1/p"),
+            ("::1:9644", "http://[::1]:9644/p"),
+            ("[::1]:9644", "http://[::1]:9644/p"),
+        ] {
+            assert_eq!(url(address, "/p").unwrap(), expected);
+        }
+        for address in ["", "a", ":1", "a:1/x", "a/x:1", "https://user:hunter2@a:1"] {
+            let error = url(address, "/p").unwrap_err();
+            assert!(
+                error.starts_with("--http") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
 }

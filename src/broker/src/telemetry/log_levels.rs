@@ -44,6 +44,9 @@ const MOVED: &[(&str, &[&str])] = &[
     ("listener", &["network::acceptor"]),
     ("partition", &["replica::partition"]),
     ("retention", &["replica::retention"]),
+    ("security", &["admin::audit", "network::reconfiguration"]),
+    ("security::audit", &["admin::audit"]),
+    ("security::follow", &["network::reconfiguration"]),
     ("tier", &["remote"]),
     ("transactions", &["coordinators::transactions"]),
 ];
