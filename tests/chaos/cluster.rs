@@ -274,7 +274,7 @@ impl Cluster {
             .arg(directory.join("server.properties"))
             .env(
                 "STRANDLINE_LOG",
-                "info,openraft=off,strandline_broker::cluster=debug,strandline_broker::replica=debug",
+                "info,openraft=off,strandline_broker::cluster=debug,strandline_replica=debug",
             )
             .stdin(Stdio::null())
             .stdout(Stdio::null())

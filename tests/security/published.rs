@@ -3,7 +3,7 @@
 //! | | where |
 //! |---|---|
 //! | CVE-2024-27309, one of two entries is removed | `rights.rs` |
-//! | CVE-2025-27817, a setting from afar reads a file | `src/broker/src/config/secrets.rs` |
+//! | CVE-2025-27817, a setting from afar reads a file | `src/node/src/config/secrets.rs` |
 //! | CVE-2021-38153, the time of a comparison tells a password | `tests/tidy/comparisons.rs` |
 //! | CVE-2026-33557, tokens that nobody has signed | `src/security/src/token/tests.rs` |
 //! | CVE-2026-10143, a server asks a client for endless rounds | `src/security/src/sasl/tests.rs` |

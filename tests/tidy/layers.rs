@@ -1,4 +1,4 @@
-//! Each layer of the broker uses only the layers below it. A layer is a folder or a file at the top of `src/broker/src`.
+//! Each layer of a crate uses only the layers below it. A layer is a folder or a file at the top of the crate's `src`.
 //!
 //! A layer uses another one where its production code has a path into it: `crate::other`, or `super::other` at the top.
 
@@ -10,25 +10,31 @@ use syn::Item;
 
 use crate::source::{SourceFile, is_test, production};
 
-const CRATE: &str = "broker";
-const ROOT: &str = "src/broker/src/";
-
-/// From the top down.
-const LAYERS: [&str; 14] = [
-    "server",
-    "admin",
-    "network",
-    "api",
-    "coordinators",
-    "remote",
-    "cluster",
-    "replica",
-    "node",
-    "security",
-    "limits",
-    "config",
-    "telemetry",
-    "runtime",
+/// The crates that have layers, and their layers from the top down.
+const LAYERS: &[(&str, &[&str])] = &[
+    (
+        "broker",
+        &[
+            "server",
+            "admin",
+            "network",
+            "api",
+            "coordinators",
+            "remote",
+            "cluster",
+        ],
+    ),
+    (
+        "node",
+        &[
+            "node",
+            "security",
+            "limits",
+            "config",
+            "telemetry",
+            "runtime",
+        ],
+    ),
 ];
 
 /// For each layer the layers that it needs, with a file in which it does.
@@ -36,7 +42,7 @@ type Arrows<'f> = BTreeMap<&'f str, BTreeMap<String, &'f str>>;
 
 /// The layer of a file, and how deep its module lies below the crate's root.
 fn layer_of(path: &str) -> Option<(&str, usize)> {
-    let inside = path.strip_prefix(ROOT)?.strip_suffix(".rs")?;
+    let inside = path.split_once("/src/")?.1.strip_suffix(".rs")?;
     let module = inside.strip_suffix("/mod").unwrap_or(inside);
     let layer = module.split('/').next()?;
     (layer != "lib").then(|| (layer, module.split('/').count()))
@@ -48,7 +54,7 @@ fn arrows(files: &[SourceFile]) -> Arrows<'_> {
         .iter()
         .filter_map(|f| Some(layer_of(&f.path)?.0))
         .collect();
-    for file in files.iter().filter(|file| file.package == CRATE) {
+    for file in files {
         let Some((layer, depth)) = layer_of(&file.path) else {
             continue;
         };
@@ -140,21 +146,21 @@ fn upward(arrows: &Arrows<'_>, layers: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn each_layer_of_the_broker_uses_only_those_below() {
-    let files = production();
-    let arrows = arrows(&files);
-    let found: BTreeSet<&str> = arrows.keys().copied().collect();
-    assert_eq!(
-        found,
-        LAYERS.into(),
-        "a module belongs in one of the layers"
-    );
-    let complaints = upward(&arrows, &LAYERS);
-    assert!(
-        complaints.is_empty(),
-        "move the shared part down, or pass events up through a channel:\n{}",
-        complaints.join("\n")
-    );
+fn each_layer_uses_only_those_below() {
+    for (package, layers) in LAYERS {
+        let mut files = production();
+        files.retain(|file| file.package == *package);
+        let arrows = arrows(&files);
+        let found: BTreeSet<&str> = arrows.keys().copied().collect();
+        let listed: BTreeSet<&str> = layers.iter().copied().collect();
+        assert_eq!(found, listed, "a module belongs in one of the layers");
+        let complaints = upward(&arrows, layers);
+        assert!(
+            complaints.is_empty(),
+            "move the shared part down, or pass events up through a channel:\n{}",
+            complaints.join("\n")
+        );
+    }
 }
 
 #[cfg(test)]
@@ -163,8 +169,8 @@ mod tests {
 
     fn file(path: &str, text: &str) -> SourceFile {
         SourceFile {
-            package: CRATE.into(),
-            path: format!("{ROOT}{path}"),
+            package: "broker".into(),
+            path: format!("src/broker/src/{path}"),
             tree: syn::parse_file(text).expect("Rust"),
         }
     }

@@ -5,15 +5,16 @@
 //! * [`tasks`]: an unbounded channel or a spawned task has a listed reason, and names who joins it.
 //! * [`callers`]: a public function has a caller in production.
 //! * [`arrows`]: crates depend on each other as `docs/ARCHITECTURE.md` draws, and pure crates cannot do I/O.
-//! * [`circles`]: rooms of the broker do not need each other in a circle.
-//! * [`clocks`]: the wall clock is read where a reason is listed; durations are measured elsewhere.
+//! * [`layers`]: a layer of the server uses only the layers below it.
+//! * [`comparisons`]: secrets are compared in constant time.
 //! * [`fields`]: a number of a field in CBOR keeps its meaning.
 //! * [`formats`]: a name that is part of a format stands in one file.
 //! * [`sizes`]: files stay small.
 //! * [`limits`]: each bound of `docs/LIMITS.md` names a test that exists.
 //! * [`prose`]: a sentence of a comment or a document names its subject.
 //! * [`vocabulary`]: messages use Kafka's terms.
-//! * [`renames`]: the log renames through the platform crate.
+//!
+//! Rules about single functions, such as the wall clock, are Clippy's: see `.clippy.toml`.
 //!
 //! `UPDATE_TIDY=1 cargo test -p strandline-tidy` rewrites the lists: reasons are kept, lines of code that is
 //! gone go, new lines have the reason `TODO`, which the test refuses.
@@ -23,11 +24,7 @@ mod arrows;
 #[cfg(test)]
 mod callers;
 #[cfg(test)]
-mod clocks;
-#[cfg(test)]
 mod comparisons;
-#[cfg(test)]
-mod deletions;
 #[cfg(test)]
 mod fields;
 #[cfg(test)]
@@ -42,8 +39,6 @@ mod listing;
 mod panics;
 #[cfg(test)]
 mod prose;
-#[cfg(test)]
-mod renames;
 #[cfg(test)]
 mod sizes;
 #[cfg(test)]

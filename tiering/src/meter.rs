@@ -156,6 +156,7 @@ impl ObjectStore for MeteredStore {
         result
     }
 
+    #[expect(clippy::disallowed_methods, reason = "counts the calls of others")]
     fn delete_stream(
         &self,
         locations: BoxStream<'static, Result<Path>>,

@@ -208,6 +208,7 @@ pub async fn remove_orphans(
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "objects have times")]
 pub(crate) mod tests {
     use std::sync::Arc;
 

@@ -9,32 +9,20 @@
 //! | `coordinators` | group and transaction coordinators |
 //! | `remote` | tiered storage |
 //! | `cluster` | registration, the active controller's duties, producer ids, topic creation |
-//! | `replica` | partitions, fetchers, the ISR, retention, the log cleaner |
-//! | `node` | identity, live configuration and metadata |
-//! | `security` | TLS, SASL, the authorizer, the audit queue |
-//! | `limits` | memory budgets, quotas, throttles |
-//! | `config` | properties and typed settings |
-//! | `telemetry` | counters, latencies, log levels |
-//! | `runtime` | clocks, threads, the deadlines of a stop |
+//!
+//! Below them are the crates `strandline-replica` and `strandline-node`.
 
 mod admin;
 pub mod api;
 mod cluster;
-mod config;
 mod coordinators;
-mod limits;
 mod network;
-mod node;
 mod remote;
-mod replica;
-mod runtime;
-mod security;
 mod server;
-mod telemetry;
 
 /// Properties and the typed settings of a process.
 pub mod settings {
-    pub use crate::config::{
+    pub use strandline_node::config::{
         Endpoint, Properties, PropertySource, Roles, Settings, SettingsError, authorities,
         host_name, is_unspecified, key_of_variable, memory_defaults, open_stores,
     };
@@ -43,6 +31,6 @@ pub mod settings {
 pub use admin::{MemberRelease, UpgradeStatus};
 pub use remote::status::PartitionTierStatus;
 pub use remote::{PartitionVerification, cluster_of};
-pub use security::{SecurityWarning, check_security, security_warnings};
 pub use server::{Server, StartError, check_founding, check_start};
-pub use telemetry::log_levels;
+pub use strandline_node::security::{SecurityWarning, check_security, security_warnings};
+pub use strandline_node::telemetry::log_levels;

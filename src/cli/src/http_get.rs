@@ -13,6 +13,9 @@ use strandline_tools::client_options;
 /// For the look-up of the name, TCP and TLS together.
 const CONNECT: Duration = Duration::from_secs(15);
 
+/// For a page that the broker makes from its memory, the connection included.
+const RESPONSE: Duration = Duration::from_secs(20);
+
 /// How a command reaches the pages of brokers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Pages {
@@ -38,23 +41,28 @@ impl Pages {
 
     /// The body of a page; any status but 200 is an error.
     pub async fn read(&self, address: &str, path: &str) -> Result<String, String> {
-        self.call("GET", address, path).await
+        body_of_success(address, path, self.get(address, path).await?)
     }
 
-    /// The body of the response to a request without a body; any status but 200 is an error.
-    pub async fn call(&self, method: &str, address: &str, path: &str) -> Result<String, String> {
-        match self.send(method, address, path).await? {
-            (200, body) => Ok(body),
-            (status, body) => Err(format!(
-                "{} responded with {status}: {body}",
-                url(address, path)?
-            )),
-        }
+    /// The result of a scan of the bucket, which takes as long as the bucket is large. TCP keepalive
+    /// notices a dead broker. Any status but 200 is an error.
+    pub async fn scan(&self, method: &str, address: &str, path: &str) -> Result<String, String> {
+        body_of_success(address, path, self.send(method, address, path).await?)
     }
 
     /// Status and body of a page.
     pub async fn get(&self, address: &str, path: &str) -> Result<(u16, String), String> {
-        self.send("GET", address, path).await
+        self.get_within(RESPONSE, address, path).await
+    }
+
+    async fn get_within(
+        &self,
+        limit: Duration,
+        address: &str,
+        path: &str,
+    ) -> Result<(u16, String), String> {
+        let response = tokio::time::timeout(limit, self.send("GET", address, path)).await;
+        response.map_err(|_| format!("{address}: no response within {limit:?}"))?
     }
 
     async fn send(&self, method: &str, address: &str, path: &str) -> Result<(u16, String), String> {
@@ -79,7 +87,8 @@ impl Pages {
             Some(tls) => client.tls_backend_preconfigured(tls.config()),
             None => client.tls_certs_only([]),
         };
-        let client = client.connect_timeout(CONNECT).build().map_err(failed)?;
+        let client = client.connect_timeout(CONNECT).tcp_keepalive(CONNECT);
+        let client = client.build().map_err(failed)?;
         let method = Method::from_bytes(method.as_bytes()).map_err(|e| e.to_string())?;
         let request = client.request(method, &url);
         let request = match security.login().await.map_err(|e| format!("{url}: {e}"))? {
@@ -107,6 +116,16 @@ impl Pages {
     }
 }
 
+fn body_of_success(address: &str, path: &str, response: (u16, String)) -> Result<String, String> {
+    match response {
+        (200, body) => Ok(body),
+        (status, body) => Err(format!(
+            "{} responded with {status}: {body}",
+            url(address, path)?
+        )),
+    }
+}
+
 /// The whole address of a page.
 fn url(address: &str, path: &str) -> Result<String, String> {
     if address.contains('@') {
@@ -129,6 +148,18 @@ fn url(address: &str, path: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_listener_that_never_responds_is_an_error() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let pages = Pages {
+            http: silent.local_addr().unwrap().to_string(),
+            command_config: None,
+        };
+        let response = pages.get_within(Duration::from_millis(100), &pages.http, "/readyz");
+        let expected = format!("{}: no response within 100ms", pages.http);
+        assert_eq!(response.await, Err(expected));
+    }
 
     #[test]
     fn an_address_is_a_host_and_a_port_and_holds_no_password() {

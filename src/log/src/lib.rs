@@ -7,6 +7,14 @@
 //! Not here: leadership, in-sync replicas, the cold tier. The owner decides how far the high watermark may advance and
 //! which segments may be deleted.
 
+#![cfg_attr(
+    test,
+    expect(
+        clippy::disallowed_methods,
+        reason = "tests rename files as an operator would"
+    )
+)]
+
 mod aborted_scan;
 mod checked;
 mod checkpoint;

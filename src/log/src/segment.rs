@@ -112,6 +112,10 @@ pub(crate) fn file_name(directory: &Path, base_offset: Offset, extension: &str) 
 
 impl Segment {
     /// Opens the segment at `base_offset`, creating its files if they are not there.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a file without a time of its own counts as written now"
+    )]
     pub(crate) fn open(directory: &Path, base_offset: Offset) -> Result<Self, LogError> {
         let log_path = file_name(directory, base_offset, "log");
         let new = !log_path.exists();

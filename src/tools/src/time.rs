@@ -5,12 +5,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
 
 /// Milliseconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "timestamps of records")]
 pub fn now_ms() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |d| d.as_millis() as i64)
 }
 
 /// The stamp of a line in Kafka's tools' log.
+#[expect(clippy::disallowed_methods, reason = "dates that the tools print")]
 pub fn log_stamp() -> String {
     Local::now().format("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }

@@ -25,6 +25,7 @@ fn failure(reason: String) -> object_store::Error {
 
 /// The results of the leading keys, in their order; fewer than keys where a whole request has failed. A missing object
 /// counts as deleted.
+#[expect(clippy::disallowed_methods, reason = "the garbage collector")]
 async fn delete_keys(store: &RemoteStore, keys: &[Path]) -> Vec<object_store::Result<()>> {
     let input = futures::stream::iter(keys.to_vec()).map(Ok).boxed();
     let mut answers = store.deletes.client().delete_stream(input);

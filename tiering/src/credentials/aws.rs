@@ -110,6 +110,10 @@ async fn shared_files() -> Vec<Option<u32>> {
 impl Source for AwsChain {
     type Credential = AwsCredential;
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "turns an expiry into a moment of the monotonic clock, once"
+    )]
     async fn fetch(&self) -> object_store::Result<Fetched<AwsCredential>> {
         let (mut chain, files) = (self.chain.lock().await, shared_files().await);
         if chain.0 != files {

@@ -81,6 +81,7 @@ impl RemoteStore {
     }
 
     /// Deletes all objects of a probe but the first.
+    #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
     async fn delete_further(&self, keys: &ProbeKeys) {
         if !keys.further.is_empty() {
             tokio::time::sleep(GOOGLE_WRITE_INTERVAL).await;
@@ -95,6 +96,7 @@ impl RemoteStore {
 
     /// Uses every call that the broker needs on a small object; the error names the one that failed. Then finds out how
     /// copies are proved.
+    #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
     pub async fn probe(&self) -> Result<(), StoreError> {
         let key = self.keys.probe();
         let failed = |call: &'static str| move |e: object_store::Error| self.failed(call, &e);
@@ -221,6 +223,7 @@ impl RemoteStore {
     }
 
     /// Finds out how copies are proved, where the store has not answered yet.
+    #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
     pub async fn learn_proof(&self) -> Proof {
         if !self.copies.is_known() {
             let key = self.keys.probe();

@@ -14,16 +14,17 @@ use std::sync::Arc;
 pub(crate) use audit::{AuditWriter, flush_audit, write_audit};
 pub use releases::{MemberRelease, UpgradeStatus};
 
+use strandline_node::Node;
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::security::{Audit, ListenerTable};
+use strandline_replica::BrokerConnections;
+use strandline_replica::cleaner::LogCleaner;
+use strandline_replica::partition::PartitionManager;
+
 use crate::api::fetch_session::FetchSessions;
 use crate::coordinators::Groups;
-use crate::limits::memory::Memory;
-use crate::limits::quotas::ClientQuotas;
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::replica::BrokerConnections;
-use crate::replica::cleaner::LogCleaner;
-use crate::replica::partition::PartitionManager;
-use crate::security::{Audit, ListenerTable};
 
 /// The components that pages and metrics report on.
 pub(crate) struct Observed {

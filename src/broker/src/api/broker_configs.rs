@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use strandline_metadata::ConfigResource;
 use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation};
+use strandline_node::config::SettingsError;
+use strandline_node::security::{CHECKED, SecurityChange};
 use strandline_types::BrokerId;
 use strandline_wire::ErrorCode;
 
 use super::{Call, submit_error};
-use crate::config::SettingsError;
-use crate::security::{CHECKED, SecurityChange};
 
 type Failure = (ErrorCode, String);
 

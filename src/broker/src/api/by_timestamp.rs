@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use strandline_log::{FoundTimestamp, LeaderEpochs, LogError, LogView};
+use strandline_replica::partition::Partition;
 use strandline_types::{LeaderEpoch, Offset, RemoteLogSegmentMetadata, TimestampMs};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, Records};
@@ -16,7 +17,6 @@ use strandline_wire::batch::{BatchHeader, Records};
 use super::Call;
 use super::fetch::remote_error;
 use crate::remote::Tier;
-use crate::replica::partition::Partition;
 
 /// Offset, timestamp and the epoch that wrote the record.
 pub type OffsetAndTimestamp = (i64, i64, i32);

@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
+use strandline_node::limits::memory::{Budget, Held, RequestMemory};
+use strandline_node::limits::quotas::{QuotaKind, Spender};
+use strandline_node::limits::request_meter::RequestMeter;
+use strandline_node::security::peer::Peer;
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 use strandline_types::acl::AclOperation;
 use strandline_wire::api::codec_version;
 use strandline_wire::frame::{finish_response, start_response};
@@ -16,11 +21,6 @@ use super::Services;
 use super::access::Rights;
 use super::error_codes::ErrorCodes;
 use crate::api::response::Answer;
-use crate::limits::memory::{Budget, Held, RequestMemory};
-use crate::limits::quotas::{QuotaKind, Spender};
-use crate::limits::request_meter::RequestMeter;
-use crate::security::peer::Peer;
-use crate::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 
 /// A request, with the services that its handler needs to answer.
 #[derive(Clone)]

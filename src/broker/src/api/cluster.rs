@@ -8,13 +8,13 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use strandline_metadata::controller::Command;
 use strandline_metadata::features::{self, FeatureUpdate, LevelChange};
+use strandline_replica::with_node_id;
 use strandline_security::authorizer::Resource;
 use strandline_wire::api::{SUPPORTED, SupportedApi};
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
 use super::{Call, operations, text};
 use crate::cluster::error_codes::submit_error;
-use crate::replica::with_node_id;
 
 fn advertise(api: SupportedApi) -> ApiVersion {
     ApiVersion::default()

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use strandline_replica::partition::Partition;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, ValidatedBatch};
 use strandline_wire::compression::Compression;
@@ -14,7 +15,6 @@ use tokio::task::JoinError;
 
 use super::Call;
 use super::validation::{validate, validate_small};
-use crate::replica::partition::Partition;
 
 /// Bytes that may come out of a compressed batch that is checked where it arrived: a millisecond's work for the slowest codec.
 const MOST_PLAIN_BYTES: u64 = 512 << 10;

@@ -262,7 +262,7 @@ fn check_own_logger(call: &Call, name: &str) -> Result<(), Failure> {
 
 /// Levels of this process's loggers; nothing of it outlives the process.
 fn describe_loggers(wanted: Option<&Vec<String>>) -> Vec<DescribeConfigsResourceResult> {
-    let levels = crate::telemetry::log_levels::levels();
+    let levels = strandline_node::telemetry::log_levels::levels();
     let shown = levels
         .into_iter()
         .filter(|(name, _)| wanted.is_none_or(|keys| keys.contains(name)));
@@ -296,9 +296,9 @@ fn alter_loggers(
         levels.push((change.key.clone(), level));
     }
     let changed = if validate_only {
-        crate::telemetry::log_levels::check(&levels)
+        strandline_node::telemetry::log_levels::check(&levels)
     } else {
-        crate::telemetry::log_levels::change(levels)
+        strandline_node::telemetry::log_levels::change(levels)
     };
     changed.map_err(|reason| (ErrorCode::InvalidConfig, reason))
 }

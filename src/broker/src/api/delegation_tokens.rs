@@ -9,6 +9,7 @@ use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use strandline_metadata::controller::Command;
+use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::SubmitError;
 use strandline_security::authorizer::Resource;
 use strandline_security::delegation::TokenSecret;
@@ -20,7 +21,6 @@ use strandline_wire::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
 use super::{Call, submit_error, text};
-use crate::runtime::clock::now_ms;
 
 /// The only type that a renewer may have.
 const USER: &str = "User";

@@ -13,6 +13,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use strandline_log::LogView;
 use strandline_metadata::ClusterImage;
+use strandline_replica::cleaner::CleaningRequest;
+use strandline_replica::partition::{Partition, Reach};
+use strandline_replica::{Freshness, LeaderClaim};
+use strandline_replica::{last_copied_offset, local_log};
 use strandline_tiering::machine::start_after_disabling;
 use strandline_types::acl::AclOperation;
 use strandline_types::{LeaderEpoch, TopicIdPartition};
@@ -27,10 +31,6 @@ use super::Call;
 use super::by_timestamp::{NOTHING, OffsetAndTimestamp, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
 use super::look_up::find_led;
-use crate::replica::cleaner::CleaningRequest;
-use crate::replica::partition::{Partition, Reach};
-use crate::replica::{Freshness, LeaderClaim};
-use crate::replica::{last_copied_offset, local_log};
 
 const READ_COMMITTED: i8 = 1;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use strandline_replica::partition::Partition;
 use strandline_types::TopicId;
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 
 use super::Call;
-use crate::replica::partition::Partition;
 
 /// The partition that a request means, as this broker knows it.
 pub(super) fn find(call: &Call, topic: &TopicKey, index: i32) -> Result<Arc<Partition>, ErrorCode> {

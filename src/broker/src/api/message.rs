@@ -8,6 +8,8 @@
 use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::protocol::Encodable;
+use strandline_node::limits::memory::{AnswerMemory, FREE_ANSWER_BYTES, Held, MAX_ANSWER_BYTES};
+use strandline_node::telemetry::disconnects::Cause;
 use strandline_types::Piece;
 use strandline_wire::api::codec_version;
 use strandline_wire::frame::ResponseFrame;
@@ -15,8 +17,6 @@ use strandline_wire::primitive::DecodeError;
 
 use super::call::Call;
 use crate::api::response::{Answer, PendingResponse};
-use crate::limits::memory::{AnswerMemory, FREE_ANSWER_BYTES, Held, MAX_ANSWER_BYTES};
-use crate::telemetry::disconnects::Cause;
 
 /// Decodes a request, whose bytes were checked, and gives the future of its answer.
 pub(super) type Begin = fn(Call, Bytes) -> Result<PendingResponse, DecodeError>;

@@ -42,6 +42,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
+use strandline_node::security::peer::Peer;
 use strandline_wire::ApiKey;
 use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
@@ -55,7 +56,6 @@ pub(crate) use self::services::Services;
 use self::table::Handler;
 use crate::api::response::PendingResponse;
 use crate::cluster::error_codes::{refusal_code, submit_error};
-use crate::security::peer::Peer;
 
 /// How often a request names each thing.
 fn times_named<T: Ord>(names: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
@@ -137,7 +137,11 @@ impl RequestHandler {
             }
         };
         Ok(pending
-            .inspect(move |_| metrics.request_done(key, started.elapsed()))
+            .inspect(move |_| {
+                let elapsed = started.elapsed();
+                tracing::trace!(?elapsed, "the request is complete");
+                metrics.request_done(key, elapsed);
+            })
             .instrument(span)
             .boxed())
     }

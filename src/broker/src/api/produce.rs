@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use strandline_node::limits::quotas::QuotaKind;
+use strandline_node::runtime::stop::{commit_timeout, patience};
+use strandline_node::telemetry::disconnects::Cause;
+use strandline_replica::partition::{Acks, AppendReply};
 use strandline_types::acl::AclOperation;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, BatchOrigin, check_form};
@@ -21,10 +25,6 @@ use super::internal_topics::{Act, refuse};
 use super::look_up::{current_leader, find};
 use super::transactions::admit;
 use crate::api::response::{Answer, PendingResponse};
-use crate::limits::quotas::QuotaKind;
-use crate::replica::partition::{Acks, AppendReply};
-use crate::runtime::stop::{commit_timeout, patience};
-use crate::telemetry::disconnects::Cause;
 
 /// The part of a request's timeout that counts for its wait on a quota.
 const MAX_QUOTA_WAIT: Duration = Duration::from_secs(30);

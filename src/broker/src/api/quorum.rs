@@ -21,7 +21,7 @@ pub async fn describe_quorum(
     request: m::DescribeQuorumRequest,
 ) -> m::DescribeQuorumResponse {
     let described = call.services.node.quorum.describe().await;
-    let now = crate::runtime::clock::now_ms();
+    let now = strandline_node::runtime::clock::now_ms();
     let replica = |progress: &MemberProgress| {
         let heard = progress.silent_ms.map_or(-1, |ms| now - ms);
         let committed = described.as_ref().map_or(0, |q| q.high_watermark);

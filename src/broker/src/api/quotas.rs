@@ -13,6 +13,7 @@ use kafka_protocol::messages::describe_client_quotas_response::{EntityData, Entr
 use strandline_metadata::controller::{Command, QuotaChange};
 use strandline_metadata::quota::{INVALID_ENTITY, QuotaEntity, QuotaName};
 use strandline_wire::ErrorCode;
+use thiserror::Error;
 
 use super::{Call, submit_error, text};
 
@@ -124,7 +125,22 @@ pub async fn describe_client_quotas(
     m::DescribeClientQuotasResponse::default().with_entries(Some(entries))
 }
 
-fn owner(asked: &[AskedEntity]) -> Result<QuotaEntity, String> {
+/// The message of an `INVALID_REQUEST` for one entry.
+#[derive(Debug, Error)]
+enum InvalidEntity {
+    #[error("Empty {0} not supported")]
+    EmptyName(String),
+    #[error("{0} is not a valid IP address.")]
+    Address(String),
+    #[error("Unhandled client quota entity type: {0}")]
+    UnknownType(String),
+    #[error("{0} is named twice")]
+    DuplicateType(String),
+    #[error("{INVALID_ENTITY}")]
+    Combination,
+}
+
+fn owner(asked: &[AskedEntity]) -> Result<QuotaEntity, InvalidEntity> {
     let mut entity = QuotaEntity::default();
     for part in asked {
         let name = part
@@ -133,25 +149,25 @@ fn owner(asked: &[AskedEntity]) -> Result<QuotaEntity, String> {
             .map_or(QuotaName::Default, |n| QuotaName::Named(n.to_string()));
         let kind = part.entity_type.as_str();
         if name == QuotaName::Named(String::new()) {
-            return Err(format!("Empty {kind} not supported"));
+            return Err(InvalidEntity::EmptyName(kind.to_owned()));
         }
         if let (IP, QuotaName::Named(address)) = (kind, &name)
             && address.parse::<IpAddr>().is_err()
         {
-            return Err(format!("{address} is not a valid IP address."));
+            return Err(InvalidEntity::Address(address.clone()));
         }
         let slot = match kind {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
             IP => &mut entity.ip,
-            other => return Err(format!("Unhandled client quota entity type: {other}")),
+            other => return Err(InvalidEntity::UnknownType(other.to_owned())),
         };
         if slot.replace(name).is_some() {
-            return Err(format!("{kind} is named twice"));
+            return Err(InvalidEntity::DuplicateType(kind.to_owned()));
         }
     }
     if !entity.is_valid() {
-        return Err(INVALID_ENTITY.to_owned());
+        return Err(InvalidEntity::Combination);
     }
     Ok(entity)
 }
@@ -163,7 +179,7 @@ pub async fn alter_client_quotas(
     let mut entries = Vec::new();
     for entry in request.entries {
         let result = match owner(&entry.entity) {
-            Err(reason) => Err((ErrorCode::InvalidRequest, reason)),
+            Err(invalid) => Err((ErrorCode::InvalidRequest, invalid.to_string())),
             Ok(entity) => {
                 let changes = entry.ops.iter().map(|op| QuotaChange {
                     entity: entity.clone(),

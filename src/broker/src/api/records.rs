@@ -4,6 +4,8 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
+use strandline_node::runtime::stop::{commit_timeout, patience};
+use strandline_replica::{Freshness, LeaderClaim};
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 use tokio::sync::oneshot;
@@ -12,8 +14,6 @@ use tokio::time::Instant;
 use super::Call;
 use super::internal_topics::{Act, refuse};
 use super::look_up::find_led;
-use crate::replica::{Freshness, LeaderClaim};
-use crate::runtime::stop::{commit_timeout, patience};
 
 /// Means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;

@@ -1,9 +1,8 @@
 //! The answer to a request, as the writer of its connection takes it.
 
 use futures::future::BoxFuture;
+use strandline_node::telemetry::disconnects::Disconnect;
 use strandline_wire::frame::ResponseFrame;
-
-use crate::telemetry::disconnects::Disconnect;
 
 /// The outcome of a request, for the writer of the connection.
 #[derive(Debug)]

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use strandline_metadata::BrokerImage;
+use strandline_node::Node;
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::limits::throttle::Throttle;
+use strandline_node::security::{Audit, Authorization, DynamicSecurity, ListenerTable};
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::{LeadershipCheck, wait_until_current};
 use strandline_security::delegation::TokenSecret;
 
 use super::fetch_session::FetchSessions;
 use crate::cluster::TopicCreator;
 use crate::coordinators::Groups;
 use crate::coordinators::transactions::TransactionService;
-use crate::limits::memory::Memory;
-use crate::limits::quotas::ClientQuotas;
-use crate::limits::throttle::Throttle;
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::replica::partition::PartitionManager;
-use crate::replica::{LeadershipCheck, wait_until_current};
-use crate::security::{Audit, Authorization, DynamicSecurity, ListenerTable};
 
 pub(crate) struct Services {
     pub node: Arc<Node>,

@@ -11,6 +11,7 @@ use kafka_protocol::messages::create_topics_response::{
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use strandline_metadata::config::{describe_topic, topic_defs};
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
+use strandline_node::limits::quotas::QuotaKind;
 use strandline_security::authorizer::Resource;
 use strandline_types::acl::AclOperation;
 use strandline_types::{BrokerId, TopicId};
@@ -21,7 +22,6 @@ use super::deletion;
 use super::internal_topics::{Act, refuse};
 use super::message::AnswerRoom;
 use super::{Call, submit_error, text, times_named};
-use crate::limits::quotas::QuotaKind;
 
 pub async fn create_topics(
     call: &Call,

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 use strandline_metadata::config::TopicConfig;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::Partition;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{
     BatchError, BatchRules, TimestampType, ValidatedBatch, validate_batch, validate_small_batch,
 };
 use strandline_wire::compression::Compression;
 use strandline_wire::produce::ProducePartitionResponse;
-
-use crate::replica::partition::Partition;
-use crate::runtime::clock::now_ms;
 
 fn rules(config: &TopicConfig) -> BatchRules {
     let compression = match config.compression_type.as_str() {

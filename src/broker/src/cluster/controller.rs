@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::{Command, ElectionKind, imbalanced_partitions};
 use strandline_metadata::{BrokerImage, ClusterImage};
+use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::{Presence, Presences, Quorum, SIGN_OF_LIFE, SubmitError};
 use tokio_util::sync::CancellationToken;
 
 use super::attention::Attention;
 use super::verdict::{DetectorState, Limits, Signs, Verdict, judge};
-use crate::runtime::clock::now_ms;
 
 /// How often deadlines are looked at where nothing happens.
 const TICK: Duration = Duration::from_millis(20);
@@ -70,7 +70,7 @@ async fn keep_watch(
     let mut active: Option<(u64, Instant)> = None;
     let (mut balanced, mut tokens_seen) = (Instant::now(), Instant::now());
     loop {
-        if let Some(term) = quorum.office() {
+        if let Some(term) = quorum.active_controller_term() {
             let (_, since) = *match &mut active {
                 Some(same) if same.0 == term => same,
                 other => {
@@ -130,7 +130,7 @@ async fn watch_brokers(
             let silent_ms = signs.map(|signs| signs.silence.as_millis() as u64);
             tracing::info!(broker = %id, silent_ms, "fencing a broker");
         }
-        let decided = quorum.decide_in_office(term, command).await;
+        let decided = quorum.submit_as_controller(term, command).await;
         // The decision took its time, in which others may have spoken.
         presences = quorum.presences();
         match decided {
@@ -168,7 +168,7 @@ async fn balance_leaders(quorum: &Quorum, term: u64, config: &BrokerConfig, last
         kind: ElectionKind::Preferred,
         partitions: Some(partitions),
     };
-    match quorum.decide_in_office(term, command).await {
+    match quorum.submit_as_controller(term, command).await {
         Ok(_) => tracing::info!(count, "preferred replicas were elected"),
         Err(error) => tracing::warn!(%error, "preferred replicas could not be elected"),
     }
@@ -190,7 +190,7 @@ async fn forget_tokens(quorum: &Quorum, term: u64, config: &BrokerConfig, last: 
         return;
     }
     let command = Command::RemoveDelegationTokens(ended);
-    if let Err(error) = quorum.decide_in_office(term, command).await {
+    if let Err(error) = quorum.submit_as_controller(term, command).await {
         tracing::warn!(%error, "expired delegation tokens could not be removed");
     }
 }

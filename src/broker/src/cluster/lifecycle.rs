@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 use strandline_log::{LogDir, LogDirError};
 use strandline_metadata::controller::{Command, FoundReplica, Refusal, Registration};
 use strandline_metadata::{BrokerImage, ClusterImage, Listener};
+use strandline_node::Node;
 use strandline_quorum::{Quorum, SubmitError};
+use strandline_replica::partition::{LogDirs, PartitionManager};
 use strandline_types::{BrokerEpoch, BrokerId};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-
-use crate::node::Node;
-use crate::replica::partition::{LogDirs, PartitionManager};
 
 const RETRY: Duration = Duration::from_millis(200);
 /// How often a waiting broker logs that it waits.

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
+use strandline_node::Node;
 use strandline_quorum::SubmitError;
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::wait_until_current;
 use strandline_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId, is_internal_topic};
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
 use crate::cluster::error_codes::submit_error;
-use crate::node::Node;
-use crate::replica::partition::PartitionManager;
-use crate::replica::wait_until_current;
 
 pub struct TopicCreator {
     node: Arc<Node>,

@@ -8,13 +8,13 @@ use strandline_coordinator::{
     PendingAppend, Reply,
 };
 use strandline_metadata::config::BrokerConfig;
+use strandline_replica::partition::Partition;
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 
 use super::machine::{LoadError, Machine, Token, Turn};
 use super::table::Coordinators;
-use crate::replica::partition::Partition;
 
 /// All group coordinators of this broker.
 pub type Groups = Coordinators<GroupCoordinator>;
@@ -144,5 +144,15 @@ mod tests {
         assert_eq!(partition_for("g", 50), 3);
         assert_eq!(partition_for("", 50), 0);
         assert_eq!(partition_for("zzzzzz", 1000), 664);
+    }
+
+    #[test]
+    fn the_longest_retention_of_offsets_does_not_overflow() {
+        let broker = BrokerConfig {
+            file: [("offsets.retention.minutes".to_owned(), i32::MAX.to_string())].into(),
+            ..BrokerConfig::default()
+        };
+        let retention_ms = group_config(&broker).offsets_retention_ms;
+        assert_eq!(retention_ms, i64::from(i32::MAX) * 60_000);
     }
 }

@@ -21,8 +21,6 @@ mod task;
 pub mod transactions;
 
 pub use full::report_full_memory;
-#[cfg(test)]
-pub use groups::group_config;
 pub use groups::{Groups, partition_for};
 pub use machine::{LoadError, Machine, Token, Turn};
 pub use table::Coordinators;

@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 
 use futures::future::BoxFuture;
 use strandline_coordinator::BatchKind;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::{AppendReply, PartitionError};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchBuilder, BatchOrigin, RecordToWrite, ValidatedBatch};
 use strandline_wire::compression::Compression;
 use tokio::sync::oneshot;
 
 use super::machine::Machine;
-use crate::replica::partition::{AppendReply, PartitionError};
-use crate::runtime::clock::now_ms;
 
 /// Shipments of one coordinator that wait for their commit.
 const IN_FLIGHT: usize = 16;

@@ -1,15 +1,15 @@
 //! Replaying a partition of a coordinator's topic.
 
 use strandline_log::{LogError, ReadError};
+use strandline_node::runtime::clock::now;
+use strandline_replica::partition::read_batches;
+use strandline_replica::partition::{Interest, Partition, Watch};
 use strandline_wire::batch::{
     BatchHeader, EndTransactionMarker, HeaderError, RecordError, Records, split_batches,
 };
 use thiserror::Error;
 
 use super::machine::Machine;
-use crate::replica::partition::read_batches;
-use crate::replica::partition::{Interest, Partition, Watch};
-use crate::runtime::clock::now;
 
 const READ_BYTES: usize = 1 << 20;
 

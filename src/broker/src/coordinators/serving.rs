@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_node::runtime::clock::{monotonic, now};
+use strandline_node::runtime::stop;
 use strandline_types::Now;
 use strandline_wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
@@ -13,8 +15,6 @@ use tokio_util::sync::CancellationToken;
 use super::machine::{Machine, Token, Turn};
 use super::notices::Notices;
 use super::pipeline::{Append, Pipeline, Settled};
-use crate::runtime::clock::{monotonic, now};
-use crate::runtime::stop;
 
 /// Requests that share a turn of the loop.
 const SHARED_TURN: usize = 128;
@@ -181,11 +181,11 @@ async fn sleep_until(wake: Option<Instant>) {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use strandline_replica::partition::AppendReply;
     use strandline_types::MonotonicMs;
     use strandline_wire::batch::{Record, RecordToWrite};
 
     use super::*;
-    use crate::replica::partition::AppendReply;
 
     /// Counts committed records.
     struct Counter(usize);
@@ -297,7 +297,7 @@ mod tests {
             results: vec![info],
             log_start_offset: 0,
         };
-        let gone = || Err(crate::replica::partition::PartitionError::Gone);
+        let gone = || Err(strandline_replica::partition::PartitionError::Gone);
         // The second one is settled in the log first, and takes effect in order.
         let _ = two.1.send(reply(gone()));
         let early = tokio::time::timeout(Duration::from_secs(5), &mut second).await;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use strandline_replica::partition::Partition;
+use strandline_replica::{Freshness, LeaderClaim, LeadershipCheck};
 use strandline_types::{LeaderEpoch, Now};
 use strandline_wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
@@ -16,8 +18,6 @@ use super::machine::{Machine, Token, Turn};
 use super::notices::Notices;
 use super::serving::{Inputs, Message, Query};
 use super::task::Task;
-use crate::replica::partition::Partition;
-use crate::replica::{Freshness, LeaderClaim, LeadershipCheck};
 
 /// Requests that wait for one coordinator. The bytes of the requests count in `memory::RequestMemory`.
 const MAILBOX: usize = 1024;

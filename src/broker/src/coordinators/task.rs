@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_replica::partition::{Acks, Partition};
 use strandline_wire::ErrorCode;
 use tokio::time::Instant;
 
@@ -11,7 +12,6 @@ use super::machine::Machine;
 use super::pipeline::Append;
 use super::replay::{ReplayError, committed_to_the_end, replay};
 use super::serving::{End, Inputs, Serving};
-use crate::replica::partition::{Acks, Partition};
 
 /// Requests wait so long for a replay; then they are refused, and their clients ask again.
 const LOAD_PATIENCE: Duration = Duration::from_secs(1);

@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::limits::quotas::CreationRate;
+use strandline_node::runtime::descriptors;
+use strandline_node::security::ListenerSecurity;
+use strandline_node::telemetry::disconnects::{Cause, Disconnect};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use super::{ConnectionParts, SocketServer};
-use crate::limits::quotas::CreationRate;
 use crate::network::connection;
-use crate::runtime::descriptors;
-use crate::security::ListenerSecurity;
-use crate::telemetry::disconnects::{Cause, Disconnect};
 
 /// Largest number of connections served at once, whatever `max.connections` allows: descriptors are finite.
 const MAX_CONNECTIONS: usize = 20_000;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use futures::future::join_all;
 use strandline_metadata::Listener;
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::config::{Endpoint, Settings, host_name, is_unspecified};
+use strandline_node::security::{ListenerSecurity, SecurityPlan, read_first_keys};
 use tokio::net::TcpListener;
 
 use super::BindError;
-use crate::config::{Endpoint, Settings, host_name, is_unspecified};
 use crate::network::socket;
-use crate::security::{ListenerSecurity, SecurityPlan, read_first_keys};
 
 /// A listener's socket, on which nothing is accepted yet, and what is demanded there.
 pub(crate) struct Bound {

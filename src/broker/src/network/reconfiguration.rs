@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::config::{Settings, SettingsError};
+use strandline_node::security::{
+    DynamicSecurity, ReconfigurationRequests, inter_broker_security, resolved,
+};
+use strandline_replica::BrokerConnections;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::SocketServer;
-use crate::config::{Settings, SettingsError};
-use crate::replica::BrokerConnections;
-use crate::security::{DynamicSecurity, ReconfigurationRequests, inter_broker_security, resolved};
 
 /// Between checks of certificates and passwords, which change without notice.
 const LOOK: Duration = Duration::from_secs(5);

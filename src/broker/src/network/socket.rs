@@ -6,9 +6,8 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::config::{Endpoint, Settings};
 use thiserror::Error;
-
-use crate::config::{Endpoint, Settings};
 
 /// Kafka's default of 50 is small for a thousand clients that come back at once.
 const BACKLOG: i32 = 1024;

@@ -6,24 +6,26 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::Command;
+use strandline_node::Node;
+use strandline_node::config::{Endpoint, Settings, SettingsError};
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::security::{
+    Audit, ListenerSecurity, ListenerTable, OpenListener, follow_keys, read_first_keys,
+};
 use strandline_security::delegation::TokenSecret;
 use strandline_types::BrokerId;
+use thiserror::Error;
 use tokio::sync::{Mutex, MutexGuard};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::api::RequestHandler;
-use crate::config::{Endpoint, Settings};
-use crate::limits::memory::Memory;
-use crate::limits::quotas::ClientQuotas;
+use crate::network::BindError;
 use crate::network::acceptor::{Connections, accept};
 use crate::network::endpoints::{Bound, advertised, bind_endpoint};
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::security::{
-    Audit, ListenerSecurity, ListenerTable, OpenListener, follow_keys, read_first_keys,
-};
 
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -212,11 +214,21 @@ impl AcceptTasks {
     }
 }
 
+#[derive(Debug, Error)]
+enum OpenListenerError {
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Cancelled(#[from] JoinError),
+}
+
 async fn secure_and_bind(
     endpoint: &Endpoint,
     settings: &Settings,
     config: &BrokerConfig,
-) -> Result<Bound, String> {
+) -> Result<Bound, OpenListenerError> {
     let (name, protocol, owned) = (
         endpoint.name.clone(),
         settings.protocol(&endpoint.name),
@@ -224,16 +236,10 @@ async fn secure_and_bind(
     );
     let building =
         tokio::task::spawn_blocking(move || ListenerSecurity::new(&name, protocol, &owned));
-    let security = building
-        .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())?;
+    let security = building.await??;
     read_first_keys(&security).await;
     let (endpoint, config) = (endpoint.clone(), config.clone());
     let binding =
         tokio::task::spawn_blocking(move || bind_endpoint(&endpoint, Arc::new(security), &config));
-    binding
-        .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())
+    Ok(binding.await??)
 }

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_node::Node;
+use strandline_node::config::reserve_bytes;
+use strandline_replica::partition::PartitionManager;
 use tokio_util::sync::CancellationToken;
 
 use super::Tier;
-use crate::config::reserve_bytes;
-use crate::node::Node;
-use crate::replica::partition::PartitionManager;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use strandline_metadata::ClusterImage;
+use strandline_node::runtime::clock::monotonic;
+use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
     Collector, Garbage, collecting_broker, delete_entries, purge_topic,
 };
@@ -11,9 +14,6 @@ use strandline_types::{BrokerId, ObjectName, TopicId};
 
 use super::ownership::confirmed_image;
 use super::passes::{RemoteLogManager, StepError};
-use crate::replica::retention::retention_is_due;
-use crate::runtime::clock::monotonic;
-use crate::telemetry::log_limit::LogLimit;
 
 /// Entries and topics that are deleted after one confirmation of the prefix.
 const BATCH: usize = 500;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
 use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_replica::partition::Partition;
 use strandline_tiering::upload::SegmentFiles;
 use strandline_types::RemoteLogSegmentMetadata;
 
@@ -11,7 +12,6 @@ use super::error::RemoteLogError;
 use super::passes::RemoteLogManager;
 use super::sections::{Claimed, Compacted};
 use super::segment_check::BatchCheck;
-use crate::replica::partition::Partition;
 
 impl RemoteLogManager {
     /// Returns the entry of the finished upload.

@@ -2,15 +2,14 @@
 
 use strandline_log::LogError;
 use strandline_quorum::SubmitError;
+use strandline_replica::RemoteStateError;
+use strandline_replica::partition::PartitionError;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::manifest::RebuildError;
 use strandline_tiering::upload::UploadError;
 use strandline_types::{Offset, RemoteLogSegmentId};
 use thiserror::Error;
 use tokio::task::JoinError;
-
-use crate::replica::RemoteStateError;
-use crate::replica::partition::PartitionError;
 
 /// The step is tried again after each of these.
 #[derive(Debug, Error)]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use strandline_metadata::controller::Command;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::Partition;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::machine::{Action, Effect, Event, Outcome, PartitionMachine, Step, Task};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -14,8 +16,6 @@ use tracing::Instrument;
 use super::error::RemoteLogError;
 use super::pages::rebuilt_page;
 use super::passes::RemoteLogManager;
-use crate::replica::partition::Partition;
-use crate::runtime::clock::now_ms;
 
 /// The steps that became due while a partition's machine is running.
 #[derive(Debug, Default)]
@@ -106,10 +106,15 @@ impl RemoteLogManager {
             }
             Action::UploadSegment(started) => {
                 let span = tracing::debug_span!("upload", segment = %started.id, base_offset = started.base_offset);
-                let finished = self
-                    .upload_segment(partition, &started)
-                    .instrument(span)
-                    .await?;
+                let upload = async {
+                    let uploaded = self.upload_segment(partition, &started).await;
+                    match &uploaded {
+                        Ok(_) => tracing::debug!("the segment is uploaded"),
+                        Err(error) => tracing::debug!(%error, "the upload failed"),
+                    }
+                    uploaded
+                };
+                let finished = upload.instrument(span).await?;
                 Ok(Outcome::Uploaded(Box::new(finished)))
             }
             Action::UploadPage(mut entry, page) => {

@@ -43,14 +43,15 @@ use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
 use self::copy_slots::CopySlots;
-use crate::runtime::background_threads::BackgroundThreads;
-use crate::runtime::clock::monotonic;
-use crate::telemetry::log_limit::LogLimit;
 pub use cache_reserve::keep_cache_out_of_reserve;
 pub use opening::{OpenTierError, open_tier};
 pub use ownership::cluster_of;
 pub use passes::RemoteLogManager;
+pub use state::RemoteStateReader;
 use status::TierStatus;
+use strandline_node::runtime::background_threads::BackgroundThreads;
+use strandline_node::runtime::clock::monotonic;
+use strandline_node::telemetry::log_limit::LogLimit;
 pub use sweeping::{OrphanError, OrphanRequest, look_for_orphans};
 pub use takeover::{Reconciler, take_over_partitions};
 pub use verify::{PartitionVerification, verify_tier};

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::{other_remote_stores, remote_store_key};
+use strandline_node::config::{Settings, open_stores};
+use strandline_node::runtime::background_threads::BackgroundThreads;
 use strandline_quorum::Quorum;
 use strandline_tiering::cache::DiskCacheError;
 use strandline_tiering::governor::Governor;
@@ -25,8 +27,6 @@ use tokio_util::sync::CancellationToken;
 use super::ownership::OwnershipError;
 use super::prefix_keeper::PrefixKeeper;
 use super::{Tier, switched_off};
-use crate::config::{Settings, open_stores};
-use crate::runtime::background_threads::BackgroundThreads;
 
 /// How long a start waits for stores that are slow but have not failed.
 const START_WAIT: Duration = Duration::from_secs(5);

@@ -11,6 +11,7 @@ use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::prefix_command;
 use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_node::config::Settings;
 use strandline_quorum::Quorum;
 use strandline_tiering::marker::{
     MarkerError, list_prefix, read_marks, write_generation, write_marker,
@@ -20,8 +21,6 @@ use strandline_tiering::store::RemoteStore;
 use strandline_types::{ObjectKey, PrefixChange};
 use thiserror::Error;
 use uuid::Uuid;
-
-use crate::config::Settings;
 
 /// Between looks for a marker that another broker is about to write.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);

@@ -7,6 +7,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 use strandline_metadata::ClusterImage;
+use strandline_node::Node;
+use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_replica::cleaner::LogCleaner;
+use strandline_replica::partition::Partition;
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::retention::retention_is_due;
 use strandline_tiering::machine::{Step, is_urgent};
 use strandline_types::{MonotonicMs, TopicPartition};
 use tokio::sync::{Notify, watch};
@@ -17,13 +24,6 @@ use super::Tier;
 use super::back_off::BackOff;
 use super::executor::Inbox;
 use super::sweeping::SWEEP_INTERVAL;
-use crate::node::Node;
-use crate::replica::cleaner::LogCleaner;
-use crate::replica::partition::Partition;
-use crate::replica::partition::PartitionManager;
-use crate::replica::retention::retention_is_due;
-use crate::runtime::clock::{monotonic, now_ms};
-use crate::telemetry::log_limit::LogLimit;
 
 /// Steps that failed, and changes of the metadata, are gathered for this long, so that many make one pass.
 const GATHER: Duration = Duration::from_millis(100);

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use strandline_metadata::config::TopicConfig;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::{OwnedPartition, Partition, Reach};
 use strandline_tiering::machine::{LocalReplica, LogChange, Observation, Role, Sealed};
 use strandline_tiering::planner::{CleaningProgress, LocalSegment, TierRules};
 use strandline_types::{BrokerId, LeaderEpoch, Mutant, is_mutant};
 
 use super::error::RemoteLogError;
 use super::passes::RemoteLogManager;
-use crate::replica::partition::{OwnedPartition, Partition, Reach};
-use crate::runtime::clock::now_ms;
 
 /// A log directory with less than this share of its disk free is nearly full.
 const NEARLY_FULL_SHARE: u64 = 20;

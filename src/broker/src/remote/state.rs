@@ -5,19 +5,22 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use strandline_log::{ProducerState, decode_leader_epochs, decode_snapshot};
 use strandline_metadata::RemoteLogImage;
+use strandline_replica::{RemoteState, RemoteStateError, RemoteStates};
 use strandline_tiering::lineage::lineage_of;
 use strandline_types::Offset;
 
 use super::Tier;
-use crate::replica::{RemoteState, RemoteStateError, RemoteStates};
 
-impl RemoteStates for Arc<Tier> {
+/// Gives replica fetchers the states of remote logs.
+pub struct RemoteStateReader(pub Arc<Tier>);
+
+impl RemoteStates for RemoteStateReader {
     fn state_at<'a>(
         &'a self,
         log: &'a RemoteLogImage,
         offset: Offset,
     ) -> BoxFuture<'a, Result<RemoteState, RemoteStateError>> {
-        Box::pin(state_at(self, log, offset))
+        Box::pin(state_at(&self.0, log, offset))
     }
 }
 

@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{Observation, Role, Sealed, Step};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicPartition};
-
-use crate::replica::partition::Partition;
-use crate::runtime::clock::now_ms;
 
 const PREFIX_NOT_OWNED: &str = "the prefix is not known to belong to this cluster, so nothing is uploaded or deleted; \
                                 the broker's log has the cause and the remedy";

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 use strandline_metadata::ClusterImage;
+use strandline_node::Node;
 use strandline_tiering::known::KnownObjects;
 use strandline_tiering::orphans::{
     SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
@@ -17,7 +18,6 @@ use thiserror::Error;
 use super::Tier;
 use super::ownership::{OwnershipError, confirmed_image, recheck};
 use super::passes::RemoteLogManager;
-use crate::node::Node;
 
 /// How often orphans are counted.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
@@ -76,6 +76,10 @@ impl RemoteLogManager {
 
 /// Finds objects in the bucket that the image does not know. A removal confirms the image and the
 /// owner of each prefix twice: before it lists, and again before it deletes.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "compared with the times that the store gives to objects"
+)]
 pub async fn look_for_orphans(
     node: &Node,
     tier: &Tier,

@@ -8,6 +8,11 @@ use std::time::Duration;
 use strandline_log::LogError;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{RemoteLogCut, TierAction, tier_command};
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::partition::{OwnedPartition, Partition};
+use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::machine::Takeover;
 use strandline_types::{BrokerId, LeaderEpoch, RemoteLogSegmentId};
 use tokio::task::JoinSet;
@@ -17,11 +22,6 @@ use uuid::Uuid;
 use super::Tier;
 use super::error::RemoteLogError;
 use super::state::state_at;
-use crate::node::Node;
-use crate::replica::partition::PartitionManager;
-use crate::replica::partition::{OwnedPartition, Partition};
-use crate::replica::{RemoteState, RemoteStateError};
-use crate::runtime::clock::now_ms;
 
 /// Between two attempts; doubled up to the second one.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};
+use strandline_node::Node;
+use strandline_replica::partition::Partition;
+use strandline_replica::partition::PartitionManager;
 use strandline_tiering::manifest::ManifestPage;
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{Contents, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use thiserror::Error;
 
 use super::Tier;
 use super::pages::rebuilt_page;
-use crate::node::Node;
-use crate::replica::partition::Partition;
-use crate::replica::partition::PartitionManager;
 
 /// Objects that are asked for at a time.
 const AT_A_TIME: usize = 32;
@@ -104,11 +105,11 @@ async fn verify(
         };
         verification.segments += segments.len() as u64;
         let sizes = segments.iter().flat_map(ends);
-        let looks = sizes.map(|(object, end)| look(&tier.store, object, end));
+        let looks = sizes.map(|(object, end)| check_size(&tier.store, object, end));
         let mut looks = futures::stream::iter(looks).buffer_unordered(AT_A_TIME);
         while let Some(looked) = looks.next().await {
             if let Err(fault) = looked {
-                verification.fault(fault);
+                verification.fault(fault.to_string());
             }
         }
     }
@@ -153,10 +154,22 @@ fn ends(segment: &RemoteLogSegmentMetadata) -> BTreeMap<ObjectName, u64> {
     ends
 }
 
-async fn look(store: &RemoteStore, object: ObjectName, end: u64) -> Result<(), String> {
-    let size = store.size(&object).await?;
+#[derive(Debug, Error)]
+enum ObjectFault {
+    #[error("{0}")]
+    Unreadable(String),
+    #[error("{object} has {size} bytes, and {end} are named")]
+    Truncated {
+        object: ObjectName,
+        size: u64,
+        end: u64,
+    },
+}
+
+async fn check_size(store: &RemoteStore, object: ObjectName, end: u64) -> Result<(), ObjectFault> {
+    let size = store.size(&object).await.map_err(ObjectFault::Unreadable)?;
     if size < end {
-        return Err(format!("{object} has {size} bytes, and {end} are named"));
+        return Err(ObjectFault::Truncated { object, size, end });
     }
     Ok(())
 }

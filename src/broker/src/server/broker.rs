@@ -7,7 +7,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use strandline_node::Node;
+use strandline_node::config::Settings;
+use strandline_node::runtime::stop::{self, within};
+use strandline_node::security::{DynamicSecurity, node_config};
 use strandline_quorum::Quorum;
+use strandline_replica::partition::UntouchedLogDirs;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
@@ -17,13 +22,8 @@ use super::wiring::{Components, Foundation};
 use crate::admin::flush_audit;
 use crate::admin::http::Pages;
 use crate::cluster::Lifecycle;
-use crate::config::Settings;
 use crate::network::endpoints::{Bound, advertised, secure_bound};
-use crate::node::Node;
 use crate::remote::open_tier;
-use crate::replica::partition::UntouchedLogDirs;
-use crate::runtime::stop::{self, within};
-use crate::security::{DynamicSecurity, node_config};
 
 /// A running broker.
 pub(crate) struct Broker {

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 
 use strandline_log::LogDir;
 use strandline_metadata::{FIRST_START, FirstStart, METADATA_TOPIC, MetadataRecord};
+use strandline_node::config::Settings;
 use strandline_quorum::{QuorumError, is_new};
 use thiserror::Error;
-
-use crate::config::Settings;
 
 /// The start is refused: nothing can be founded, and there is nobody to ask.
 #[derive(Debug, Error)]

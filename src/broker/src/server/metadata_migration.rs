@@ -1,9 +1,9 @@
 //! Runs the quorum's [`Migration`] at a start, before any other file of the old release is changed.
 
 use strandline_log::{LogDirError, identify, lock_directory, remove_stale_checkpoints};
+use strandline_node::config::Settings;
 use strandline_quorum::Migration;
 
-use crate::config::Settings;
 use crate::network::endpoints::bind_blocking;
 use crate::server::quorum_options::metadata_parent;
 use crate::server::start_error::StartError;

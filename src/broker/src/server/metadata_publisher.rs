@@ -8,22 +8,22 @@ use std::time::Duration;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
+use strandline_node::Node;
+use strandline_node::config::reserve_bytes;
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::limits::quotas::QuotaWindows;
+use strandline_node::limits::throttle::Throttle;
+use strandline_node::security::Authorization;
+use strandline_node::security::node_config;
+use strandline_replica::ReplicaFetchers;
+use strandline_replica::partition::PartitionManager;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::reserve_bytes;
 use crate::coordinators::Groups;
 use crate::coordinators::transactions::TransactionService;
-use crate::limits::memory::Memory;
-use crate::limits::quotas::ClientQuotas;
-use crate::limits::quotas::QuotaWindows;
-use crate::limits::throttle::Throttle;
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::replica::ReplicaFetchers;
-use crate::replica::partition::PartitionManager;
-use crate::security::Authorization;
-use crate::security::node_config;
 
 /// Between attempts to create a replica that found no space.
 const CREATION_RETRY: Duration = Duration::from_secs(1);

@@ -8,7 +8,15 @@ use std::sync::Arc;
 use strandline_log::LogDir;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
+use strandline_node::config::Settings;
+use strandline_node::config::reserve_bytes;
+use strandline_node::runtime::descriptors;
+use strandline_node::runtime::stop::{self, within};
+use strandline_node::security::{
+    ControllerGuard, follow_controllers, read_first_keys, security_warnings,
+};
 use strandline_quorum::Quorum;
+use strandline_replica::partition::{LogDirs, SetApart, UntouchedLogDirs};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -16,14 +24,8 @@ use uuid::Uuid;
 
 use crate::admin::http::{self, Pages};
 use crate::cluster::controller;
-use crate::config::Settings;
-use crate::config::reserve_bytes;
 use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http};
 use crate::remote::cluster_of;
-use crate::replica::partition::{LogDirs, SetApart, UntouchedLogDirs};
-use crate::runtime::descriptors;
-use crate::runtime::stop::{self, within};
-use crate::security::{ControllerGuard, follow_controllers, read_first_keys, security_warnings};
 use crate::server::broker::{Broker, BrokerParts};
 use crate::server::founding::{Founding, first_records, forget_first_start};
 use crate::server::metadata_migration::migrate_metadata;

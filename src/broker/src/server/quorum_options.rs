@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::config::{Settings, invalid};
 use strandline_quorum::{ControllerListener, QuorumOptions, is_new};
 use strandline_types::BrokerId;
 use uuid::Uuid;
 
-use crate::config::{Settings, invalid};
 use crate::network::endpoints::bind_blocking;
 use crate::server::founding::Founding;
 use crate::server::start_error::StartError;

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use strandline_log::check_identity;
+use strandline_node::config::{Settings, invalid};
+use strandline_node::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
 use strandline_tiering::cache::DiskCache;
 
-use crate::config::{Settings, invalid};
 use crate::network::BindError;
 use crate::network::endpoints::{bind_blocking, bind_http};
 use crate::remote::{OpenTierError, cluster_of};
-use crate::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
 use crate::server::founding::{Founding, first_records, founding};
 use crate::server::quorum_options::{metadata_parent, metadata_property};
 use crate::server::start_error::StartError;

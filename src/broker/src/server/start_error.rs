@@ -3,11 +3,11 @@
 use std::io;
 
 use strandline_log::LogDirError;
+use strandline_node::config::SettingsError;
 use strandline_quorum::QuorumError;
 use thiserror::Error;
 
 use crate::cluster::LifecycleError;
-use crate::config::SettingsError;
 use crate::network::BindError;
 use crate::remote::OpenTierError;
 use crate::server::founding::FoundingError;

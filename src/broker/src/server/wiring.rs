@@ -4,6 +4,21 @@ use std::sync::Arc;
 
 use strandline_coordinator::transaction::Effect;
 use strandline_metadata::Listener;
+use strandline_node::Node;
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::limits::throttle::Throttle;
+use strandline_node::security::{
+    Audit, Authorization, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
+};
+use strandline_replica::cleaner::{LogCleaner, clean_logs};
+use strandline_replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
+use strandline_replica::retention::retention;
+use strandline_replica::timers::{checkpoints, housekeeping};
+use strandline_replica::{
+    BrokerConnections, FetcherParts, LeadershipCheck, RemoteStates, ReplicaFetchers,
+    forward_isr_requests, monitor_log_dirs,
+};
 use strandline_security::ClientSecurity;
 use strandline_types::BrokerId;
 use tokio::sync::mpsc;
@@ -21,25 +36,11 @@ use crate::coordinators::transactions::{
     Origin, TransactionService, end_hanging_transactions, send_markers,
 };
 use crate::coordinators::{Groups, report_full_memory};
-use crate::limits::memory::Memory;
-use crate::limits::quotas::ClientQuotas;
-use crate::limits::throttle::Throttle;
 use crate::network::endpoints::try_bind;
 use crate::network::{ConnectionParts, Reconfigurer, SocketServer};
-use crate::node::Node;
 use crate::remote::{
-    Reconciler, RemoteLogManager, Tier, keep_cache_out_of_reserve, take_over_partitions,
-};
-use crate::replica::cleaner::{LogCleaner, clean_logs};
-use crate::replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
-use crate::replica::retention::retention;
-use crate::replica::timers::{checkpoints, housekeeping};
-use crate::replica::{
-    BrokerConnections, FetcherParts, LeadershipCheck, RemoteStates, ReplicaFetchers,
-    forward_isr_requests, monitor_log_dirs,
-};
-use crate::security::{
-    Audit, Authorization, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
+    Reconciler, RemoteLogManager, RemoteStateReader, Tier, keep_cache_out_of_reserve,
+    take_over_partitions,
 };
 
 /// The results of the steps of a start that may wait.
@@ -124,7 +125,7 @@ impl Components {
             cleaner: cleaner.clone(),
             remote: tier
                 .clone()
-                .map(|tier| Box::new(tier) as Box<dyn RemoteStates>),
+                .map(|tier| Box::new(RemoteStateReader(tier)) as Box<dyn RemoteStates>),
             throttle: Throttle::default(),
         }));
 

@@ -58,6 +58,10 @@ fn bar(length: u64, what: &'static str) -> ProgressBar {
         .with_message(what)
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "names and timestamps of the demonstration's records"
+)]
 async fn demo(
     bootstrap: &str,
     pages: &Pages,
@@ -125,6 +129,10 @@ fn line(rng: &mut StdRng, number: u64) -> Bytes {
     text.into()
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "names and timestamps of the demonstration's records"
+)]
 async fn produce(
     cluster: &Arc<Cluster>,
     topic: &str,

@@ -1,18 +1,11 @@
 //! `strandline health`
 
-use std::time::Duration;
-
 use crate::http_get::Pages;
-
-/// For each address, the connection included.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub async fn run(pages: &Pages) -> Result<(), String> {
     let others = pages.addresses().skip(1);
     for address in [pages.first_address()].into_iter().chain(others) {
-        let response = tokio::time::timeout(TIMEOUT, pages.get(address, "/readyz")).await;
-        let (status, body) =
-            response.map_err(|_| format!("{address}: no response within {TIMEOUT:?}"))??;
+        let (status, body) = pages.get(address, "/readyz").await?;
         let parsed: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         if status != 200 {
             let other = || format!("{address} responded with {status}: {body}");

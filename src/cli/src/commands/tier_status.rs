@@ -49,6 +49,10 @@ fn merged(told: Vec<PartitionTierStatus>, topic: Option<&str>) -> Vec<PartitionT
     all.into_values().collect()
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "shows the time until the next attempt"
+)]
 fn now_ms() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))

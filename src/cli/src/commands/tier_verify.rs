@@ -12,7 +12,7 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
     };
     let mut all = Vec::new();
     for address in pages.addresses() {
-        let body = pages.read(address, &path).await?;
+        let body = pages.scan("GET", address, &path).await?;
         let told: Vec<PartitionVerification> =
             serde_json::from_str(&body).map_err(|e| format!("{address}: {e}"))?;
         all.extend(told);

@@ -2,21 +2,23 @@
 
 use std::time::{Duration, Instant};
 
-use crate::inputs::Desk;
+use crate::inputs::Scratch;
 
 #[test]
 fn a_remote_segment_is_dumped_like_the_local_one_and_corruption_is_reported() {
-    let desk = Desk::new();
-    desk.run(
-        "kafka-topics --create --topic d --config segment.bytes=1048576",
-        b"",
-    )
-    .ok();
+    let scratch = Scratch::new();
+    scratch
+        .run(
+            "kafka-topics --create --topic d --config segment.bytes=1048576",
+            b"",
+        )
+        .ok();
     let lines: String = (0..1500).map(|n| format!("{n:01000}\n")).collect();
-    desk.run("kafka-console-producer --topic d", lines.as_bytes())
+    scratch
+        .run("kafka-console-producer --topic d", lines.as_bytes())
         .ok();
     let file = "dev/log/d-0/00000000000000000000";
-    let local = desk
+    let local = scratch
         .run(
             &format!("kafka-dump-log --print-data-log --files {file}.log"),
             b"",
@@ -29,10 +31,10 @@ fn a_remote_segment_is_dumped_like_the_local_one_and_corruption_is_reported() {
     assert!(payloads.len() > 500 && lines.starts_with(&payloads.join("\n")));
     let config = format!(
         "strandline.remote.store.url=file://{}/dev/remote",
-        desk.directory.path().display()
+        scratch.directory.path().display()
     );
     let remote = |key: &str| {
-        desk.run(
+        scratch.run(
             &format!("kafka-dump-log --print-data-log --remote-config in --files {key}"),
             config.as_bytes(),
         )
@@ -47,7 +49,7 @@ fn a_remote_segment_is_dumped_like_the_local_one_and_corruption_is_reported() {
     assert!(rest == local.split_once('\n').unwrap().1);
     assert!(remote(&head[head.find("segments/").unwrap()..]).ok() == dumped);
     remote("segments/none").fails_with("no segment");
-    let indexes = desk
+    let indexes = scratch
         .run(
             &format!("kafka-dump-log --files {file}.index,{file}.timeindex"),
             b"",
@@ -58,10 +60,10 @@ fn a_remote_segment_is_dumped_like_the_local_one_and_corruption_is_reported() {
         "{indexes}"
     );
 
-    let whole = std::fs::read(desk.directory.path().join(format!("{file}.log"))).unwrap();
+    let whole = std::fs::read(scratch.directory.path().join(format!("{file}.log"))).unwrap();
     let dump = |bytes: &[u8]| {
-        std::fs::write(desk.directory.path().join("0.log"), bytes).unwrap();
-        desk.run("kafka-dump-log --deep-iteration --files 0.log", b"")
+        std::fs::write(scratch.directory.path().join("0.log"), bytes).unwrap();
+        scratch.run("kafka-dump-log --deep-iteration --files 0.log", b"")
     };
     dump(&whole[..whole.len() - 1]).fails_with("invalid bytes at the end of 0.log");
     for at in 0..80 {
@@ -77,16 +79,17 @@ fn a_remote_segment_is_dumped_like_the_local_one_and_corruption_is_reported() {
 
 #[test]
 fn committed_offsets_groups_and_transactions_are_decoded() {
-    let desk = Desk::new();
-    desk.run("kafka-producer-perf-test --topic t --num-records 3 --record-size 9 --throughput -1 --transactional-id x", b"").ok();
-    desk.run(
-        "kafka-console-consumer --topic t --group g --from-beginning --max-messages 3",
-        b"",
-    )
-    .ok();
+    let scratch = Scratch::new();
+    scratch.run("kafka-producer-perf-test --topic t --num-records 3 --record-size 9 --throughput -1 --transactional-id x", b"").ok();
+    scratch
+        .run(
+            "kafka-console-consumer --topic t --group g --from-beginning --max-messages 3",
+            b"",
+        )
+        .ok();
     let format = |topic: &str, class: &str| {
         let formatter = format!("org.apache.kafka.tools.consumer.{class}MessageFormatter");
-        desk.run(&format!("kafka-console-consumer --topic {topic} --from-beginning --timeout-ms 3000 --formatter {formatter}"), b"")
+        scratch.run(&format!("kafka-console-consumer --topic {topic} --from-beginning --timeout-ms 3000 --formatter {formatter}"), b"")
     };
     for (topic, class, start, field) in [
         (

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::dev::{Dev, start};
 
 /// A `dev` broker with the topic `t`, and a directory for input files.
-pub struct Desk {
+pub struct Scratch {
     _dev: Dev,
     pub address: String,
     pub directory: TempDir,
@@ -45,18 +45,19 @@ fn command(directory: &Path, line: &str) -> Command {
     command
 }
 
-impl Desk {
+impl Scratch {
     pub fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let (dev, address) = start(&directory.path().join("dev"));
-        let desk = Self {
+        let scratch = Self {
             _dev: dev,
             address,
             directory,
         };
-        desk.run("kafka-topics --create --topic t --partitions 2", b"")
+        scratch
+            .run("kafka-topics --create --topic t --partitions 2", b"")
             .ok();
-        desk
+        scratch
     }
 
     /// Runs a command with `input` both on standard input and in the file `in`.
@@ -82,20 +83,22 @@ fn utf16(text: &str) -> Vec<u8> {
 
 #[test]
 fn separators_and_line_ends_are_read_as_kafka_reads_them() {
-    let desk = Desk::new();
+    let scratch = Scratch::new();
     std::fs::write(
-        desk.directory.path().join("reader"),
+        scratch.directory.path().join("reader"),
         "parse.key=true\nkey.separator=\\t\n",
     )
     .unwrap();
-    desk.run(
-        "kafka-console-producer --topic u --reader-config reader",
-        b"a\t1\nb\t2\n",
-    )
-    .ok();
-    desk.run("kafka-console-producer --topic u", b"x\ncaf\xe9\ry\r\nz\r")
+    scratch
+        .run(
+            "kafka-console-producer --topic u --reader-config reader",
+            b"a\t1\nb\t2\n",
+        )
         .ok();
-    let read = desk.run(
+    scratch
+        .run("kafka-console-producer --topic u", b"x\ncaf\xe9\ry\r\nz\r")
+        .ok();
+    let read = scratch.run(
         "kafka-console-consumer --topic u --from-beginning --max-messages 6 --formatter-config in",
         b"print.key=true\nkey.separator=\\t\nline.separator=\\n\nnull.literal=\\ \n",
     );
@@ -104,7 +107,7 @@ fn separators_and_line_ends_are_read_as_kafka_reads_them() {
 
 #[test]
 fn json_needs_no_version_and_may_have_a_byte_order_mark() {
-    let desk = Desk::new();
+    let scratch = Scratch::new();
     for (line, json, expected) in [
         (
             "kafka-reassign-partitions --verify --reassignment-json-file in",
@@ -123,24 +126,25 @@ fn json_needs_no_version_and_may_have_a_byte_order_mark() {
         ),
     ] {
         for mark in ["", "\u{feff}"] {
-            let printed = desk.run(line, format!("{mark}{json}").as_bytes()).ok();
+            let printed = scratch.run(line, format!("{mark}{json}").as_bytes()).ok();
             assert!(printed.contains(expected), "{printed}");
         }
-        desk.run(line, &utf16(json)).fails_with("UTF-16");
+        scratch.run(line, &utf16(json)).fails_with("UTF-16");
     }
 }
 
 #[test]
 fn no_row_of_an_offsets_file_is_dropped_silently() {
-    let desk = Desk::new();
-    desk.run("kafka-topics --create --topic o", b"").ok();
-    desk.run(
-        "kafka-console-producer --topic o",
-        "r\n".repeat(20).as_bytes(),
-    )
-    .ok();
+    let scratch = Scratch::new();
+    scratch.run("kafka-topics --create --topic o", b"").ok();
+    scratch
+        .run(
+            "kafka-console-producer --topic o",
+            "r\n".repeat(20).as_bytes(),
+        )
+        .ok();
     let reset = |text: &str| {
-        desk.run(
+        scratch.run(
             "kafka-consumer-groups --reset-offsets --group g --dry-run --export --from-file in",
             text.as_bytes(),
         )
@@ -162,38 +166,42 @@ fn no_row_of_an_offsets_file_is_dropped_silently() {
 
 #[test]
 fn check_reports_values_that_are_not_what_they_seem() {
-    let desk = Desk::new();
+    let scratch = Scratch::new();
     for (text, warning) in [
         ("log.dirs=\"data\"", "the quotes are a part"),
         ("log.dirs=data # fast", "from # on"),
         ("log.dirs=data\nbroker.rack=Zürich", "ISO-8859-1"),
     ] {
         assert!(
-            desk.run("check in", text.as_bytes())
+            scratch
+                .run("check in", text.as_bytes())
                 .ok()
                 .ends_with("ok, but 1 warning\n")
         );
-        desk.run("check --strict in", text.as_bytes())
+        scratch
+            .run("check --strict in", text.as_bytes())
             .fails_with(warning);
     }
-    desk.run(
-        "check --strict in",
-        b"log.dirs=data#1\nbroker.rack=Z\xfcrich",
-    )
-    .ok();
-    desk.run("check in", &utf16("\u{feff}node.id=1"))
+    scratch
+        .run(
+            "check --strict in",
+            b"log.dirs=data#1\nbroker.rack=Z\xfcrich",
+        )
+        .ok();
+    scratch
+        .run("check in", &utf16("\u{feff}node.id=1"))
         .fails_with("UTF-16");
-    let listed = desk.run("kafka-topics --list --command-config in", b"client.id='me'");
+    let listed = scratch.run("kafka-topics --list --command-config in", b"client.id='me'");
     assert!(listed.stderr.contains("client.id: the quotes"));
 }
 
 #[test]
 fn no_command_panics_without_a_reader() {
-    let desk = Desk::new();
-    std::fs::write(desk.directory.path().join("in"), "log.dirs=data").unwrap();
+    let scratch = Scratch::new();
+    std::fs::write(scratch.directory.path().join("in"), "log.dirs=data").unwrap();
     let list = format!(
         "kafka-topics --describe --bootstrap-server {}",
-        desk.address
+        scratch.address
     );
     let closed = || Stdio::from(std::io::pipe().unwrap().1);
     for line in [
@@ -205,7 +213,7 @@ fn no_command_panics_without_a_reader() {
         "--help",
         &list,
     ] {
-        let mut command = command(desk.directory.path(), line);
+        let mut command = command(scratch.directory.path(), line);
         let output = command.stdout(closed()).output().unwrap();
         assert!(
             !String::from_utf8_lossy(&output.stderr).contains("panicked"),

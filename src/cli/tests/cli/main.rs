@@ -8,6 +8,7 @@ mod dump_log;
 mod founder;
 mod guide;
 mod inputs;
+mod logging;
 mod mistakes;
 mod node;
 mod secured;

@@ -60,7 +60,7 @@ impl Quorum {
     }
 
     /// The term in which this process is the active controller, if it is.
-    pub fn office(&self) -> Option<u64> {
+    pub fn active_controller_term(&self) -> Option<u64> {
         let metrics = self.node.raft.metrics().borrow().clone();
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
@@ -69,7 +69,7 @@ impl Quorum {
     /// the decision is handed to nobody, because the next controller may know better.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have its command committed.
-    pub async fn decide_in_office(
+    pub async fn submit_as_controller(
         &self,
         term: u64,
         command: Command,
@@ -84,6 +84,20 @@ impl Quorum {
                 Err(SubmitError::Unavailable(reason))
             }
         }
+    }
+
+    #[deprecated = "use `active_controller_term`"]
+    pub fn office(&self) -> Option<u64> {
+        self.active_controller_term()
+    }
+
+    #[deprecated = "use `submit_as_controller`"]
+    pub async fn decide_in_office(
+        &self,
+        term: u64,
+        command: Command,
+    ) -> Result<Change, SubmitError> {
+        self.submit_as_controller(term, command).await
     }
 
     async fn submit_once(&self, command: &Command) -> Result<Committed, SubmitFailure> {

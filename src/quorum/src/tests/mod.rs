@@ -505,7 +505,7 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
     let leader = cluster.leader().await;
     let old = cluster.running[&leader].clone();
     write(&old, "before").await;
-    let term = old.office().unwrap();
+    let term = old.active_controller_term().unwrap();
     let other = (1..=3).find(|id| *id != leader).unwrap();
     let other = cluster.running[&other].clone();
     let depose = async |by: &Quorum, whom: &Quorum| {
@@ -520,7 +520,8 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
             }
         };
         let_others_lead(false);
-        let is_done = || by.office().is_some() && whom.office().is_none();
+        let is_done =
+            || by.active_controller_term().is_some() && whom.active_controller_term().is_none();
         while !is_done() {
             by.raft().trigger().elect().await.unwrap();
             // Another election would end this one: on a busy machine its votes take a while.
@@ -533,14 +534,14 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
         let_others_lead(true);
     };
     depose(&other, &old).await;
-    let stale = old.decide_in_office(term, set("stale", "v")).await;
+    let stale = old.submit_as_controller(term, set("stale", "v")).await;
     assert!(
         matches!(stale, Err(SubmitError::Unavailable(_))),
         "{stale:?}"
     );
     // In office again, it decides anew.
     depose(&old, &other).await;
-    let stale = old.decide_in_office(term, set("stale", "v")).await;
+    let stale = old.submit_as_controller(term, set("stale", "v")).await;
     assert!(
         matches!(stale, Err(SubmitError::Unavailable(_))),
         "{stale:?}"

@@ -107,6 +107,10 @@ impl TokenRules {
         validation
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a signed token names the time of its expiry"
+    )]
     fn time_left(&self, ends_at: Option<f64>) -> Duration {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.unwrap_or_default();

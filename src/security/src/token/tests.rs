@@ -1,3 +1,5 @@
+#![expect(clippy::disallowed_methods, reason = "tokens have times")]
+
 use std::time::UNIX_EPOCH;
 
 use aws_lc_rs::rand::SystemRandom;

@@ -6,13 +6,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_node::security::{Audit, AuditTarget};
+use strandline_replica::BrokerConnections;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::TopicCreator;
-use crate::node::Node;
-use crate::replica::BrokerConnections;
-use crate::runtime::clock::now_ms;
-use crate::security::{Audit, AuditTarget};
 
 /// Lines gather for so long between two writes. A write to a topic causes fetches, whose grants may be lines again.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -9,14 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use strandline_node::runtime::clock::now_ms;
 use strandline_wire::batch::{BatchBuilder, RecordToWrite};
 use strandline_wire::compression::Compression;
 use strandline_wire::{ApiKey, ErrorCode, text};
 
 use super::AuditWriter;
-use crate::runtime::clock::now_ms;
 
-use crate::security::AuditTarget;
+use strandline_node::security::AuditTarget;
 
 const PRODUCE: (ApiKey, i16) = (ApiKey::Produce, 9);
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -17,6 +17,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use strandline_metadata::SecurityImage;
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::security::peer::Peer;
+use strandline_node::security::{Authorization, Event, ListenerSecurity, Users, has_authorizer};
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 use strandline_security::Principal;
 use strandline_security::authorizer::{Requester, Resource};
 use strandline_security::sasl::{Credentials, check_password};
@@ -26,9 +29,6 @@ use tokio::sync::Mutex;
 
 use super::listener::Caller;
 use super::{Pages, not_yet};
-use crate::security::peer::Peer;
-use crate::security::{Authorization, Event, ListenerSecurity, Users, has_authorizer};
-use crate::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 
 /// Pages for everybody: they say no more than whether the process serves.
 const OPEN: [&str; 2] = ["/livez", "/readyz"];

@@ -11,6 +11,7 @@ use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 use strandline_security::tls::ClientCertificate;
 use strandline_security::{Principal, Stream};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,7 +19,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::Pages;
-use crate::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 
 /// More clients wait in the socket's backlog.
 const MAX_CONNECTIONS: usize = 4096;

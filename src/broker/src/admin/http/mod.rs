@@ -16,6 +16,9 @@ use axum::response::{Html, IntoResponse, Json, Response};
 use axum::routing::get;
 use serde_json::json;
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::config::{Settings, with_secrets};
+use strandline_node::security::{Authorization, ListenerSecurity, follow_keys};
+use strandline_node::telemetry::disconnects::Disconnects;
 use strandline_quorum::Quorum;
 use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::SweepError;
@@ -30,11 +33,8 @@ use crate::admin::home::{self, Home};
 use crate::admin::metrics;
 use crate::admin::readiness::{facts, no_leader, reasons};
 use crate::admin::releases::upgrade_status;
-use crate::config::{Settings, with_secrets};
 use crate::remote::status::PartitionTierStatus;
 use crate::remote::{OrphanError, OrphanRequest, look_for_orphans, verify_tier};
-use crate::security::{Authorization, ListenerSecurity, follow_keys};
-use crate::telemetry::disconnects::Disconnects;
 
 /// The sources of the pages. The listener answers from the beginning of the start on, with what there is by then.
 pub struct Pages {

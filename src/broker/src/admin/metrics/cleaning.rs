@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use strandline_replica::cleaner::LogCleaner;
+
 use super::page::Page;
-use crate::replica::cleaner::LogCleaner;
 
 pub(super) fn render(page: &mut Page, cleaning: &LogCleaner) {
     for (name, help, value) in [

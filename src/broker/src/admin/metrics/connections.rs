@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use strandline_node::telemetry::Metrics;
+
 use super::page::Page;
-use crate::telemetry::Metrics;
 
 pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     const NAME: &str = "kafka_server_socket_server_metrics_connection_count";

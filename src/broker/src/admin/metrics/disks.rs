@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strandline_log::DiskSpace;
+use strandline_replica::partition::Partition;
 
 use super::page::Page;
 use crate::admin::Observed;
-use crate::replica::partition::Partition;
 
 pub(super) fn render(page: &mut Page, broker: &Observed, partitions: &[Arc<Partition>]) {
     let dirs = &broker.partitions.log_dirs.dirs;

@@ -1,9 +1,9 @@
 //! Errors in answers, by API and code.
 
+use strandline_node::telemetry::Metrics;
 use strandline_wire::{ApiKey, ErrorCode};
 
 use super::page::Page;
-use crate::telemetry::Metrics;
 
 pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     const NAME: &str = "kafka_network_requestmetrics_errors_total";

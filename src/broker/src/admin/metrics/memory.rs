@@ -1,8 +1,9 @@
 //! The memory that requests and answers of clients hold, beside its limits.
 
+use strandline_node::limits::memory::Memory;
+
 use super::page::Page;
 use crate::api::fetch_session::FetchSessions;
-use crate::limits::memory::Memory;
 
 pub(super) fn render(page: &mut Page, memory: &Memory, sessions: &FetchSessions) {
     const NAME: &str = "strandline_memory_bytes";

@@ -4,8 +4,7 @@ use prometheus::TextEncoder;
 use prometheus::proto::{
     Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Quantile, Summary,
 };
-
-use crate::telemetry::latencies::Latencies;
+use strandline_node::telemetry::latencies::Latencies;
 
 /// A number that a sample can have.
 pub(super) trait Value {
@@ -53,22 +52,30 @@ impl Page {
         summary.set_quantile(quantiles.into());
         summary.set_sample_sum(times.sum_ms());
         summary.set_sample_count(times.count());
-        self.add(name, labels, |metric| metric.set_summary(summary));
+        self.add(name, labels, |_, metric| metric.set_summary(summary));
     }
 
     /// A sample of a counter or a gauge.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Value) {
-        let (mut counter, mut gauge, value) =
-            (Counter::default(), Gauge::default(), value.to_f64());
-        counter.set_value(value);
-        gauge.set_value(value);
-        self.add(name, labels, |metric| {
-            metric.set_counter(counter);
-            metric.set_gauge(gauge);
+        self.add(name, labels, |kind, metric| {
+            if kind == MetricType::COUNTER {
+                let mut counter = Counter::default();
+                counter.set_value(value.to_f64());
+                metric.set_counter(counter);
+            } else {
+                let mut gauge = Gauge::default();
+                gauge.set_value(value.to_f64());
+                metric.set_gauge(gauge);
+            }
         });
     }
 
-    fn add(&mut self, name: &str, labels: &[(&str, &str)], fill: impl FnOnce(&mut Metric)) {
+    fn add(
+        &mut self,
+        name: &str,
+        labels: &[(&str, &str)],
+        fill: impl FnOnce(MetricType, &mut Metric),
+    ) {
         let labels = labels.iter().map(|(name, value)| {
             let mut pair = LabelPair::default();
             pair.set_name((*name).to_owned());
@@ -77,8 +84,8 @@ impl Page {
         });
         let mut metric = Metric::default();
         metric.set_label(labels.collect());
-        fill(&mut metric);
         if let Some(family) = self.0.iter_mut().rfind(|family| family.name() == name) {
+            fill(family.get_field_type(), &mut metric);
             family.mut_metric().push(metric);
         } else {
             tracing::error!(name, "a sample has no metric family");

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use strandline_node::telemetry::Metrics;
+use strandline_replica::partition::Partition;
+
 use super::page::Page;
 use crate::admin::Observed;
-use crate::replica::partition::Partition;
-use crate::telemetry::Metrics;
 
 pub(super) fn render(page: &mut Page, broker: &Observed, partitions: &[Arc<Partition>]) {
     let offline = partitions.iter().filter(|p| p.is_offline()).count();

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use strandline_node::telemetry::Metrics;
 use strandline_tiering::store::RemoteStore;
 
 use super::page::Page;
-use crate::telemetry::Metrics;
 
 pub(super) fn render(page: &mut Page, stores: &RemoteStore, metrics: &Metrics) {
     let owned = "strandline_remote_prefix_owned";

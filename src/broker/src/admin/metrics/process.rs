@@ -1,9 +1,9 @@
 //! The process itself, as Prometheus' own client libraries report it.
 
+use strandline_node::runtime::descriptors;
 use strandline_platform::{open_file_descriptors, process_usage};
 
 use super::page::Page;
-use crate::runtime::descriptors;
 
 pub(super) fn render(page: &mut Page) {
     let usage = process_usage();

@@ -1,10 +1,10 @@
 //! Requests by API, and connections that the broker closed.
 
+use strandline_node::telemetry::Metrics;
+use strandline_node::telemetry::disconnects::Disconnects;
 use strandline_wire::ApiKey;
 
 use super::page::Page;
-use crate::telemetry::Metrics;
-use crate::telemetry::disconnects::Disconnects;
 
 pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     const NAME: &str = "kafka_network_requestmetrics_totaltimems";

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use strandline_node::telemetry::{Metrics, TopicCounters};
+
 use super::page::Page;
-use crate::telemetry::{Metrics, TopicCounters};
 
 /// One counter of a topic.
 type Read = fn(&TopicCounters) -> &AtomicU64;

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use strandline_metadata::ClusterImage;
+use strandline_node::security::peer::Peer;
+use strandline_node::security::{Audit, Event};
 use strandline_security::authorizer::{Authorizer, Requester, Resource};
 use strandline_types::TopicId;
 use strandline_types::acl::{AclOperation, ResourceType};
 use strandline_wire::produce::TopicKey;
 use strandline_wire::{ApiKey, ErrorCode};
 use uuid::Uuid;
-
-use crate::security::peer::Peer;
-use crate::security::{Audit, Event};
 
 #[derive(Clone)]
 pub(crate) struct Rights {

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use futures::future::join_all;
 use strandline_metadata::ClusterImage;
+use strandline_node::limits::memory::Held;
+use strandline_replica::partition::read_batches;
 use strandline_tiering::cache::FetchError;
 use strandline_types::Piece;
 use strandline_wire::ErrorCode;
@@ -12,9 +14,7 @@ use super::reader::Reader;
 use super::reading::Reading;
 use super::room::Room;
 use crate::api::Call;
-use crate::limits::memory::Held;
 use crate::remote::Tier;
-use crate::replica::partition::read_batches;
 
 /// Reads cold records.
 pub(super) async fn read_remote(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use strandline_log::{LogSlice, LogView, ReadError};
+use strandline_replica::partition::read_batches;
 use strandline_types::Piece;
 use strandline_wire::ErrorCode;
 
@@ -10,7 +11,6 @@ use super::aborted::{Aborted, aborted_locally};
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use super::room::Room;
-use crate::replica::partition::read_batches;
 
 /// Reads hot records in order.
 pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: &mut Room<'_>) {

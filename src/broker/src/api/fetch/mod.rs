@@ -31,12 +31,12 @@ use strandline_wire::produce::TopicKey;
 
 use super::Call;
 use crate::api::response::{Answer, PendingResponse};
-use crate::limits::memory::Held;
-use crate::limits::quotas::QuotaKind;
 pub(super) use cold::remote_error;
 pub(super) use plan::check_epoch;
 use plan::confirm_resets;
 use reader::Reader;
+use strandline_node::limits::memory::Held;
+use strandline_node::limits::quotas::QuotaKind;
 use wait::collect;
 
 pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeError> {

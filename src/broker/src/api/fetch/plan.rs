@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use strandline_log::LogView;
+use strandline_replica::partition::{Partition, Role};
+use strandline_replica::{Freshness, LeaderClaim};
 use strandline_types::BrokerId;
 use strandline_types::acl::AclOperation;
 use strandline_wire::ErrorCode;
@@ -13,8 +15,6 @@ use super::reading::{Reading, Throttled};
 use crate::api::Call;
 use crate::api::fetch_session::Visit;
 use crate::api::look_up::{current_leader, find};
-use crate::replica::partition::{Partition, Role};
-use crate::replica::{Freshness, LeaderClaim};
 
 /// Finds the partition and checks epoch and range; decides which tier is asked.
 pub(super) fn start(

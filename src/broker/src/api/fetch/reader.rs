@@ -1,11 +1,11 @@
 //! The reader of a fetch: a consumer sees committed records, a follower sees all that are appended.
 
 use strandline_log::LogView;
+use strandline_replica::partition::Interest;
 use strandline_types::{BrokerEpoch, BrokerId};
 use strandline_wire::fetch::FetchRequest;
 
 use crate::api::Call;
-use crate::replica::partition::Interest;
 
 /// The sender of a fetch.
 #[derive(Clone, Debug)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use strandline_replica::partition::Partition;
 use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchPartitionResponse;
 
 use super::reader::Reader;
 use crate::api::fetch_session::Visit;
-use crate::replica::partition::Partition;
 
 /// A partition, and its answer as far as it has come.
 pub(super) struct Reading {

@@ -1,12 +1,12 @@
 //! The room of one answer: the bytes that the request allows, within those that the broker has memory for.
 
+use strandline_node::limits::memory::{AnswerMemory, Budget, Held};
+use strandline_node::runtime::stop::patience;
 use strandline_wire::fetch::FetchRequest;
 use tokio::time::Instant;
 
 use super::reader::Reader;
 use crate::api::Call;
-use crate::limits::memory::{AnswerMemory, Budget, Held};
-use crate::runtime::stop::patience;
 
 /// How much one answer may still hold.
 pub(super) struct Room<'a> {

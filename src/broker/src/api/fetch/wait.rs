@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_node::limits::quotas::QuotaKind;
+use strandline_node::runtime::clock::monotonic;
+use strandline_replica::partition::{Partition, ReplicaFetch, WaitingFollower};
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch};
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchRequest;
@@ -19,9 +22,6 @@ use super::room::{Room, answer_limit};
 use super::throttle::{hold_up_throttled, pay_throttle};
 use crate::api::Call;
 use crate::api::fetch_session::FetchContext;
-use crate::limits::quotas::QuotaKind;
-use crate::replica::partition::{Partition, ReplicaFetch, WaitingFollower};
-use crate::runtime::clock::monotonic;
 
 /// How long the first records of an answer wait for memory. Clients wait longer for an answer.
 const MEMORY_WAIT: Duration = Duration::from_secs(10);

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use strandline_replica::partition::Watch;
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchPartitionResponse;
 use strandline_wire::produce::TopicKey;
 
 use super::session::{Session, lock};
-use crate::replica::partition::Watch;
 
 /// The session of one request, and the change that its answer makes to it.
 pub struct FetchContext {

@@ -16,11 +16,11 @@ use rand::RngExt;
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchRequest;
 
-use crate::replica::partition::Interest;
 use context::Answer;
 pub use context::FetchContext;
 pub use session::Visit;
 use session::{Session, lock};
+use strandline_replica::partition::Interest;
 
 /// Bytes that all sessions may have. A client without a session names its partitions in each request.
 const SESSIONS_BYTES: usize = 64 << 20;

@@ -4,10 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
+use strandline_replica::partition::{Interest, Partition, Watch};
 use strandline_wire::fetch::{FetchPartition, FetchRequest};
 use strandline_wire::produce::TopicKey;
-
-use crate::replica::partition::{Interest, Partition, Watch};
 
 /// Bytes of one partition in a session, but for the topic's name, which is there twice.
 pub(super) const SLOT_BYTES: usize = 400;

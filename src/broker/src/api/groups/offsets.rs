@@ -16,6 +16,7 @@ use strandline_coordinator::{
     CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Reply,
 };
 use strandline_metadata::{ClusterImage, TopicImage};
+use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicId, TopicPartition};
 use strandline_wire::by_topic_id::{BY_ID, id_of};
 use strandline_wire::{ErrorCode, StrBytes};
@@ -23,7 +24,6 @@ use strandline_wire::{ErrorCode, StrBytes};
 use super::super::message::AnswerRoom;
 use super::super::{Call, text};
 use super::{ask, failure, home, optional, string};
-use crate::runtime::clock::now_ms;
 
 /// The topics of a request that names them, and since version 10 by their ids.
 struct Topics<'a> {

@@ -9,12 +9,12 @@ use kafka_protocol::messages::describe_transactions_response::{
 use kafka_protocol::messages::list_transactions_response::TransactionState as ListedState;
 use regex::Regex;
 use strandline_coordinator::transaction::{TransactionFilter, TransactionState};
+use strandline_node::runtime::clock::now;
 use strandline_wire::ErrorCode;
 
 use super::coordinator;
 use crate::api::message::AnswerRoom;
 use crate::api::{Call, text};
-use crate::runtime::clock::now;
 
 pub async fn list_transactions(
     call: &Call,

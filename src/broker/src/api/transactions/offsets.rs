@@ -7,6 +7,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use strandline_coordinator::{
     BatchKind, CommitPartition, MemberIdentity, OffsetAndMetadata, Producer, Reply,
 };
+use strandline_node::runtime::clock::now_ms;
 use strandline_types::{OFFSETS_TOPIC, TopicPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::BatchHeader;
@@ -14,7 +15,6 @@ use strandline_wire::batch::BatchHeader;
 use crate::api::Call;
 use crate::api::groups::{home, optional, string};
 use crate::coordinators::transactions::{VerificationRequest, ask};
-use crate::runtime::clock::now_ms;
 
 /// The version that adds the partition of the positions by itself (KIP-890).
 const ADDS: i16 = 5;

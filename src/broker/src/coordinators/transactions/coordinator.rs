@@ -10,6 +10,10 @@ use strandline_coordinator::transaction::{
     TransactionRecord,
 };
 use strandline_metadata::config::BrokerConfig;
+use strandline_node::Node;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::Partition;
+use strandline_replica::partition::PartitionManager;
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite};
@@ -17,11 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::cluster::producer_ids::ProducerIds;
 use crate::coordinators::{Coordinators, Groups, LoadError, Machine, Token, Turn};
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::replica::BrokerConnections;
-use crate::replica::partition::Partition;
-use crate::replica::partition::PartitionManager;
 
 /// The partition of a coordinator, as long as that coordinator lives. One that loads the log anew may have the same epoch.
 pub type Origin = Weak<i32>;

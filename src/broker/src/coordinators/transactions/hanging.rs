@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use strandline_coordinator::ProducerMarker;
 use strandline_coordinator::transaction::TransactionStatus;
+use strandline_replica::partition::{OpenTransaction, Partition, Trust};
 use strandline_types::TRANSACTIONS_TOPIC;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult;
@@ -32,7 +33,6 @@ use super::TransactionService;
 use super::marker_writer::write_own_marker;
 use super::remote_result::{remote_end_offset, remote_result};
 use super::status::ask_all_coordinators;
-use crate::replica::partition::{OpenTransaction, Partition, Trust};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A transaction that was found active is checked again in one of so many rounds.

@@ -1,10 +1,10 @@
 //! The coordinator of a transactional id.
 
+use strandline_node::Node;
 use strandline_types::{BrokerId, TRANSACTIONS_TOPIC};
 use strandline_wire::ErrorCode;
 
 use crate::coordinators::partition_for;
-use crate::node::Node;
 
 /// The partition of `__transaction_state` that keeps an id, and the broker that leads it.
 pub fn home(node: &Node, id: &str) -> Result<(i32, Option<BrokerId>), ErrorCode> {

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use strandline_coordinator::{GroupCoordinator, ProducerMarker, Reply};
+use strandline_node::runtime::clock::now_ms;
+use strandline_node::runtime::stop::patience;
+use strandline_replica::partition::{Acks, Partition};
 use strandline_types::{OFFSETS_TOPIC, TopicPartition};
 use strandline_wire::ErrorCode;
 use tokio::time::Instant;
 
 use super::TransactionService;
 use super::remote_end_offset;
-use crate::replica::partition::{Acks, Partition};
-use crate::runtime::clock::now_ms;
-use crate::runtime::stop::patience;
 
 /// After this time the coordinator sends the markers again.
 const TIMEOUT: Duration = Duration::from_secs(4);

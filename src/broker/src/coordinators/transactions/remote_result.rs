@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use strandline_log::decode_transaction_index;
 use strandline_metadata::RemoteLogImage;
+use strandline_node::Node;
+use strandline_replica::RemoteStateError;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::side::SectionKind;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicIdPartition};
 use strandline_wire::batch::TransactionResult;
 
-use crate::node::Node;
 use crate::remote::Tier;
-use crate::replica::RemoteStateError;
 
 /// The offset behind the last remote segment of a partition; 0 without one.
 pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 
 pub(super) enum End {
     /// The client closed it, or it broke.

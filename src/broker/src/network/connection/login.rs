@@ -10,6 +10,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
+use strandline_node::security::peer::Peer;
+use strandline_node::security::{ListenerSecurity, SaslSettings, Users};
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 use strandline_security::sasl::{Exchange, Mechanism, Reply, SaslError};
 use strandline_security::tls::ClientCertificate;
 use strandline_types::Piece;
@@ -22,9 +25,6 @@ use super::end::{End, close};
 use super::session::Session;
 use crate::api::response::{Answer, PendingResponse};
 use crate::network::ConnectionParts;
-use crate::security::peer::Peer;
-use crate::security::{ListenerSecurity, SaslSettings, Users};
-use crate::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
 
 /// Logins of one connection are at least this far apart.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,7 +118,8 @@ impl Login {
             (_, State::LoggedIn) => {
                 if let Some(session) = &self.last {
                     let checked = session.check(shared, &self.listener);
-                    checked.map_err(|reason| close(Cause::Authentication, api, reason))?;
+                    checked
+                        .map_err(|ended| close(Cause::Authentication, api, ended.to_string()))?;
                 }
                 Ok(Passage::Handler)
             }

@@ -28,15 +28,15 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::response::{Answer, PendingResponse};
-use crate::limits::memory::Allowance;
 use crate::network::ConnectionParts;
-use crate::runtime::stop;
-use crate::security::ListenerSecurity;
-use crate::security::peer::Peer;
-use crate::telemetry::disconnects::{Cause, RequestedApi};
 use end::{End, close};
 use login::{Login, Passage};
 use reading::FrameReader;
+use strandline_node::limits::memory::Allowance;
+use strandline_node::runtime::stop;
+use strandline_node::security::ListenerSecurity;
+use strandline_node::security::peer::Peer;
+use strandline_node::telemetry::disconnects::{Cause, RequestedApi};
 use writing::{Queued, write_answers};
 
 /// Requests of one connection whose answers are outstanding.

@@ -5,6 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use strandline_node::limits::memory::{Allowance, READ_BYTES, RequestMemory};
+use strandline_node::telemetry::disconnects::Cause;
 use strandline_security::ReadHalf;
 use strandline_security::tls::Wake;
 use strandline_wire::frame::frame_length;
@@ -12,8 +14,6 @@ use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 use super::end::{End, close};
-use crate::limits::memory::{Allowance, READ_BYTES, RequestMemory};
-use crate::telemetry::disconnects::Cause;
 
 /// A frame that has begun must arrive at this rate on average, after [`FRAME_GRACE`].
 const MIN_FRAME_BYTES_PER_SECOND: u64 = 16 << 10;

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rustix::io::Errno;
+use strandline_node::telemetry::disconnects::Cause;
 use strandline_security::WriteHalf;
 use strandline_types::FileRange;
 use tokio::io::{AsyncWrite, Interest};
@@ -17,7 +18,6 @@ use tokio::net::TcpStream;
 use super::end::{End, close};
 use super::writing::make_progress;
 use crate::network::ConnectionParts;
-use crate::telemetry::disconnects::Cause;
 
 /// Pages that were in the page cache so long ago are taken to be there.
 const STAYS_CACHED: Duration = Duration::from_millis(20);

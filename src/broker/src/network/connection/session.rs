@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use strandline_node::runtime::clock::now_ms;
+use strandline_node::security::ListenerSecurity;
 use strandline_security::Principal;
 use strandline_security::sasl::Mechanism;
+use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::network::ConnectionParts;
-use crate::runtime::clock::now_ms;
-use crate::security::ListenerSecurity;
 
 pub(super) struct Session {
     pub mechanism: Mechanism,
@@ -21,18 +22,25 @@ pub(super) struct Session {
     pub lifetime: Option<Duration>,
 }
 
+#[derive(Debug, Error)]
+pub(super) enum SessionEnded {
+    #[error(
+        "the SASL session of {0} has expired (connections.max.reauth.ms, or the token's expiry)"
+    )]
+    Expired(Principal),
+    #[error("the credential of {0} was deleted or has expired")]
+    CredentialGone(Principal),
+}
+
 impl Session {
-    /// Fails, with the reason for the log, if the session has ended.
     pub fn check(
         &self,
         shared: &ConnectionParts,
         listener: &ListenerSecurity,
-    ) -> Result<(), String> {
+    ) -> Result<(), SessionEnded> {
         let principal = &self.principal;
         if self.lifetime.is_some_and(|most| self.at.elapsed() >= most) {
-            return Err(format!(
-                "the SASL session of {principal} has expired (connections.max.reauth.ms, or the token's expiry)"
-            ));
+            return Err(SessionEnded::Expired(principal.clone()));
         }
         let known = &shared.node.quorum.image().security;
         let exists = match (self.mechanism, &self.delegation_token) {
@@ -49,9 +57,7 @@ impl Session {
         if exists {
             Ok(())
         } else {
-            Err(format!(
-                "the credential of {principal} was deleted or has expired"
-            ))
+            Err(SessionEnded::CredentialGone(principal.clone()))
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Buf;
 use futures::FutureExt;
+use strandline_node::telemetry::disconnects::Cause;
 use strandline_security::WriteHalf;
 use strandline_tiering::governor::{Governor, Way};
 use strandline_types::Piece;
@@ -22,7 +23,6 @@ use super::end::{End, close};
 use super::sending::send_range;
 use crate::api::response::{Answer, PendingResponse};
 use crate::network::ConnectionParts;
-use crate::telemetry::disconnects::Cause;
 
 /// Bytes that one write hands to the socket before other connections of the thread get their turn.
 const TURN_BYTES: usize = 256 << 10;

@@ -1,9 +1,0 @@
-//! Counters that the layers update, and the control of logging. `admin` exports the counters.
-
-pub mod disconnects;
-pub mod latencies;
-pub mod log_levels;
-pub mod log_limit;
-mod metrics;
-
-pub use metrics::{Metrics, TopicCounters};

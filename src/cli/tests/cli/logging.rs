@@ -1,0 +1,40 @@
+//! Spans: a log line names the connection, request, partition or upload that it concerns.
+
+use crate::node::{Node, eventually};
+
+#[test]
+fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
+    let mut node = Node::new();
+    node.configure(&format!(
+        "remote.log.storage.system.enable=true\nstrandline.remote.store.url=file://{}\n\
+         remote.log.manager.task.interval.ms=100\n",
+        node.path("bucket").display()
+    ));
+    node.set_variable("STRANDLINE_LOG", "info,strandline_broker=trace");
+    node.start();
+    let run = |command: &str| {
+        let line = format!("{command} --bootstrap-server {}:9092 --topic t", node.host);
+        node.run(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    };
+    run("kafka-topics --create --config remote.storage.enable=true --config segment.ms=100");
+    let log = eventually("an upload", || {
+        run("kafka-producer-perf-test --num-records 1 --record-size 10 --throughput -1");
+        Some(node.log()).filter(|log| log.contains("the segment is uploaded"))
+    });
+    for parts in [
+        [
+            "connection{listener=PLAINTEXT peer=127.",
+            "request{api=Produce ",
+            "the request is complete",
+        ],
+        ["partition{name=t-0}", "appended", "log_end_offset=1"],
+        [
+            "remote_log{partition=t-0}:upload{segment=",
+            "base_offset=0}",
+            "the segment is uploaded",
+        ],
+    ] {
+        let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
+        assert!(log.lines().any(has_all), "{parts:?} in\n{log}");
+    }
+}

@@ -1,0 +1,10 @@
+//! Counters that the layers update, and the control of logging. `admin` exports the counters.
+
+pub mod disconnects;
+pub mod latencies;
+pub mod log_levels;
+pub mod log_limit;
+mod metrics;
+mod moved_modules;
+
+pub use metrics::{Metrics, TopicCounters};

@@ -1,0 +1,124 @@
+//! Cleans the logs of replicas that wait to get in sync: see `partition/gaps.rs` for the reason. They go before all others.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use strandline_log::{Cleaner, CleaningPlan, LogError, PartitionLog, plan_cleaning_below};
+use strandline_node::runtime::clock::now_ms;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use super::LogCleaner;
+use super::round::{Outcome, clean, pace};
+use super::{Due, cleanable, confirm_metadata, rules};
+use crate::partition::Partition;
+
+/// Replicas with gaps, each once, in the order in which they came.
+#[derive(Default)]
+pub(super) struct Waiting {
+    queue: Mutex<VecDeque<Arc<Partition>>>,
+    pub news: Notify,
+}
+
+impl Waiting {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Arc<Partition>>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn add(&self, partition: &Arc<Partition>) {
+        let mut queue = self.queue();
+        if !queue.iter().any(|known| known.key() == partition.key()) {
+            queue.push_back(partition.clone());
+            self.news.notify_one();
+        }
+    }
+
+    pub fn next(&self) -> Option<Arc<Partition>> {
+        self.queue().pop_front()
+    }
+}
+
+/// The next step towards a log without gaps.
+enum Step {
+    /// Also where the rest lies in the cold tier, which has its own copies.
+    HasNone,
+    Clean(Due),
+    /// A transaction is open as far as this replica knows. Its leader has cleaned behind it, so it is over.
+    FetchFirst,
+}
+
+/// Cleans a log up to its last gap. Where that fails, the replica waits no longer.
+pub(super) async fn close_gaps(
+    cleaning: &Arc<LogCleaner>,
+    partition: Arc<Partition>,
+    memory_bytes: usize,
+    stop: CancellationToken,
+) {
+    while partition.gaps.are_open() && partition.moving().is_none() {
+        if !partition.config().cleanup_policy.compact {
+            return partition.gaps.close();
+        }
+        let sealing = partition.run(|owned| owned.change_log(PartitionLog::seal_active));
+        let Ok(Ok(())) = sealing.await else {
+            return;
+        };
+        let looking = {
+            let (cleaning, partition, stop) = (cleaning.clone(), partition.clone(), stop.clone());
+            let threads = cleaning.threads.handle().clone();
+            threads.spawn_blocking(move || look(&cleaning, partition, &stop))
+        };
+        let step = looking.await;
+        if stop.is_cancelled() {
+            return;
+        }
+        let due = match step {
+            Ok(Ok(Step::Clean(due))) => due,
+            Ok(Ok(Step::FetchFirst)) => return partition.gaps.close_after_next_fetch(),
+            // With an error, the partition has gone, or its owner hears of the error when it reads the log itself.
+            Ok(Ok(Step::HasNone) | Err(_)) | Err(_) => return partition.gaps.close(),
+        };
+        if stop.run_until_cancelled(confirm_metadata(cleaning)).await != Some(true) {
+            return;
+        }
+        let cleaner = Cleaner::new(memory_bytes);
+        let stop = stop.clone();
+        match clean(cleaning, due, cleaner, stop).await {
+            // The next look tells whether all gaps are closed.
+            Outcome::Done | Outcome::Full => {}
+            // The fetcher asks again.
+            Outcome::NotNow => return,
+            Outcome::Failed => return partition.gaps.close(),
+        }
+    }
+}
+
+fn look(
+    cleaning: &LogCleaner,
+    partition: Arc<Partition>,
+    stop: &CancellationToken,
+) -> Result<Step, LogError> {
+    let rules = rules(&partition.config());
+    let (reach, copied_end) = cleanable(&cleaning.node.quorum.image(), &partition);
+    let view = partition.view().behind_copies(copied_end)?;
+    let cleaned = partition.cleaned.get(reach);
+    let mut pace = |bytes: u64| pace(cleaning, stop, bytes);
+    let Some(end_offset) = view.last_gap(cleaned.unwrap_or(0), &mut pace)? else {
+        return Ok(Step::HasNone);
+    };
+    let log = view.to_clean(cleaned, &rules)?;
+    let plan = plan_cleaning_below(&log, &rules, end_offset, now_ms());
+    Ok(plan.map_or(Step::FetchFirst, |plan| {
+        // The replica waits, so the others are not asked how far they have cleaned.
+        let plan = CleaningPlan {
+            removal_limit: 0,
+            ..plan
+        };
+        Step::Clean(Due {
+            partition,
+            rules,
+            plan,
+            reach,
+            expired_offset: None,
+        })
+    }))
+}

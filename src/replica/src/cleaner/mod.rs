@@ -1,0 +1,376 @@
+//! The log cleaner at run time (`log.cleaner.*`): which logs are compacted next, within which limits.
+//!
+//! Every replica compacts its own log; `strandline_log::Cleaner` has the work on one of them. The dirtiest log comes first. A log that
+//! cannot be cleaned is left alone for a while, and says why. Segments with a copy in the cold tier stay as they are. Read next: `replicated.rs` (when a tombstone may go),
+//! `gaps.rs` (replicas that were away), `expired.rs` (tombstones of an idle log).
+//!
+//! A round removes records, so it relies only on settings and replicas that the controller has confirmed after the round was planned.
+
+mod expired;
+mod gaps;
+mod replicated;
+mod round;
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use strandline_log::{
+    Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning, plan_cleaning_below,
+    plan_removal,
+};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::TopicConfig;
+use strandline_metadata::controller::Command;
+use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs};
+use tokio_util::sync::CancellationToken;
+
+use super::partition::PartitionManager;
+use super::{BrokerConnections, wait_until_current};
+use crate::last_copied_offset;
+use crate::partition::{Partition, Reach};
+pub use expired::CleaningRequest;
+use expired::{find_horizons, requested_offset};
+use gaps::{Waiting, close_gaps};
+use replicated::{drop_limits_of_changed_replicas, set_removal_limits};
+use round::{Outcome, clean};
+use strandline_node::Node;
+use strandline_node::limits::throttle::Throttle;
+use strandline_node::runtime::background_threads::BackgroundThreads;
+use strandline_node::runtime::clock::now_ms;
+
+/// A log whose cleaning failed is tried again after this time.
+const LEFT_ALONE: Duration = Duration::from_secs(300);
+/// Without the controller's response within this time, no log is cleaned.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The smallest map of keys that is worth a round.
+const LEAST_MEMORY: usize = 1 << 16;
+
+/// However large `log.cleaner.backoff.ms` is: a month.
+const LONGEST_PAUSE_MS: u64 = 30 * 24 * 3600 * 1000;
+
+/// The most logs that are cleaned at a time, whatever `log.cleaner.threads` says.
+const MOST_THREADS: usize = 512;
+
+/// The state of the log cleaner that others look at.
+pub struct LogCleaner {
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    connections: Arc<BrokerConnections>,
+    threads: BackgroundThreads,
+    /// By the key of the partition.
+    failed: Mutex<HashMap<u64, Instant>>,
+    /// By the key of the partition: see [`Claim`].
+    claimed: Mutex<HashSet<u64>>,
+    /// Replicas that get in sync when their logs are clean.
+    waiting: Waiting,
+    pub throttle: Throttle,
+    pub read_and_written: AtomicU64,
+    pub rounds: AtomicU64,
+    /// Of the dirtiest log, in percent.
+    pub most_dirty: AtomicUsize,
+}
+
+/// The right to rely on the sealed segments of a log: a round of cleaning replaces them, and a copy to the cold tier reads them.
+/// Only one of the two may be under way. Ends when it is dropped.
+pub struct Claim<'a> {
+    cleaning: &'a LogCleaner,
+    key: u64,
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let claimed = self.cleaning.claimed.lock();
+        let mut claimed = claimed.unwrap_or_else(PoisonError::into_inner);
+        claimed.remove(&self.key);
+    }
+}
+
+impl LogCleaner {
+    pub fn new(
+        node: Arc<Node>,
+        partitions: Arc<PartitionManager>,
+        connections: Arc<BrokerConnections>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            node,
+            partitions,
+            connections,
+            threads: BackgroundThreads::start("cleaner", 1, MOST_THREADS)?,
+            failed: Mutex::default(),
+            claimed: Mutex::default(),
+            waiting: Waiting::default(),
+            throttle: Throttle::default(),
+            read_and_written: AtomicU64::default(),
+            rounds: AtomicU64::default(),
+            most_dirty: AtomicUsize::default(),
+        })
+    }
+
+    /// `None` while another one has the claim. The caller tries again with its next pass.
+    pub fn claim(&self, partition: &Partition) -> Option<Claim<'_>> {
+        let key = partition.key();
+        let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_free = claimed.insert(key);
+        drop(claimed);
+        if is_free {
+            Some(Claim {
+                cleaning: self,
+                key,
+            })
+        } else {
+            None
+        }
+    }
+
+    /// Has the log of a replica cleaned that waits to get in sync. To be asked again while `partition.gaps` are open.
+    pub fn close_gaps(&self, partition: &Arc<Partition>) {
+        self.waiting.add(partition);
+    }
+
+    fn is_left_alone(&self, partition: &Partition) -> bool {
+        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        failed.retain(|_, at| at.elapsed() < LEFT_ALONE);
+        failed.contains_key(&partition.key())
+    }
+
+    fn leave_alone(&self, partition: &Partition) {
+        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        failed.insert(partition.key(), Instant::now());
+    }
+
+    /// Logs whose cleaning has failed a while ago.
+    pub fn uncleanable(&self) -> usize {
+        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        failed.len()
+    }
+}
+
+/// A dynamic change of the backoff ends a pause after this time.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Cleans logs until `stop`.
+pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
+    // `None`: a look is due at once.
+    let mut looked_at: Option<Instant> = None;
+    loop {
+        let config = cleaning.node.config();
+        let number = |key: &str| config.number(key);
+        let ms = u64::try_from(number("log.cleaner.backoff.ms")).unwrap_or(0);
+        let backoff = Duration::from_millis(ms.clamp(10, LONGEST_PAUSE_MS));
+        let looks = looked_at.is_none_or(|at| at.elapsed() >= backoff);
+        let is_on = config
+            .get("log.cleaner.enable")
+            .is_none_or(|on| on != "false");
+        let threads = usize::try_from(number("log.cleaner.threads")).unwrap_or(0);
+        let rate = config.get("log.cleaner.io.max.bytes.per.second");
+        let rate = rate.and_then(|rate| rate.trim().parse::<f64>().ok());
+        let rate = rate.filter(|rate| *rate < i64::MAX as f64);
+        cleaning
+            .throttle
+            .set_rate(rate.map_or(i64::MAX, |rate| rate as i64));
+        let mut has_more = false;
+        if is_on && threads > 0 {
+            let due = if looks {
+                stop.run_until_cancelled(due(&cleaning))
+                    .await
+                    .unwrap_or_default()
+            } else {
+                Vec::new()
+            };
+            let memory = number("log.cleaner.dedupe.buffer.size").max(0) as usize;
+            let threads = threads.min((memory / LEAST_MEMORY).clamp(1, MOST_THREADS));
+            let memory = (memory / threads).max(LEAST_MEMORY);
+            let mut due = due.into_iter();
+            let next = || {
+                let waiting = cleaning.waiting.next().map(Work::CloseGaps);
+                waiting.or_else(|| due.next())
+            };
+            let rounds = futures::stream::iter(std::iter::from_fn(next)).map(|work| {
+                let (cleaning, stop) = (cleaning.clone(), stop.clone());
+                async move {
+                    match work {
+                        Work::CloseGaps(partition) => {
+                            close_gaps(&cleaning, partition, memory, stop).await;
+                            false
+                        }
+                        Work::FindHorizons(partition) => {
+                            find_horizons(&cleaning, partition, stop).await;
+                            false
+                        }
+                        Work::Clean(due) => {
+                            let cleaner = Cleaner::new(memory);
+                            let round = clean(&cleaning, due, cleaner, stop);
+                            round.await == Outcome::Full
+                        }
+                    }
+                }
+            });
+            let mut rounds = std::pin::pin!(rounds.buffer_unordered(threads));
+            while let Some(full) = rounds.next().await {
+                has_more |= full;
+            }
+        } else {
+            while let Some(partition) = cleaning.waiting.next() {
+                partition.gaps.close();
+            }
+        }
+        if has_more {
+            looked_at = None;
+        } else if looks {
+            looked_at = Some(Instant::now());
+        }
+        let pause = looked_at.map_or(Duration::ZERO, |at| backoff.saturating_sub(at.elapsed()));
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(pause.min(SETTINGS_INTERVAL)) => {}
+            () = cleaning.waiting.news.notified() => {}
+        }
+    }
+}
+
+enum Work {
+    CloseGaps(Arc<Partition>),
+    Clean(Due),
+    FindHorizons(Arc<Partition>),
+}
+
+/// A round that is due.
+struct Due {
+    partition: Arc<Partition>,
+    rules: CompactionRules,
+    plan: CleaningPlan,
+    /// The plan begins where rounds of this reach have ended.
+    reach: Reach,
+    /// The first expired batch, where the round has no other purpose than its removal.
+    expired_offset: Option<Offset>,
+}
+
+/// The work that is due, the dirtiest log first.
+async fn due(cleaning: &LogCleaner) -> Vec<Work> {
+    let partitions = cleaning.partitions.all().into_iter();
+    let partitions = partitions
+        .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
+        // Until log and cold tier are one log, it is unknown which segments are copied.
+        .filter(|p| !p.is_taking_over());
+    let mut compacted = Vec::new();
+    for partition in partitions {
+        if !cleaning.is_left_alone(&partition) {
+            let requested = requested_offset(&partition).await;
+            compacted.push((partition, requested));
+        }
+    }
+    let image = cleaning.node.quorum.image();
+    let threads = cleaning.threads.handle();
+    let looking = threads.spawn_blocking(move || {
+        let now = now_ms();
+        let plan = |(partition, requested)| plan_work(&image, partition, requested, now);
+        compacted.into_iter().filter_map(plan).collect::<Vec<_>>()
+    });
+    let (mut due, mut scans) = (Vec::new(), Vec::new());
+    for work in looking.await.unwrap_or_default() {
+        match work {
+            Work::Clean(one) => due.push(one),
+            scan => scans.push(scan),
+        }
+    }
+    due.sort_by(|a, b| b.plan.dirty_ratio.total_cmp(&a.plan.dirty_ratio));
+    let most = due.first().map_or(0.0, |one| one.plan.dirty_ratio);
+    let percent = (most * 100.0) as usize;
+    cleaning.most_dirty.store(percent, Ordering::Relaxed);
+    let asked = cleaning.node.quorum.image();
+    set_removal_limits(cleaning, &asked, &mut due).await;
+    due.retain(|one| one.expired_offset < Some(one.plan.removal_limit));
+    if due.is_empty() || !confirm_metadata(cleaning).await {
+        return scans;
+    }
+    drop_limits_of_changed_replicas(&asked, &cleaning.node.quorum.image(), &mut due);
+    due.into_iter().map(Work::Clean).chain(scans).collect()
+}
+
+/// The work on one log, of which another replica may have `requested` that it be clean below an offset. Reads files.
+fn plan_work(
+    image: &ClusterImage,
+    partition: Arc<Partition>,
+    requested: Option<Offset>,
+    now: TimestampMs,
+) -> Option<Work> {
+    let rules = rules(&partition.config());
+    let (reach, copied_end) = cleanable(image, &partition);
+    let cleaned = partition.cleaned.get(reach);
+    // A log that cannot be read says so to its readers.
+    let view = partition.view().behind_copies(copied_end).ok()?;
+    let log = view.to_clean(cleaned, &rules).ok()?;
+    let plan = plan_cleaning(&log, &rules, now);
+    let plan = plan.or_else(|| plan_cleaning_below(&log, &rules, requested?, now));
+    let (plan, expired_offset) = if let Some(plan) = plan {
+        (plan, None)
+    } else {
+        // No tombstone is removed from a topic with remote segments.
+        let cleaned = cleaned.filter(|_| reach == Reach::Whole)?;
+        let horizons = partition.cleaned.horizons().clone();
+        let Some(horizons) = horizons else {
+            return Some(Work::FindHorizons(partition));
+        };
+        let expired = horizons.first_expired(now).filter(|at| *at < cleaned)?;
+        (plan_removal(&log, &rules, now), Some(expired))
+    };
+    Some(Work::Clean(Due {
+        partition,
+        rules,
+        plan,
+        reach,
+        expired_offset,
+    }))
+}
+
+/// Waits until the partitions reflect all metadata that the controller has now; `false` if it does not respond. A broker that is
+/// cut off from the controller still fetches from leaders, and would compact a topic whose `cleanup.policy` has become `delete`.
+async fn confirm_metadata(cleaning: &LogCleaner) -> bool {
+    // The command commits nothing, and its response names the controller's index.
+    let confirming = cleaning
+        .node
+        .quorum
+        .submit(Command::AlterReassignments(Vec::new()));
+    let confirmed = tokio::time::timeout(CONFIRMATION_TIMEOUT, confirming).await;
+    if !matches!(confirmed, Ok(Ok(_))) {
+        tracing::debug!("no log is cleaned while the controller does not respond");
+        return false;
+    }
+    wait_until_current(&cleaning.node, &cleaning.partitions).await
+}
+
+/// The part of a log that may be cleaned, and the first offset that has no copy in the cold tier.
+fn cleanable(image: &ClusterImage, partition: &Partition) -> (Reach, Offset) {
+    // Released entries may wait long for the garbage collector.
+    let is_released = |entry: &RemoteLogSegmentMetadata| {
+        entry.state == RemoteLogSegmentState::DeleteSegmentStarted
+    };
+    let remote = image.remote_log(partition.id());
+    match remote.filter(|log| !log.segments().all(is_released)) {
+        Some(log) => (
+            Reach::BehindCopies,
+            last_copied_offset(log, &partition.view()).saturating_add(1),
+        ),
+        None if partition.config().remote_storage_enable => (Reach::BehindCopies, 0),
+        None => (Reach::Whole, 0),
+    }
+}
+
+fn rules(topic: &TopicConfig) -> CompactionRules {
+    CompactionRules {
+        min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
+        min_compaction_lag_ms: topic.min_compaction_lag_ms,
+        max_compaction_lag_ms: topic.max_compaction_lag_ms,
+        delete_retention_ms: topic.delete_retention_ms,
+        ..CompactionRules::new(&LogConfig {
+            segment_bytes: topic.segment_bytes.max(1) as u64,
+            segment_index_bytes: topic.segment_index_bytes.max(1) as u32,
+            index_interval_bytes: topic.index_interval_bytes.max(0) as u32,
+            ..LogConfig::default()
+        })
+    }
+}

@@ -1,0 +1,161 @@
+//! Handles the answer to a fetch: each partition appends, truncates, begins its log again, or backs off.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use strandline_client::Connection;
+use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use strandline_wire::ErrorCode;
+
+use super::append::append;
+use super::error::FollowError;
+use super::missing_marker::transaction_without_marker;
+use super::positions::is_throttled;
+use super::round::{BACKOFF, Fetcher};
+use super::truncation::{Cut, Truncation};
+use crate::partition::{Partition, PartitionError, has_gaps};
+
+/// A partition that a round works on, and the leader epoch that its request named.
+#[derive(Clone)]
+pub(super) struct RequestedPartition {
+    pub partition: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl Fetcher {
+    pub(super) async fn take(&mut self, response: m::FetchResponse, open: &mut Connection) {
+        let mut asked = Vec::new();
+        for topic in response.responses {
+            for answer in topic.partitions {
+                let id = TopicIdPartition {
+                    topic_id: TopicId(topic.topic_id),
+                    partition: answer.partition_index,
+                };
+                let (Some(partition), Some(told)) =
+                    (self.followed.get(&id), self.session.told.get(&id))
+                else {
+                    continue;
+                };
+                self.session.changed.insert(id);
+                let one = RequestedPartition {
+                    partition: partition.clone(),
+                    leader_epoch: told.leader_epoch,
+                };
+                asked.push((one, answer));
+            }
+        }
+        let mut appends = Vec::new();
+        let mut truncations = Vec::new();
+        let mut has_new_gaps = false;
+        for (one, answer) in asked {
+            let code =
+                ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let diverging = Some(&answer.diverging_epoch).filter(|d| d.epoch >= 0);
+            match code {
+                ErrorCode::None => {
+                    if let Some(diverging) = diverging {
+                        let epoch = LeaderEpoch(diverging.epoch);
+                        truncations.push(Truncation {
+                            one,
+                            cut: Cut::Diverging(epoch, diverging.end_offset),
+                            leaders_log_start: answer.log_start_offset,
+                        });
+                    } else if let Some(first_offset) =
+                        transaction_without_marker(&one.partition, &answer).await
+                    {
+                        self.copy_again(&one, first_offset, &answer, open).await;
+                    } else {
+                        let bytes = answer.records.as_ref().map_or(0, Bytes::len);
+                        let counter = &self.parts.node.metrics.replication_bytes_in;
+                        counter.fetch_add(bytes as u64, Ordering::Relaxed);
+                        if bytes > 0 && is_throttled(&self.parts, &one.partition) {
+                            self.parts.throttle.spend(bytes);
+                        }
+                        let records = answer.records.as_deref().unwrap_or_default();
+                        match self.leader_epochs_for(&one, records, open).await {
+                            Ok(leader_epochs) => {
+                                has_new_gaps |= note_gaps(&one.partition, &answer);
+                                appends.push(append(one, answer, leader_epochs));
+                            }
+                            Err(error) => self.does_not_follow(&one, &error),
+                        }
+                    }
+                }
+                ErrorCode::OffsetMovedToTieredStorage | ErrorCode::OffsetOutOfRange => {
+                    let began = self.begin_again(&one, code, &answer, open).await;
+                    if let Err(error) = began {
+                        self.does_not_follow(&one, &error);
+                    }
+                }
+                // The leader epoch changed since the request was sent; ignore the error.
+                _ if one.partition.role().leader_epoch != one.leader_epoch => {}
+                code => self.leave_alone(&one, &code.to_string()),
+            }
+        }
+        if has_new_gaps {
+            // After a kill, the gaps must still be known.
+            self.write_checkpoints().await;
+        }
+        let failed: Vec<(RequestedPartition, PartitionError)> = join_all(appends)
+            .await
+            .into_iter()
+            .filter_map(|(one, result)| Some((one, result.err()?)))
+            .collect();
+        for (one, error) in failed {
+            // A change of roles is no failure.
+            if error.code() == ErrorCode::NotLeaderOrFollower {
+                self.leave_alone(&one, &error.to_string());
+            } else {
+                self.does_not_follow(&one, &error.into());
+            }
+        }
+        self.truncate(truncations, open).await;
+    }
+
+    /// Drops a log that lacks the marker of the transaction at `first_offset`. The replica is not in sync.
+    async fn copy_again(
+        &mut self,
+        one: &RequestedPartition,
+        first_offset: Offset,
+        answer: &PartitionData,
+        open: &mut Connection,
+    ) {
+        tracing::warn!(partition = %one.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open on this replica; the log is copied again");
+        let begun = self.begin_where_leader_begins(one, answer.log_start_offset, open);
+        let begun = begun.await;
+        self.write_checkpoints().await;
+        if let Err(error) = begun {
+            self.does_not_follow(one, &error);
+        }
+    }
+
+    /// A replica that cannot take its leader's records never gets in sync, so the log must report it.
+    fn does_not_follow(&mut self, one: &RequestedPartition, reason: &FollowError) {
+        if let Some(untold) = self.refused.note(one.partition.id(), Instant::now()) {
+            tracing::warn!(partition = %one.partition.topic_partition, leader = %self.leader, %reason, untold, "a replica cannot follow its leader");
+        }
+        self.leave_alone(one, &reason.to_string());
+    }
+
+    fn leave_alone(&mut self, one: &RequestedPartition, reason: &str) {
+        tracing::debug!(partition = %one.partition.topic_partition, %reason, "the partition is fetched again after a back-off");
+        self.backoff
+            .insert(one.partition.id(), Instant::now() + BACKOFF);
+    }
+}
+
+/// Notes what the leader's log cleaner had removed; returns whether these are the first gaps of the replica.
+fn note_gaps(partition: &Partition, answer: &PartitionData) -> bool {
+    if !partition.config().cleanup_policy.compact {
+        return false;
+    }
+    let records = answer.records.as_deref().unwrap_or_default();
+    let is_new = has_gaps(records, partition.view().log_end_offset) && partition.gaps.open();
+    partition.gaps.leader_has(answer.high_watermark);
+    is_new
+}

@@ -1,0 +1,157 @@
+//! The life of a fetcher: connects to its leader, and makes one fetch after the other.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages as m;
+use strandline_client::{ClientError, Connection};
+use strandline_types::{BrokerId, TopicIdPartition};
+use strandline_wire::{ApiKey, ErrorCode};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::FetcherParts;
+use super::Followed;
+use super::refused::RefusedBatches;
+use super::session::Session;
+use super::suspicion::{LATE, Suspicion};
+use crate::partition::Partition;
+
+const FETCH_VERSION: i16 = 17;
+/// Before a partition is asked for again whose leader refused, and before a leader that cannot be reached is tried again.
+pub(super) const BACKOFF: Duration = Duration::from_millis(50);
+const RECONNECT: Duration = Duration::from_millis(100);
+/// A live leader answers soon after `replica.fetch.wait.max.ms`. After this time the fetcher connects again.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a fetch on which other partitions wait may take before newly followed partitions are requested.
+const PATIENCE: Duration = Duration::from_millis(10);
+
+pub(super) struct Fetcher {
+    pub parts: Arc<FetcherParts>,
+    pub leader: BrokerId,
+    pub receiver: watch::Receiver<Followed>,
+    /// The partitions that the receiver named last.
+    pub followed: HashMap<TopicIdPartition, Arc<Partition>>,
+    /// Partitions that are left alone until then.
+    pub backoff: HashMap<TopicIdPartition, Instant>,
+    pub session: Session,
+    pub refused: RefusedBatches,
+    pub suspicion: Suspicion,
+}
+
+impl Fetcher {
+    pub(super) async fn run(mut self, stop: CancellationToken) {
+        let mut connection = None;
+        loop {
+            let round = tokio::select! {
+                () = stop.cancelled() => return,
+                round = self.round(&mut connection) => round,
+            };
+            if let Err(error) = round {
+                tracing::debug!(%error, "a leader cannot be fetched from");
+                connection = None;
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    () = tokio::time::sleep(RECONNECT) => {}
+                }
+            }
+        }
+    }
+
+    /// Sends one fetch and handles its answer.
+    async fn round(&mut self, connection: &mut Option<Connection>) -> Result<(), ClientError> {
+        if connection.as_ref().is_some_and(Connection::is_old) {
+            *connection = None;
+        }
+        if connection.is_none() {
+            self.session = Session {
+                all_changed: true,
+                ..Session::default()
+            };
+        }
+        if self.followed.is_empty() || self.receiver.has_changed().unwrap_or(false) {
+            let followed = self.receiver.borrow_and_update().clone();
+            self.follow(&followed);
+        }
+        let telling = self.what_to_tell();
+        if telling.positions.is_empty() && telling.forgotten.len() >= self.session.told.len() {
+            *connection = None;
+            // Every partition is being flushed, or its leader has not yet learnt that it leads.
+            let mut changes = self.receiver.clone();
+            let _ = tokio::time::timeout(BACKOFF, changes.changed()).await;
+            return Ok(());
+        }
+        let mut open = match connection.take() {
+            Some(open) => open,
+            None => match self.parts.connections.connect(self.leader).await {
+                Ok(open) => open,
+                Err(error) => {
+                    let timed_out = |e: &std::io::Error| e.kind() == std::io::ErrorKind::TimedOut;
+                    if matches!(&error, ClientError::Io { source, .. } if timed_out(source)) {
+                        self.suspicion.raise();
+                    }
+                    return Err(error);
+                }
+            },
+        };
+        let request = self.request(&telling);
+        let mut changes = self.receiver.clone();
+        let patience = async {
+            if changes.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            tokio::time::sleep(PATIENCE).await;
+        };
+        let (suspicion, address) = (&mut self.suspicion, open.address().to_owned());
+        let late = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)) + LATE;
+        let too_late = async {
+            tokio::time::sleep(late).await;
+            suspicion.raise();
+            tokio::time::sleep(CALL_TIMEOUT.saturating_sub(late)).await;
+        };
+        let response: m::FetchResponse = tokio::select! {
+            // Newly followed partitions do not wait for a long poll of the others.
+            answered = open.call_until(ApiKey::Fetch, FETCH_VERSION, &request, patience) => answered?,
+            () = too_late => {
+                let source = std::io::ErrorKind::TimedOut.into();
+                return Err(ClientError::Io { address, source });
+            }
+        };
+        self.suspicion.dispel();
+        if let Some(refused) =
+            ErrorCode::from_code(response.error_code).filter(|c| *c != ErrorCode::None)
+        {
+            // The session is gone, most likely; the next request begins another one.
+            tracing::debug!(%refused, "a fetch session was closed");
+            return Ok(());
+        }
+        self.session.note(telling, response.session_id);
+        self.take(response, &mut open).await;
+        *connection = Some(open);
+        Ok(())
+    }
+
+    /// Takes the partitions over that this fetcher has from now on; only what differs is looked at in the next round.
+    fn follow(&mut self, followed: &[Arc<Partition>]) {
+        for partition in followed {
+            let id = partition.id();
+            let known = self.followed.get(&id);
+            if !known.is_some_and(|known| Arc::ptr_eq(known, partition)) {
+                self.followed.insert(id, partition.clone());
+                self.session.changed.insert(id);
+            }
+        }
+        if self.followed.len() > followed.len() {
+            let stay: HashSet<TopicIdPartition> = followed.iter().map(|p| p.id()).collect();
+            let changed = &mut self.session.changed;
+            self.followed.retain(|id, _| {
+                let stays = stay.contains(id);
+                if !stays {
+                    changed.insert(*id);
+                }
+                stays
+            });
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Local retention: its schedule, and the segments that it deletes of a partition without copies. Retention of tiered
+//! partitions also depends on the cold tier: `tiering::machine`. Both count a record's age by the same rule (ADR 23).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use strandline_log::LogError;
+use strandline_node::Node;
+use strandline_node::runtime::clock::{monotonic, now_ms};
+use thiserror::Error;
+use tokio_util::sync::CancellationToken;
+
+use super::partition::PartitionManager;
+use crate::partition::{Partition, PartitionError};
+
+/// The shortest time between looks at retention, unless a shorter one is configured.
+const RETENTION_TICK: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Error)]
+enum RetentionError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+/// How often retention is applied: as configured, or, where a topic keeps its records for less, as often as they expire.
+/// So a change of a topic's retention (Kafka's recipe to empty a topic) takes effect within seconds.
+fn retention_interval(node: &Node, partitions: &PartitionManager, tiered: bool) -> Duration {
+    let key = if tiered {
+        "remote.log.manager.task.interval.ms"
+    } else {
+        "log.retention.check.interval.ms"
+    };
+    let configured = Duration::from_millis(node.config().number(key).max(1) as u64);
+    if configured <= RETENTION_TICK {
+        return configured;
+    }
+    let partitions = partitions.all();
+    let kept = partitions.iter().filter_map(|partition| {
+        let config = partition.config();
+        let meant = config.cleanup_policy.delete && config.remote_storage_enable == tiered;
+        (meant && config.retention_ms >= 0).then_some(config.retention_ms as u64)
+    });
+    let shortest = kept.min().map_or(configured, Duration::from_millis);
+    configured.min(shortest.max(RETENTION_TICK))
+}
+
+/// Waits until retention is due again. The interval may become shorter meanwhile.
+pub async fn retention_is_due(node: &Node, partitions: &PartitionManager, tiered: bool) {
+    let began = Instant::now();
+    loop {
+        let interval = retention_interval(node, partitions, tiered);
+        let left = interval.saturating_sub(began.elapsed());
+        if left.is_zero() {
+            return;
+        }
+        tokio::time::sleep(left.min(RETENTION_TICK)).await;
+    }
+}
+
+/// Retention of topics without a cold tier, of producers, and of directories that were set aside.
+pub async fn retention(
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    stop: CancellationToken,
+) {
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = retention_is_due(&node, &partitions, false) => {}
+        }
+        let (manager, age) = (
+            partitions.clone(),
+            node.config().number("strandline.stray.retention.ms"),
+        );
+        let _ = tokio::task::spawn_blocking(move || manager.remove_strays(age)).await;
+        for partition in partitions.all() {
+            if partition.is_offline() {
+                continue;
+            }
+            // Followers and tiered topics remember producers, too. A partition that is gone has nothing to forget.
+            let _ = partition
+                .run(|owned| owned.expire_producers(monotonic()))
+                .await;
+            let image = node.quorum.image();
+            let remote = image.remote_log(partition.id());
+            let tiered = !partition.is_leader()
+                || partition.config().remote_storage_enable
+                || remote.is_some_and(|log| log.readable().next().is_some());
+            if tiered {
+                continue;
+            }
+            // A reassignment may have removed the replica meanwhile.
+            let is_here = || {
+                let name = &partition.topic_partition;
+                let known = partitions.get(&name.topic, name.partition);
+                known.is_some_and(|known| known.key() == partition.key())
+            };
+            if let Err(error) = apply_local_retention(&partition).await
+                && is_here()
+            {
+                tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
+            }
+        }
+    }
+}
+
+/// Seals the active segment if all its records have expired, so that it can be deleted.
+async fn roll_if_expired(partition: &Partition) -> Result<(), RetentionError> {
+    let config = partition.config();
+    if !config.cleanup_policy.delete {
+        return Ok(());
+    }
+    let retention_ms = config.retention_ms;
+    let rolled = partition
+        .run(move |owned| owned.change_log(|log| log.roll_if_expired(retention_ms, now_ms())))
+        .await;
+    rolled?.map(|_| ()).map_err(Into::into)
+}
+
+/// Deletes whole segments that `retention.*` has expired, of a partition without copies in the cold tier.
+async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), RetentionError> {
+    let config = partition.config();
+    if !config.cleanup_policy.delete {
+        return Ok(());
+    }
+    let (retention_ms, retention_bytes) = (config.retention_ms, config.retention_bytes);
+    roll_if_expired(partition).await?;
+    let applied = partition
+        .run(move |owned| {
+            let start = strandline_log::retention::new_log_start_offset(
+                &owned.log().sealed_ages(),
+                owned.log().active_bytes(),
+                retention_ms,
+                retention_bytes,
+                owned.log().high_watermark(),
+                now_ms(),
+            );
+            start.map_or(Ok(()), |to| owned.change_log(|log| log.retain_from(to)))
+        })
+        .await;
+    applied?.map_err(Into::into)
+}
