@@ -44,10 +44,24 @@ impl Pages {
         body_of_success(address, path, self.get(address, path).await?)
     }
 
-    /// The result of a scan of the bucket, which takes as long as the bucket is large. TCP keepalive
-    /// notices a dead broker. Any status but 200 is an error.
+    /// The result of a scan of the bucket, which takes as long as the bucket is large. The wait ends
+    /// when the broker stops responding to probes. Any status but 200 is an error.
     pub async fn scan(&self, method: &str, address: &str, path: &str) -> Result<String, String> {
-        body_of_success(address, path, self.send(method, address, path).await?)
+        tokio::select! {
+            response = self.send(method, address, path) => body_of_success(address, path, response?),
+            error = self.probe_until_silent(RESPONSE, address) => Err(error),
+        }
+    }
+
+    async fn probe_until_silent(&self, limit: Duration, address: &str) -> String {
+        loop {
+            tokio::time::sleep(limit / 4).await;
+            // A rejected probe proves nothing: the listener limits its connections.
+            let probe = self.send("GET", address, "/livez");
+            if tokio::time::timeout(limit, probe).await.is_err() {
+                return format!("{address}: no response within {limit:?}");
+            }
+        }
     }
 
     /// Status and body of a page.
@@ -158,7 +172,9 @@ mod tests {
         };
         let response = pages.get_within(Duration::from_millis(100), &pages.http, "/readyz");
         let expected = format!("{}: no response within 100ms", pages.http);
-        assert_eq!(response.await, Err(expected));
+        assert_eq!(response.await, Err(expected.clone()));
+        let probing = pages.probe_until_silent(Duration::from_millis(100), &pages.http);
+        assert_eq!(probing.await, expected);
     }
 
     #[test]
