@@ -30,8 +30,7 @@ const PARTS: &[&str] = &[
 pub fn start(json: bool, default: &str) {
     let wanted = std::env::var("STRANDLINE_LOG").unwrap_or_default();
     let levels = match mistake(&wanted) {
-        None if !wanted.is_empty() => wanted,
-        None => default.to_owned(),
+        None => with_defaults(&wanted, default),
         Some(mistake) => {
             eprintln!("strandline: {mistake}; {default} is used");
             default.to_owned()
@@ -52,6 +51,19 @@ pub fn start(json: bool, default: &str) {
         let filter = EnvFilter::try_new(with_moved_modules(changed)).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     });
+}
+
+/// Levels for modules only apply on top of the defaults, so that they do not silence the rest.
+fn with_defaults(wanted: &str, default: &str) -> String {
+    let mut parts = wanted.split(',').map(str::trim).filter(|p| !p.is_empty());
+    if parts
+        .clone()
+        .any(|part| part.parse::<LevelFilter>().is_ok())
+    {
+        return wanted.to_owned();
+    }
+    let all: Vec<&str> = std::iter::once(default).chain(&mut parts).collect();
+    all.join(",")
 }
 
 /// Escapes control characters in messages and fields, so that a client's text cannot forge a log line.
@@ -104,6 +116,17 @@ fn mistake(levels: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_level_for_one_module_keeps_the_default_of_the_others() {
+        for (wanted, expected) in [
+            ("", "info,a=off"),
+            ("b=debug, c", "info,a=off,b=debug,c"),
+            ("warn,b=debug", "warn,b=debug"),
+        ] {
+            assert_eq!(with_defaults(wanted, "info,a=off"), expected);
+        }
+    }
 
     #[test]
     fn a_level_or_module_with_a_typo_is_named() {

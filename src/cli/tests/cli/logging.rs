@@ -10,7 +10,7 @@ fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
          remote.log.manager.task.interval.ms=100\n",
         node.path("bucket").display()
     ));
-    node.set_variable("STRANDLINE_LOG", "info,strandline_broker=trace");
+    node.set_variable("STRANDLINE_LOG", "strandline_broker=trace");
     node.start();
     let run = |command: &str| {
         let line = format!("{command} --bootstrap-server {}:9092 --topic t", node.host);
@@ -27,7 +27,7 @@ fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
             "request{api=Produce ",
             "the request is complete",
         ],
-        ["partition{name=t-0}", "appended", "log_end_offset=1"],
+        ["replica{partition=t-0}", "appended", "log_end_offset=1"],
         [
             "remote_log{partition=t-0}:upload{segment=",
             "base_offset=0}",

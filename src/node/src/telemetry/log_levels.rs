@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 
+use tracing::level_filters::LevelFilter;
+
 pub use super::moved_modules::with_moved_modules;
 use super::moved_modules::{present_places, renamed_to};
 
 pub const ROOT: &str = "root";
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Modules that always have a line in a description.
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 14] = [
     "strandline_broker",
     "strandline_broker::api",
     "strandline_broker::cluster",
@@ -24,6 +26,7 @@ const KNOWN: [&str; 13] = [
     "strandline_node",
     "strandline_quorum",
     "strandline_replica",
+    "strandline_replica::fetcher",
     "strandline_replica::partition",
     "strandline_tiering",
 ];
@@ -47,7 +50,11 @@ fn shared() -> &'static Mutex<Levels> {
 pub fn start(filter: &str, install: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) {
     let mut levels = shared().lock().expect("no holder panics");
     for directive in filter.split(',').map(str::trim).filter(|d| !d.is_empty()) {
-        let (name, level) = directive.split_once('=').unwrap_or((ROOT, directive));
+        let (name, level) = match directive.split_once('=') {
+            Some(pair) => pair,
+            None if directive.parse::<LevelFilter>().is_ok() => (ROOT, directive),
+            None => (directive, "trace"),
+        };
         levels.set.insert(name.to_owned(), level.to_uppercase());
     }
     levels.install = Some(Box::new(install));
@@ -75,16 +82,12 @@ fn described(set: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The level of the closest module above that has one.
+/// The level of the longest prefix of the name that has one, which is how `tracing` matches a target.
 fn inherited(set: &BTreeMap<String, String>, name: &str) -> String {
-    let mut above = name;
-    while let Some((parent, _)) = above.rsplit_once("::") {
-        if let Some(level) = set.get(parent) {
-            return level.clone();
-        }
-        above = parent;
-    }
-    set.get(ROOT).cloned().unwrap_or_else(|| "INFO".into())
+    let prefixes = set.iter().filter(|(prefix, _)| name.starts_with(*prefix));
+    let longest = prefixes.max_by_key(|(prefix, _)| prefix.len());
+    let level = longest.map(|(_, level)| level).or_else(|| set.get(ROOT));
+    level.cloned().unwrap_or_else(|| "INFO".into())
 }
 
 /// Whether changes (`None` takes a logger's own level away) could be made.
@@ -118,19 +121,12 @@ pub fn change(changes: Vec<(String, Option<String>)>) -> Result<(), String> {
     let mut levels = shared().lock().expect("no holder panics");
     let mut next = levels.set.clone();
     for (name, level) in changes {
-        match level {
-            Some(level) => {
-                let level = level.to_uppercase();
-                let level = if level == "FATAL" {
-                    "ERROR".into()
-                } else {
-                    level
-                };
-                next.insert(name, level);
-            }
-            None => {
-                next.remove(&name);
-            }
+        // A former name and the present one are one logger.
+        let present = |name: &str| renamed_to(name).unwrap_or_else(|| name.to_owned());
+        next.retain(|other, _| present(other) != present(&name));
+        if let Some(level) = level.map(|level| level.to_uppercase()) {
+            let is_fatal = level == "FATAL";
+            next.insert(name, if is_fatal { "ERROR".into() } else { level });
         }
     }
     if let Some(install) = &levels.install {
@@ -164,6 +160,7 @@ mod tests {
         };
         assert_eq!(both(&[("strandline_broker::tier", "DEBUG")]), ["DEBUG"; 2]);
         assert_eq!(both(&[("strandline_broker::remote", "WARN")]), ["WARN"; 2]);
+        assert_eq!(both(&[("strandline", "TRACE")]), ["TRACE"; 2]);
         let contradicting = [
             ("strandline_broker::tier", "DEBUG"),
             ("strandline_broker::remote", "WARN"),
@@ -185,6 +182,9 @@ mod tests {
         assert!(set(ROOT, None).is_err());
         assert!(set("a b", Some("INFO")).is_err());
         set("strandline_broker", None).unwrap();
+        assert_eq!(levels()["strandline_broker::tier"], "INFO");
+        set("strandline_broker::tier", Some("trace")).unwrap();
+        set("strandline_broker::remote", None).unwrap();
         assert_eq!(levels()["strandline_broker::tier"], "INFO");
     }
 }

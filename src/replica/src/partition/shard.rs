@@ -173,7 +173,7 @@ impl Shard {
                 .get(&key)
                 .map(|owned| &owned.handle.topic_partition)
         };
-        tracing::debug_span!("partition", name = name().map(tracing::field::display))
+        tracing::debug_span!("replica", partition = name().map(tracing::field::display))
     }
 
     fn handle(&mut self, message: ShardMessage) {
@@ -263,7 +263,7 @@ impl Shard {
             // The senders of appends to a partition that is gone see their channel closed.
             if let Some(owned) = self.partitions.get_mut(&key) {
                 let name = &owned.handle.topic_partition;
-                let _span = tracing::debug_span!("partition", %name).entered();
+                let _span = tracing::debug_span!("replica", partition = %name).entered();
                 owned.append(appends);
                 tracing::trace!(log_end_offset = owned.log.log_end_offset(), "appended");
                 owned.after_change(&self.itself);
