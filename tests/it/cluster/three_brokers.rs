@@ -188,11 +188,18 @@ pub(crate) async fn set_configs(
         .with_resource_name(text(name))
         .with_configs(configs.collect());
     let request = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response: m::IncrementalAlterConfigsResponse = connection
-        .call(ApiKey::IncrementalAlterConfigs, 1, &request)
-        .await
-        .unwrap();
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    // A controller that stops leaves the outcome unknown, and a client then sends the request again.
+    let mut retries = 0..3;
+    loop {
+        let response: m::IncrementalAlterConfigsResponse = connection
+            .call(ApiKey::IncrementalAlterConfigs, 1, &request)
+            .await
+            .unwrap();
+        let code = response.responses[0].error_code;
+        if code != strandline_wire::ErrorCode::RequestTimedOut.code() || retries.next().is_none() {
+            return assert_eq!(code, 0, "{response:?}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
