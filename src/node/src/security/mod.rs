@@ -1,9 +1,9 @@
 //! The demands of this broker on its clients, and how it proves itself to other brokers.
 //!
-//! [`ListenerSecurity`] is one listener's TLS and SASL; the state of a login belongs to its connection (`network/connection/login.rs`).
+//! [`ListenerSecurity`] is one listener's TLS and SASL; the state of a login belongs to its connection (the broker's `network/connection/login.rs`).
 //! [`Authorization`] holds the authorizer, which the table of APIs asks.
 //!
-//! `strandline check`, the start and a dynamic change all build a [`SecurityPlan`]; `network/reconfiguration.rs` applies one to a running broker.
+//! `strandline check`, the start and a dynamic change all build a [`SecurityPlan`]; the broker's `network/reconfiguration.rs` applies one at run time.
 //! `dynamic/` decides which stored values count, and `controllers/` guards the controller listeners.
 
 mod audit;

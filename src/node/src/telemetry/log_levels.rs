@@ -119,11 +119,15 @@ pub fn check(changes: &[(String, Option<String>)]) -> Result<(), String> {
 pub fn change(changes: Vec<(String, Option<String>)>) -> Result<(), String> {
     check(&changes)?;
     let mut levels = shared().lock().expect("no holder panics");
+    // A former name and the present one are one logger, whose last change counts.
+    let present = |name: &str| renamed_to(name).unwrap_or_else(|| name.to_owned());
+    let changes: BTreeMap<_, _> = changes
+        .into_iter()
+        .map(|(name, level)| (present(&name), (name, level)))
+        .collect();
     let mut next = levels.set.clone();
-    for (name, level) in changes {
-        // A former name and the present one are one logger.
-        let present = |name: &str| renamed_to(name).unwrap_or_else(|| name.to_owned());
-        next.retain(|other, _| present(other) != present(&name));
+    next.retain(|name, _| !changes.contains_key(&present(name)));
+    for (name, level) in changes.into_values() {
         if let Some(level) = level.map(|level| level.to_uppercase()) {
             let is_fatal = level == "FATAL";
             next.insert(name, if is_fatal { "ERROR".into() } else { level });
