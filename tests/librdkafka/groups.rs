@@ -130,6 +130,52 @@ async fn two_members_share_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_changes_its_protocol_and_back_without_repeating_a_record() {
+    let fast = [
+        ("group.consumer.heartbeat.interval.ms", "200"),
+        ("group.consumer.min.heartbeat.interval.ms", "200"),
+    ];
+    let mut broker = TestBroker::start(&fast).await;
+    broker
+        .client()
+        .await
+        .create_topic("t", 4, &[])
+        .await
+        .unwrap();
+    let classic = [
+        ("partition.assignment.strategy", "cooperative-sticky"),
+        ("heartbeat.interval.ms", "200"),
+    ];
+    let old = consumer(&broker, "g", &classic);
+    old.subscribe(&["t"]).unwrap();
+    send(&broker, "t", 100, &[]).await;
+    assert_eq!(receive(&old, 100).await, expected(0..100));
+
+    let new = consumer(&broker, "g", &[("group.protocol", "consumer")]);
+    new.subscribe(&["^t.*"]).unwrap();
+    let has = async |consumer: &StreamConsumer, partitions| {
+        let polled = tokio::time::timeout(Duration::from_millis(50), consumer.recv()).await;
+        assert!(polled.is_err(), "{polled:?}");
+        consumer.assignment().unwrap().count() == partitions
+    };
+    let both = || async { (has(&old, 2).await & has(&new, 2).await).then_some(()) };
+    strandline_tests::eventually("both protocols have partitions", both).await;
+    drop(new);
+    let all = || async { has(&old, 4).await.then_some(()) };
+    strandline_tests::eventually("the classic member has all partitions", all).await;
+    send(&broker, "t", 50, &[]).await;
+    assert_eq!(receive(&old, 50).await, expected(0..50));
+    drop(old);
+
+    send(&broker, "t", 20, &[]).await;
+    let last = consumer(&broker, "g", &[("group.protocol", "consumer")]);
+    last.subscribe(&["t"]).unwrap();
+    assert_eq!(receive(&last, 20).await, expected(0..20));
+    drop(last);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn compressed_batches_of_librdkafka_are_read_back() {
     let mut broker = TestBroker::start(&[]).await;
     for codec in ["gzip", "snappy", "lz4"] {

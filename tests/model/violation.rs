@@ -17,6 +17,8 @@ pub enum Rule {
     LeakedObject,
     TimestampLookup,
     CommittedOffset,
+    /// A member epoch that the coordinator has sent is durable, and valid for a commit.
+    MemberEpoch,
     RevokedPassword,
     BrokerFailure,
     Liveness,

@@ -126,6 +126,12 @@ pub(super) fn rows() -> Vec<Row> {
         LeaveGroup 5 [Group Read] Refused |name| m::LeaveGroupRequest::default().with_group_id(group(name));
         SyncGroup 5 [Group Read] Refused |name| m::SyncGroupRequest::default().with_group_id(group(name));
         DescribeGroups 5 [Group Describe] Refused |name| m::DescribeGroupsRequest::default().with_groups(vec![group(name)]);
+        ConsumerGroupHeartbeat 1 [Group Read, Topic Describe] Refused |name| {
+            m::ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(group(name))
+                .with_subscribed_topic_names(Some(vec![topic_name(name)]))
+        };
+        ConsumerGroupDescribe 1 [Group Describe] Refused |name| m::ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(name)]);
         ListGroups 4 [Group Describe] LeftOut |_| m::ListGroupsRequest::default();
         CreateTopics 7 [Topic Create] Refused |name| {
             let topic = m::create_topics_request::CreatableTopic::default()

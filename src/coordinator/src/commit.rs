@@ -17,6 +17,7 @@ impl GroupCoordinator {
         let PendingAppend {
             records,
             kind,
+            of_consumers,
             effect,
         } = append;
         let mut out = Outcome::default();
@@ -38,9 +39,19 @@ impl GroupCoordinator {
                 Vec::new()
             }
         };
+        if !matches!(effect, Effect::Backlog { .. }) {
+            of_consumers
+                .into_iter()
+                .for_each(|record| self.replay_any(record, now));
+        }
         match effect {
             Effect::Offsets { reply } => out.replies.extend(reply),
             Effect::Forget { .. } => {}
+            Effect::Backlog { group, replies } => {
+                self.responses.extend(replies);
+                let deferred = self.backlog_committed(&group, &mut out);
+                self.serve(&group, deferred, now, &mut out);
+            }
             Effect::Group { group, change } => {
                 self.answer(&group, change, &gone, now, &mut out);
                 self.serve(&group, deferred, now, &mut out);
@@ -58,6 +69,9 @@ impl GroupCoordinator {
         match append.effect {
             Effect::Offsets { reply } => out.replies.extend(reply.map(refuse)),
             Effect::Forget { positions } => self.forgetting.refused(positions, now),
+            Effect::Backlog { group, replies } => {
+                self.backlog_failed(&group, (append.of_consumers, replies), error, now, &mut out);
+            }
             Effect::Group { group, change } => {
                 self.refuse(&group, change, error, now, &mut out);
                 self.serve(&group, deferred, now, &mut out);

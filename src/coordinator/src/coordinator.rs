@@ -17,18 +17,28 @@ use strandline_wire::ErrorCode;
 
 use crate::classic::{self, Deferred, Group, GroupState};
 use crate::config::GroupConfig;
+use crate::consumer::{Backlog, ClusterView, ConsumerGroup, NoTopics};
 use crate::forgetting::Forgetting;
+use crate::log_record::LogRecord;
 use crate::memory::GroupMemory;
 use crate::outcome::{GroupChange, Outcome, Token};
 use crate::pending::PendingPositions;
 use crate::reply::{DescribedGroup, DescribedMember, ListedGroup, Reply};
+use crate::response::Response;
 use crate::under_way::UnderWay;
 
 /// Groups by id.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     pub(crate) config: GroupConfig,
+    /// Classic groups, and the committed offsets of groups of every type.
     pub(crate) groups: BTreeMap<String, Group>,
+    pub(crate) consumer_groups: BTreeMap<String, ConsumerGroup>,
+    pub(crate) backlogs: BTreeMap<String, Backlog>,
+    /// No member of a consumer group has an earlier deadline.
+    pub(crate) next_consumer_check: Option<MonotonicMs>,
+    pub(crate) cluster: Arc<dyn ClusterView>,
+    pub(crate) responses: Vec<(Token, Response)>,
     pub(crate) forgetting: Forgetting,
     pub(crate) under_way: UnderWay,
     pub(crate) pending: PendingPositions,
@@ -43,6 +53,11 @@ impl GroupCoordinator {
         Self {
             config,
             groups: BTreeMap::new(),
+            consumer_groups: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
+            next_consumer_check: None,
+            cluster: Arc::new(NoTopics),
+            responses: Vec::new(),
             forgetting: Forgetting::default(),
             under_way: UnderWay::default(),
             pending: PendingPositions::new(memory.clone()),
@@ -51,12 +66,32 @@ impl GroupCoordinator {
         }
     }
 
+    /// Sets the metadata for the following commands.
+    pub fn follow_cluster(&mut self, cluster: Arc<dyn ClusterView>) {
+        if !Arc::ptr_eq(&self.cluster, &cluster) {
+            self.consumer_groups
+                .values_mut()
+                .for_each(|group| group.follow(&cluster));
+            self.cluster = cluster;
+        }
+    }
+
+    /// Takes the responses of consumer groups, which are in no [`Outcome`]. Any command may add some.
+    pub fn take_responses(&mut self) -> Vec<(Token, Response)> {
+        std::mem::take(&mut self.responses)
+    }
+
     // --- Time
 
     /// The earliest moment at which [`GroupCoordinator::tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonotonicMs> {
         let groups = self.groups.values().filter_map(Group::next_deadline);
-        groups.chain(self.forgetting.next_deadline()).min()
+        let backlogs = self.backlogs.values().filter_map(Backlog::next_deadline);
+        let others = backlogs.chain(self.next_consumer_check);
+        groups
+            .chain(others)
+            .chain(self.forgetting.next_deadline())
+            .min()
     }
 
     /// Ends join and sync phases that are over, removes members whose sessions have expired, and appends refused tombstones
@@ -68,6 +103,8 @@ impl GroupCoordinator {
         for group in self.groups.values_mut() {
             classic::tick(group, config, now, &mut out);
         }
+        self.retry_backlogs(now, &mut out);
+        self.expire_consumers(now, &mut out);
         if is_scarce {
             self.forget_nothing();
         }
@@ -80,6 +117,20 @@ impl GroupCoordinator {
     /// member never joins a group that the log then removes.
     pub fn delete_group(&mut self, token: Token, group_id: &str) -> Outcome {
         let mut out = Outcome::default();
+        if let Some(group) = self.consumer_groups.get(group_id) {
+            let error = if !group.is_empty() {
+                Some(ErrorCode::NonEmptyGroup)
+            } else if self.backlogs.contains_key(group_id) {
+                Some(ErrorCode::CoordinatorLoadInProgress)
+            } else {
+                None
+            };
+            if let Some(error) = error {
+                out.reply(token, Reply::Delete(error));
+                return out;
+            }
+            self.group_or_new(group_id);
+        }
         let Some(group) = self.groups.get_mut(group_id) else {
             out.reply(token, Reply::Delete(ErrorCode::GroupIdNotFound));
             return out;
@@ -98,6 +149,10 @@ impl GroupCoordinator {
             let pending = self.pending.places().filter(|(of, _)| of == group_id);
             records.extend(pending.map(|(of, partition)| classic::tombstone(of, partition)));
             group.begin_append(records, GroupChange::Delete { reply }, &mut out);
+            out.extend_append(consumer_tombstones(
+                group_id,
+                self.consumer_groups.get(group_id),
+            ));
         }
         out
     }
@@ -105,7 +160,10 @@ impl GroupCoordinator {
     /// Subscriptions are shown in a stable group only; assignments always, as Kafka does: during a rebalance they are those of
     /// the generation before.
     pub fn describe(&self, group: &str) -> Option<DescribedGroup> {
-        let group = self.groups.get(group)?;
+        let group = self
+            .groups
+            .get(group)
+            .filter(|_| !self.is_consumer_group(group))?;
         let protocol = group.protocol.clone().unwrap_or_default();
         let stable = group.state == GroupState::Stable;
         let members = group.members.values().map(|m| DescribedMember {
@@ -128,11 +186,27 @@ impl GroupCoordinator {
         })
     }
 
+    /// The classic groups.
     pub fn list(&self) -> impl Iterator<Item = ListedGroup> {
-        self.groups.values().map(|g| ListedGroup {
+        let classic = self
+            .groups
+            .values()
+            .filter(|g| !self.is_consumer_group(&g.id));
+        classic.map(|g| ListedGroup {
             group: g.id.clone(),
             protocol_type: g.protocol_type.clone().unwrap_or_default(),
             state: g.state,
         })
     }
+}
+
+pub(crate) fn consumer_tombstones(
+    id: &str,
+    group: Option<&ConsumerGroup>,
+) -> impl Iterator<Item = LogRecord> {
+    let records = group.map(ConsumerGroup::tombstones).unwrap_or_default();
+    records.into_iter().map(|record| {
+        let group = id.to_owned();
+        LogRecord::Consumer { group, record }
+    })
 }

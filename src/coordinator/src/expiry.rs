@@ -6,6 +6,7 @@
 //! | without a protocol type (a simple consumer) | its commit |
 //! | empty | the later of its commit and the moment the last member left |
 //! | stable, consumer protocol, topic not subscribed | its commit |
+//! | consumer group (KIP-848), topic not subscribed | its commit |
 //! | anything else | never expires |
 //!
 //! A commit with a retention of its own (OffsetCommit 2 to 4) expires at the time that it named. Kafka counts the positions
@@ -14,7 +15,8 @@
 use strandline_types::TimestampMs;
 
 use crate::classic::{Group, GroupState, group_tombstones, tombstone};
-use crate::coordinator::GroupCoordinator;
+use crate::consumer::ConsumerGroup;
+use crate::coordinator::{GroupCoordinator, consumer_tombstones};
 use crate::outcome::{GroupChange, Outcome};
 use crate::record::OffsetAndMetadata;
 
@@ -64,15 +66,25 @@ impl GroupCoordinator {
         let retention_ms = self.config.offsets_retention_ms;
         let mut out = Outcome::default();
         self.forget_nothing();
+        // An empty consumer group without offsets is deleted as well.
+        let empty = self
+            .consumer_groups
+            .iter()
+            .filter(|(_, group)| group.is_empty());
+        for id in empty.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.group_or_new(&id);
+        }
         for group in self.groups.values_mut() {
+            let consumers = self.consumer_groups.get(&group.id);
             // The group is decided anew when the log has answered.
-            if group.is_appending() {
+            if group.is_appending() || self.backlogs.contains_key(&group.id) {
                 continue;
             }
             let basis = basis(group);
             let subscription = group.subscription();
             let expired = group.offsets.iter().filter(|(partition, position)| {
                 !subscription.may_contain(&partition.topic)
+                    && !consumers.is_some_and(|group| group.subscribes_to(&partition.topic))
                     && !self.under_way.contains(&group.id, partition)
                     && !self.pending.contains(&group.id, partition)
                     && has_expired(basis, position, retention_ms, now_ms)
@@ -81,10 +93,15 @@ impl GroupCoordinator {
             let is_all = records.len() == group.offsets.len();
             let is_written =
                 self.under_way.contains_group(&group.id) || self.pending.contains_group(&group.id);
-            if is_all && group.is_unused() && !is_written {
+            if is_all
+                && group.is_unused()
+                && consumers.is_none_or(ConsumerGroup::is_empty)
+                && !is_written
+            {
                 let reply = None;
                 let records = group_tombstones(group, &self.under_way);
                 group.begin_append(records, GroupChange::Delete { reply }, &mut out);
+                out.extend_append(consumer_tombstones(&group.id, consumers));
             } else {
                 out.append_upkeep(records);
             }

@@ -7,15 +7,17 @@
 //!
 //! [`replay`] is how records change the groups; [`commit`] ends an append; [`coordinator`] is time and administration;
 //! [`offsets`], [`under_way`], [`pending`] (in transactions), [`expiry`] and [`forgetting`] are committed positions; [`classic`] is the protocol of JoinGroup and
-//! SyncGroup; [`memory`] bounds the bytes of all groups.
+//! SyncGroup; [`consumer`] is that of KIP-848, whose groups change before their records are committed; [`memory`] bounds the bytes of all groups.
 
 mod batch_kind;
 mod classic;
 mod commit;
 mod config;
+pub mod consumer;
 mod coordinator;
 mod expiry;
 mod forgetting;
+mod log_record;
 mod memory;
 mod offsets;
 mod outcome;
@@ -23,6 +25,7 @@ mod pending;
 mod record;
 mod replay;
 mod reply;
+mod response;
 pub mod transaction;
 mod under_way;
 
@@ -30,6 +33,7 @@ pub use batch_kind::{BatchKind, Producer, ProducerMarker};
 pub use classic::GroupState;
 pub use config::GroupConfig;
 pub use coordinator::GroupCoordinator;
+pub use log_record::LogRecord;
 pub use memory::GroupMemory;
 pub use outcome::{Outcome, PendingAppend, Token};
 pub use record::{
@@ -39,6 +43,7 @@ pub use reply::{
     CommitPartition, DescribedGroup, DescribedMember, JoinRequest, JoinedMember, LeaveMember,
     ListedGroup, MemberIdentity, Reply, SyncRequest,
 };
+pub use response::Response;
 
 #[cfg(test)]
 mod tests;

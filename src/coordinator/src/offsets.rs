@@ -5,6 +5,7 @@ use strandline_wire::ErrorCode;
 
 use crate::batch_kind::{BatchKind, ProducerMarker};
 use crate::classic::{GroupState, check_member, tombstone};
+use crate::consumer::CommitKind;
 use crate::coordinator::GroupCoordinator;
 use crate::outcome::{Effect, Outcome, Token};
 use crate::record::{CoordinatorRecord, OffsetAndMetadata};
@@ -19,7 +20,10 @@ impl GroupCoordinator {
         partitions: Vec<CommitPartition>,
         now: Now,
     ) -> Outcome {
-        let checked = self.check_commit(group_id, member, now);
+        let checked = match self.consumer_groups.get(group_id) {
+            Some(group) => group.check_commit(member, &partitions, CommitKind::Plain),
+            None => self.check_commit(group_id, member, now),
+        };
         let kind = BatchKind::Plain;
         self.commit(token, group_id, checked, partitions, kind)
     }
@@ -34,7 +38,10 @@ impl GroupCoordinator {
         kind: BatchKind,
         now: Now,
     ) -> Outcome {
-        let checked = self.check_transactional_commit(group_id, member, now);
+        let checked = match self.consumer_groups.get(group_id) {
+            Some(group) => group.check_commit(member, &partitions, CommitKind::Transactional),
+            None => self.check_transactional_commit(group_id, member, now),
+        };
         self.commit(token, group_id, checked, partitions, kind)
     }
 
@@ -192,6 +199,10 @@ impl GroupCoordinator {
     ) -> Outcome {
         let mut out = Outcome::default();
         let refuse = |error| Reply::OffsetDelete(error, Vec::new());
+        if self.is_consumer_group(group_id) {
+            self.group_or_new(group_id);
+        }
+        let consumers = self.consumer_groups.get(group_id);
         let Some(group) = self.groups.get(group_id) else {
             out.reply(token, refuse(ErrorCode::GroupIdNotFound));
             return out;
@@ -205,7 +216,9 @@ impl GroupCoordinator {
         let mut results = Vec::new();
         let mut records = Vec::new();
         for partition in partitions {
-            if busy && subscription.may_contain(&partition.topic) {
+            if busy && subscription.may_contain(&partition.topic)
+                || consumers.is_some_and(|group| group.subscribes_to(&partition.topic))
+            {
                 results.push(ErrorCode::GroupSubscribedToTopic);
                 continue;
             }

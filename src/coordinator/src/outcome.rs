@@ -1,12 +1,15 @@
 //! The outcome of a command: replies that may be sent now, and records that must be committed first.
 
+use bytes::Bytes;
 use strandline_wire::ErrorCode;
 
 use crate::batch_kind::BatchKind;
 use crate::classic::Replacement;
 use crate::forgetting::Forgotten;
+use crate::log_record::LogRecord;
 use crate::record::CoordinatorRecord;
 use crate::reply::Reply;
+use crate::response::Response;
 
 /// Names a request that waits for its answer.
 pub type Token = u64;
@@ -14,9 +17,19 @@ pub type Token = u64;
 /// Records to append, and what follows beside their replay when they are committed.
 #[derive(Debug)]
 pub struct PendingAppend {
+    /// Without those of consumer groups: see [`Self::log_records`].
     pub records: Vec<CoordinatorRecord>,
     pub kind: BatchKind,
+    pub(crate) of_consumers: Vec<LogRecord>,
     pub(crate) effect: Effect,
+}
+
+impl PendingAppend {
+    /// The key and the value of every record to write, in order.
+    pub fn log_records(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+        let classic = self.records.iter().map(CoordinatorRecord::encode);
+        classic.chain(self.of_consumers.iter().map(LogRecord::encode))
+    }
 }
 
 /// The volatile part of a change: the answers that follow the replay of its records, and the timers that it ends. No field
@@ -27,6 +40,11 @@ pub(crate) enum Effect {
     Group { group: String, change: GroupChange },
     /// Positions, and nothing else, are set or removed.
     Offsets { reply: Option<(Token, Reply)> },
+    /// Records that a consumer group has already applied.
+    Backlog {
+        group: String,
+        replies: Vec<(Token, Response)>,
+    },
     /// Positions of a deleted topic are removed; they are forgotten again if the log refuses their tombstones.
     Forget { positions: Vec<Forgotten> },
 }
@@ -68,8 +86,16 @@ impl Outcome {
         self.appends.push(PendingAppend {
             records,
             kind,
+            of_consumers: Vec::new(),
             effect,
         });
+    }
+
+    /// Adds records to the last append.
+    pub(crate) fn extend_append(&mut self, records: impl IntoIterator<Item = LogRecord>) {
+        if let Some(append) = self.appends.last_mut() {
+            append.of_consumers.extend(records);
+        }
     }
 
     /// Replies once `records` are in the log; at once if there are none.

@@ -9,13 +9,20 @@ use strandline_wire::batch::TransactionResult;
 
 use crate::classic::{self, Group, Member};
 use crate::coordinator::GroupCoordinator;
+use crate::log_record::LogRecord;
+use crate::outcome::Outcome;
 use crate::record::CoordinatorRecord;
 
 impl GroupCoordinator {
     /// Replays one record of the log.
     pub fn load(&mut self, record: CoordinatorRecord, now: Now) {
+        self.load_any(LogRecord::Classic(record), now);
+    }
+
+    /// The same for a group of any type.
+    pub fn load_any(&mut self, record: LogRecord, now: Now) {
         self.loaded_at = now.monotonic;
-        self.replay(record, now);
+        self.replay_any(record, now);
     }
 
     /// Replays one record that the transaction of a producer wrote. Positions wait for its end; nothing else is written in
@@ -47,6 +54,20 @@ impl GroupCoordinator {
     /// The log has been replayed: groups that nothing is left of are forgotten. The sessions of members begin, because no
     /// member could reach the coordinator during the load.
     pub fn finish_load(&mut self) {
+        let now = Now {
+            monotonic: self.loaded_at,
+            wall_ms: 0,
+        };
+        for (id, group) in &mut self.groups {
+            // A release without consumer groups may have written a classic record beside theirs.
+            if self.consumer_groups.contains_key(id) {
+                classic::dissolve(group, now);
+            } else if group.leader.is_none() && !group.members.is_empty() {
+                // A downgrade has left the rebalance to the members. None waits yet, so this has no outcome.
+                classic::prepare_rebalance(group, self.config, now, &mut Outcome::default());
+            }
+        }
+        self.start_consumer_sessions(now);
         self.forget_nothing();
         let members = self
             .groups
@@ -89,6 +110,19 @@ impl GroupCoordinator {
                 let gone = found.map(|found| classic::replay(found, None, now));
                 self.drop_nothing(&group);
                 gone.unwrap_or_default()
+            }
+        }
+    }
+
+    pub(crate) fn replay_any(&mut self, record: LogRecord, now: Now) {
+        match record {
+            LogRecord::Classic(record) => drop(self.replay(record, now)),
+            LogRecord::Consumer { group, record } => {
+                let found = self.consumer_group_or_new(&group);
+                found.apply(record);
+                if found.is_nothing() {
+                    self.consumer_groups.remove(&group);
+                }
             }
         }
     }

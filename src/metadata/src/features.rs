@@ -19,6 +19,9 @@ pub const STRANDLINE_VERSION: &str = "strandline.version";
 /// Kafka's feature of transactions: 1 gives their records fields that can grow, 2 gives each transaction an epoch (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
+/// Kafka's feature of consumer groups: 1 enables KIP-848 and its records in `__consumer_offsets`.
+pub const GROUP_VERSION: &str = "group.version";
+
 /// Levels of a feature, both ends included. Level 0 means that the feature is off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct LevelRange {
@@ -43,14 +46,14 @@ impl fmt::Display for LevelRange {
 /// The levels that a release supports, by feature.
 pub type SupportedFeatures = BTreeMap<String, LevelRange>;
 
-/// Kafka's features have the levels of Kafka 4.3. The last three do not exist here yet.
+/// Kafka's features have the levels of Kafka 4.3. The last two do not exist here yet.
 const FEATURES: [(&str, i16, i16); 8] = [
     (STRANDLINE_VERSION, 1, LEVEL_3),
     ("metadata.version", 30, 30),
     ("kraft.version", 1, 1),
     ("eligible.leader.replicas.version", 1, 1),
     (TRANSACTION_VERSION, 0, 2),
-    ("group.version", 0, 0),
+    (GROUP_VERSION, 0, 1),
     ("share.version", 0, 0),
     ("streams.version", 0, 0),
 ];

@@ -43,6 +43,8 @@ fn request(key: ApiKey, version: i16, topic: Uuid) -> RequestKind {
         LeaveGroup LeaveGroupRequest,
         SyncGroup SyncGroupRequest,
         DescribeGroups DescribeGroupsRequest,
+        ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest,
+        ConsumerGroupDescribe ConsumerGroupDescribeRequest,
         ListGroups ListGroupsRequest,
         SaslHandshake SaslHandshakeRequest,
         SaslAuthenticate SaslAuthenticateRequest,

@@ -21,6 +21,8 @@ use crate::model::TopicId;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+/// The only member of a worker's consumer group.
+const MEMBER: &str = "member";
 
 /// The transaction protocol: the client adds partitions itself (KIP-98), or the broker does and every transaction has
 /// its own producer epoch (KIP-890).
@@ -120,16 +122,40 @@ impl Client<'_> {
         Ok(())
     }
 
-    pub fn commit_offset(&mut self, group: &str, topic: TopicId, offset: i64) -> Result<()> {
+    /// Joins a consumer group (KIP-848) anew, subscribed to one topic. Returns the member epoch.
+    pub fn join_consumer_group(&mut self, group: &str, topic: TopicId) -> Result<i32> {
+        let request = m::ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_member_id(text(MEMBER))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+            .with_topic_partitions(Some(Vec::new()));
+        self.retry("ConsumerGroupHeartbeat", |client| {
+            let response = client.call_coordinator(GROUP, group, 1, &request)?;
+            check(response.error_code).map(|()| response.member_epoch)
+        })
+    }
+
+    /// Commits as the member of [`Self::join_consumer_group`], or without an epoch as an administrator.
+    pub fn commit_offset(
+        &mut self,
+        group: &str,
+        member_epoch: Option<i32>,
+        topic: TopicId,
+        offset: i64,
+    ) -> Result<()> {
         let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
         let topic = OffsetCommitRequestTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
         let request = m::OffsetCommitRequest::default()
             .with_group_id(GroupId(text(group)))
+            .with_member_id(text(member_epoch.map_or("", |_| MEMBER)))
+            .with_generation_id_or_member_epoch(member_epoch.unwrap_or(-1))
             .with_topics(vec![topic]);
+        let version = member_epoch.map_or(8, |_| 9);
         self.retry("OffsetCommit", |client| {
-            let response = client.call_coordinator(GROUP, group, 8, &request)?;
+            let response = client.call_coordinator(GROUP, group, version, &request)?;
             check(only(only(response.topics)?.partitions)?.error_code)
         })
     }

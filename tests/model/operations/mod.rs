@@ -98,6 +98,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Producer, 8, produce_idempotent),
     operation!(Producer, 2, repeat_last_batch),
     operation!(Producer, 2, commit_offset),
+    operation!(Producer, 2, commit_as_member),
     operation!(Transactor, 20, commit_transaction),
     operation!(Transactor, 12, abort_transaction),
     operation!(Transactor, 2, fence_open_transaction),
@@ -157,6 +158,8 @@ pub struct Worker<'a> {
     name: String,
     session: Option<Session>,
     last_idempotent_batch: Option<Batch>,
+    /// The last epoch in the worker's consumer group of KIP-848.
+    member_epoch: i32,
 }
 
 impl<'a> Worker<'a> {
@@ -168,6 +171,7 @@ impl<'a> Worker<'a> {
             name,
             session: None,
             last_idempotent_batch: None,
+            member_epoch: 0,
         }
     }
 

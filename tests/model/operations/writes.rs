@@ -3,14 +3,18 @@
 use anyhow::Result;
 use bytes::Bytes;
 use rand::RngExt;
+use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
 
 use super::Worker;
-use crate::client::{Batch, ID_HEADER, Protocol, Session, is_retriable};
+use crate::client::{Batch, ID_HEADER, Protocol, Session, error_code, is_retriable};
 use crate::history::now_ms;
 use crate::model::{Payload, TopicId, TransactionId};
 use crate::random::{pick, value};
+use crate::violation::Rule;
+
+const MEMBER_ATTEMPTS: usize = 3;
 
 impl Worker<'_> {
     /// One attempt without a producer id. After an error, the batch may or may not be in the log.
@@ -55,10 +59,49 @@ impl Worker<'_> {
         let (topic, group) = (self.any_topic(), self.name.clone());
         self.check_committed_offset(&group, topic)?;
         let offset = self.rng.random_range(0..1_000_000);
-        self.client.commit_offset(&group, topic, offset)?;
+        self.client.commit_offset(&group, None, topic, offset)?;
         self.detail(format!("committed offset {offset} of t{topic}"));
         self.run.model().commit_offset(&group, topic, offset);
         Ok(())
+    }
+
+    /// A member epoch that the coordinator has sent is durable: later ones are no lower.
+    pub(super) fn commit_as_member(&mut self) -> Result<()> {
+        let (topic, group) = (self.any_topic(), format!("{}-consumer", self.name));
+        self.check_committed_offset(&group, topic)?;
+        let offset = self.rng.random_range(0..1_000_000);
+        for _ in 0..MEMBER_ATTEMPTS {
+            let epoch = self.client.join_consumer_group(&group, topic)?;
+            if epoch < self.member_epoch {
+                let detail = format!(
+                    "{group} went from epoch {} back to {epoch}",
+                    self.member_epoch
+                );
+                return Err(Rule::MemberEpoch.broken(detail).into());
+            }
+            self.member_epoch = epoch;
+            match self
+                .client
+                .commit_offset(&group, Some(epoch), topic, offset)
+            {
+                // The session expired during an outage, or a delayed copy of an earlier join arrived.
+                Err(error)
+                    if matches!(
+                        error_code(&error),
+                        Some(ErrorCode::UnknownMemberId | ErrorCode::StaleMemberEpoch)
+                    ) => {}
+                committed => {
+                    committed?;
+                    self.detail(format!(
+                        "committed offset {offset} of t{topic} in epoch {epoch}"
+                    ));
+                    self.run.model().commit_offset(&group, topic, offset);
+                    return Ok(());
+                }
+            }
+        }
+        let detail = format!("{group} rejected the epoch of {MEMBER_ATTEMPTS} joins");
+        Err(Rule::MemberEpoch.broken(detail).into())
     }
 
     pub fn check_committed_offset(&mut self, group: &str, topic: TopicId) -> Result<()> {

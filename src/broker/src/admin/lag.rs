@@ -23,9 +23,16 @@ pub struct GroupLag {
 /// Leaves out partitions whose end offset cannot be learnt in time.
 pub async fn group_lags(broker: &Observed) -> Vec<GroupLag> {
     let mut positions: BTreeMap<(String, TopicPartition), i64> = BTreeMap::new();
-    for partition in broker.groups.partitions() {
-        let found = broker.groups.query(partition, |coordinator| {
-            let groups: Vec<String> = coordinator.list().map(|g| g.group).collect();
+    for partition in broker.groups.running.partitions() {
+        let found = broker.groups.running.query(partition, |coordinator| {
+            let consumer = coordinator
+                .list_consumer_groups()
+                .map(|(id, _)| id.to_owned());
+            let groups: Vec<String> = coordinator
+                .list()
+                .map(|g| g.group)
+                .chain(consumer)
+                .collect();
             let positions = groups.iter().flat_map(|group| {
                 let offsets = coordinator.offsets(group);
                 offsets.map(move |(tp, at)| ((group.clone(), tp.clone()), at.offset))

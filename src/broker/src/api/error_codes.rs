@@ -52,6 +52,8 @@ codes! {
     AlterUserScramCredentialsResponse: |answer, note| each!(note, answer.results);
     AlterReplicaLogDirsResponse: |answer, note| each!(note, answer.results, partitions);
     ApiVersionsResponse: |answer, note| note(answer.error_code);
+    ConsumerGroupDescribeResponse: |answer, note| each!(note, answer.groups);
+    ConsumerGroupHeartbeatResponse: |answer, note| note(answer.error_code);
     CreateAclsResponse: |answer, note| each!(note, answer.results);
     CreateDelegationTokenResponse: |answer, note| note(answer.error_code);
     CreatePartitionsResponse: |answer, note| each!(note, answer.results);

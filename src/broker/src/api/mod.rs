@@ -24,6 +24,7 @@ mod message;
 mod metadata;
 mod moves;
 mod operations;
+mod pattern;
 mod produce;
 mod quorum;
 mod quotas;

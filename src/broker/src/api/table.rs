@@ -274,6 +274,14 @@ static TABLE: &[Api] = &[
         ApiKey::ListTransactions,
         message!(transactions::list_transactions),
     ),
+    api(
+        ApiKey::ConsumerGroupHeartbeat,
+        message!(groups::consumer_group_heartbeat),
+    ),
+    query(
+        ApiKey::ConsumerGroupDescribe,
+        message!(groups::consumer_group_describe),
+    ),
     query(
         ApiKey::ListConfigResources,
         message!(configs::list_config_resources),

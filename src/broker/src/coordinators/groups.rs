@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+use strandline_coordinator::consumer::ResolvedPattern;
 use strandline_coordinator::{
-    BatchKind, CoordinatorRecord, GroupConfig, GroupCoordinator, GroupMemory, Outcome,
-    PendingAppend, Reply,
+    BatchKind, GroupConfig, GroupCoordinator, GroupMemory, LogRecord, Outcome, PendingAppend,
+    Reply, Response,
 };
 use strandline_metadata::config::BrokerConfig;
 use strandline_replica::partition::Partition;
@@ -13,11 +15,16 @@ use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 
+use super::GroupCluster;
 use super::machine::{LoadError, Machine, Token, Turn};
 use super::table::Coordinators;
 
 /// All group coordinators of this broker.
-pub type Groups = Coordinators<GroupCoordinator>;
+#[derive(Default)]
+pub struct Groups {
+    pub running: Coordinators<GroupCoordinator>,
+    cluster: Arc<ArcSwap<GroupCluster>>,
+}
 
 /// Kafka's choice of the partition that keeps a group: the absolute value of Java's string hash, modulo.
 pub fn partition_for(group: &str, partitions: i32) -> i32 {
@@ -39,6 +46,15 @@ pub fn group_config(broker: &BrokerConfig) -> GroupConfig {
 }
 
 impl Groups {
+    /// Publishes the metadata for the next commands of all coordinators.
+    pub fn follow_cluster(&self, cluster: GroupCluster) {
+        self.cluster.store(Arc::new(cluster));
+    }
+
+    pub fn cluster(&self) -> Arc<GroupCluster> {
+        self.cluster.load_full()
+    }
+
     /// Starts and ends coordinators for the partitions that the metadata gives this broker to lead. Does not wait.
     pub fn follow_partitions(
         &self,
@@ -48,40 +64,84 @@ impl Groups {
     ) {
         let interval = broker.number("offsets.retention.check.interval.ms").max(1);
         let config = group_config(broker);
-        let memory = memory.clone();
-        self.follow(led, Duration::from_millis(interval as u64), move |_| {
-            GroupCoordinator::new(config, memory.clone())
-        });
+        let (memory, cluster) = (memory.clone(), self.cluster.clone());
+        self.running
+            .follow(led, Duration::from_millis(interval as u64), move |_| {
+                let mut coordinator = GroupCoordinator::new(config, memory.clone());
+                coordinator.follow_cluster(cluster.load_full());
+                coordinator
+            });
     }
 
-    /// Runs a command on the coordinator of `partition` and waits for its answer, however long the group takes.
+    /// Runs a command of the classic protocol, or one about offsets.
     pub async fn ask(
         &self,
         partition: i32,
         command: impl FnOnce(&mut GroupCoordinator, Token, Now) -> Outcome + Send + 'static,
     ) -> Result<Reply, ErrorCode> {
-        let command = |groups: &mut GroupCoordinator, token, now| turn(command(groups, token, now));
-        self.command(partition, command).await
+        match self.command(partition, command).await? {
+            Response::Classic(reply) => Ok(reply),
+            _ => Err(ErrorCode::UnknownServerError),
+        }
+    }
+
+    /// Runs a command on the coordinator of `partition` and waits for its response, however long the group takes.
+    pub async fn command(
+        &self,
+        partition: i32,
+        command: impl FnOnce(&mut GroupCoordinator, Token, Now) -> Outcome + Send + 'static,
+    ) -> Result<Response, ErrorCode> {
+        // The coordinator reads the metadata in its turn, so that it never goes back to an older image.
+        let cluster = self.cluster.clone();
+        let command = move |groups: &mut GroupCoordinator, token, now| {
+            groups.follow_cluster(cluster.load_full());
+            turn(groups, |groups| command(groups, token, now))
+        };
+        self.running.command(partition, command).await
+    }
+
+    /// Passes the topics that match a member's regular expression to its group.
+    pub async fn pattern_resolved(
+        &self,
+        partition: i32,
+        group: String,
+        pattern: String,
+        resolved: ResolvedPattern,
+    ) -> Result<(), ErrorCode> {
+        let cluster = self.cluster.clone();
+        let news = move |groups: &mut GroupCoordinator, _| {
+            groups.follow_cluster(cluster.load_full());
+            turn(groups, |groups| {
+                groups.pattern_resolved(&group, pattern, resolved)
+            })
+        };
+        self.running.tell(partition, news).await
     }
 }
 
-fn turn(outcome: Outcome) -> Turn<GroupCoordinator> {
-    Turn {
-        replies: outcome.replies,
-        appends: outcome.appends,
-    }
+fn turn(
+    groups: &mut GroupCoordinator,
+    step: impl FnOnce(&mut GroupCoordinator) -> Outcome,
+) -> Turn<GroupCoordinator> {
+    let Outcome { replies, appends } = step(groups);
+    let classic = replies
+        .into_iter()
+        .map(|(token, reply)| (token, Response::Classic(reply)));
+    let replies = classic.chain(groups.take_responses()).collect();
+    Turn { replies, appends }
 }
 
 impl Machine for GroupCoordinator {
-    type Reply = Reply;
+    type Reply = Response;
     type Append = PendingAppend;
 
     fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), LoadError> {
         let key = record.key.as_ref().ok_or(LoadError::NoKey)?;
-        let record = CoordinatorRecord::decode(key, record.value.as_ref())?;
-        match producer {
-            Some(producer_id) => self.load_in_transaction(record, producer_id),
-            None => GroupCoordinator::load(self, record, now),
+        match (LogRecord::decode(key, record.value.as_ref())?, producer) {
+            (LogRecord::Classic(record), Some(producer_id)) => {
+                self.load_in_transaction(record, producer_id);
+            }
+            (record, _) => self.load_any(record, now),
         }
         Ok(())
     }
@@ -96,8 +156,7 @@ impl Machine for GroupCoordinator {
     }
 
     fn records(append: &PendingAppend) -> Vec<RecordToWrite> {
-        let records = append.records.iter().map(CoordinatorRecord::encode);
-        let records = records.map(|(key, value)| RecordToWrite {
+        let records = append.log_records().map(|(key, value)| RecordToWrite {
             key: Some(key),
             value,
             ..RecordToWrite::default()
@@ -110,11 +169,11 @@ impl Machine for GroupCoordinator {
     }
 
     fn committed(&mut self, append: PendingAppend, now: Now) -> Turn<Self> {
-        turn(GroupCoordinator::committed(self, append, now))
+        turn(self, |groups| groups.committed(append, now))
     }
 
     fn failed(&mut self, append: PendingAppend, error: ErrorCode, now: Now) -> Turn<Self> {
-        turn(GroupCoordinator::failed(self, append, error, now))
+        turn(self, |groups| groups.failed(append, error, now))
     }
 
     fn next_deadline(&self) -> Option<MonotonicMs> {
@@ -122,15 +181,15 @@ impl Machine for GroupCoordinator {
     }
 
     fn tick(&mut self, now: Now) -> Turn<Self> {
-        turn(GroupCoordinator::tick(self, now))
+        turn(self, |groups| groups.tick(now))
     }
 
     fn upkeep(&mut self, now: Now) -> Turn<Self> {
-        turn(self.expire_offsets(now.wall_ms))
+        turn(self, |groups| groups.expire_offsets(now.wall_ms))
     }
 
     fn topic_deleted(&mut self, topic: &str) -> Turn<Self> {
-        turn(self.forget_topic(topic))
+        turn(self, |groups| groups.forget_topic(topic))
     }
 }
 

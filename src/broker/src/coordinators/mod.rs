@@ -10,6 +10,7 @@
 //! `serving.rs` (the loop over requests), `pipeline.rs` (appends under way).
 
 mod full;
+mod group_cluster;
 mod groups;
 mod machine;
 mod notices;
@@ -21,6 +22,7 @@ mod task;
 pub mod transactions;
 
 pub use full::report_full_memory;
+pub use group_cluster::GroupCluster;
 pub use groups::{Groups, partition_for};
 pub use machine::{LoadError, Machine, Token, Turn};
 pub use table::Coordinators;

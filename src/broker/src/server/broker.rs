@@ -151,7 +151,7 @@ impl Broker {
         let serving = async {
             tokio::join!(
                 connections.wait(),
-                components.groups.shutdown(),
+                components.groups.running.shutdown(),
                 components.transactions.running.shutdown()
             )
         };

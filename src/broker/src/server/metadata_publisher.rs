@@ -21,8 +21,8 @@ use strandline_replica::partition::PartitionManager;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
-use crate::coordinators::Groups;
 use crate::coordinators::transactions::TransactionService;
+use crate::coordinators::{GroupCluster, Groups};
 use crate::remote::Tier;
 
 /// Between attempts to create a replica that found no space.
@@ -54,7 +54,7 @@ impl MetadataPublisher {
                 .topics()
                 .filter(|t| image.topic_by_id(t.id).is_none())
             {
-                self.groups.topic_deleted(&topic.name);
+                self.groups.running.topic_deleted(&topic.name);
             }
             before = image;
             tokio::select! {
@@ -88,6 +88,8 @@ impl MetadataPublisher {
         if let Some(tier) = &self.tier {
             tier.follow(&config);
         }
+        self.groups
+            .follow_cluster(GroupCluster::new(image.clone(), &config));
         let partitions = &self.partitions;
         let level = image.feature_level(STRANDLINE_VERSION);
         partitions.log_dirs.set_level(level);

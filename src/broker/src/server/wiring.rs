@@ -140,7 +140,7 @@ impl Components {
             tier.clone(),
             outbox,
         ));
-        groups.confirm_with(leadership.clone());
+        groups.running.confirm_with(leadership.clone());
         transactions.running.confirm_with(leadership.clone());
 
         let session_slots = file.number("max.incremental.fetch.session.cache.slots");

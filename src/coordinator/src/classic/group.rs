@@ -12,7 +12,7 @@ use super::member::Member;
 use crate::memory::{GroupMemory, Share};
 use crate::outcome::{Effect, GroupChange, Outcome, Token};
 use crate::record::{CoordinatorRecord, OffsetAndMetadata};
-use crate::reply::{JoinRequest, LeaveMember, MemberIdentity, SyncRequest};
+use crate::reply::{JoinRequest, LeaveMember, MemberIdentity, Reply, SyncRequest};
 
 /// Requests that may wait for one append of a group.
 const MAX_DEFERRED: usize = 4096;
@@ -204,6 +204,31 @@ impl Group {
         self.appending = true;
         let group = self.id.clone();
         out.append(records, Effect::Group { group, change });
+    }
+
+    /// Defers requests until the backlog of a conversion is committed.
+    pub fn wait_for_append(&mut self) {
+        self.appending = true;
+    }
+
+    /// Fails the requests that wait for an append which is retried.
+    pub fn fail_deferred(&mut self, error: ErrorCode, out: &mut Outcome) {
+        out.replies
+            .extend(self.deferred.drain(..).map(|request| match request {
+                Deferred::Join(token, request) => {
+                    (token, Reply::join_error(error, &request.member_id))
+                }
+                Deferred::Sync(token, _) => (token, Reply::sync_error(error)),
+                Deferred::Leave(token, _) => (
+                    token,
+                    Reply::Leave {
+                        error,
+                        members: Vec::new(),
+                    },
+                ),
+                Deferred::Delete(token) => (token, Reply::Delete(error)),
+            }));
+        self.count();
     }
 
     /// Returns the requests that came during the append, in order of arrival.

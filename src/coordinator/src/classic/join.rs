@@ -50,6 +50,21 @@ impl GroupCoordinator {
             return refuse(ErrorCode::InvalidSessionTimeout);
         }
         let supports = |g: &Group| g.supports(&request.protocol_type, &request.protocols);
+        if let Some(group) = self.consumer_groups.get(&request.group) {
+            if !group.is_empty() {
+                return self.join_consumer_group(token, &request, now, out);
+            } else if !request.member_id.is_empty() {
+                return refuse(ErrorCode::UnknownMemberId);
+            } else if !supports(&Group::new(&request.group, self.memory.clone())) {
+                return refuse(ErrorCode::InconsistentGroupProtocol);
+            } else if !self
+                .groups
+                .get(&request.group)
+                .is_some_and(Group::is_appending)
+            {
+                self.release_for_classic(&request.group, now, out);
+            }
+        }
         // A refused request makes no group.
         if !self.groups.contains_key(&request.group) {
             if !request.member_id.is_empty() {

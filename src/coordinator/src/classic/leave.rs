@@ -21,6 +21,9 @@ impl GroupCoordinator {
         members: &[LeaveMember],
         now: Now,
     ) -> Outcome {
+        if self.is_consumer_group(group) {
+            return self.leave_consumer_group(token, group, members, now);
+        }
         let mut out = Outcome::default();
         let config = self.config;
         let answer = |members| Reply::Leave {

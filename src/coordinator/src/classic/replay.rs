@@ -47,6 +47,13 @@ pub(crate) fn replay(group: &mut Group, record: Option<GroupRecord>, now: Now) -
     before.into_values().collect()
 }
 
+/// Leaves only the committed offsets of a group that has another type now. Returns its members.
+pub(crate) fn dissolve(group: &mut Group, now: Now) -> Vec<Member> {
+    group.pending.clear();
+    group.end_phases();
+    replay(group, None, now)
+}
+
 /// A member as its record says. The session of a new one begins now.
 fn replayed_member(
     record: MemberRecord,

@@ -30,6 +30,9 @@ impl GroupCoordinator {
         now: Now,
         out: &mut Outcome,
     ) -> Result<(), ErrorCode> {
+        if self.is_consumer_group(&request.group) {
+            return self.sync_consumer_group(token, &request, now, out);
+        }
         let group = self.groups.get_mut(&request.group);
         let group = group.ok_or(ErrorCode::UnknownMemberId)?;
         if !group.has_room_for(request.bytes()) {
@@ -79,6 +82,9 @@ impl GroupCoordinator {
     }
 
     pub fn heartbeat(&mut self, group: &str, member: &MemberIdentity, now: Now) -> ErrorCode {
+        if self.is_consumer_group(group) {
+            return self.classic_heartbeat(group, member, now);
+        }
         let Some(group) = self.groups.get_mut(group) else {
             return ErrorCode::UnknownMemberId;
         };

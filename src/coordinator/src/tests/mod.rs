@@ -12,7 +12,7 @@ mod commits;
 mod expiry;
 mod forgetting;
 mod oracle;
-mod replay;
+pub mod replay;
 mod room;
 
 const CONFIG: GroupConfig = GroupConfig {

@@ -17,15 +17,13 @@ const REASONS: &[(&str, &str)] = &[
     ("share.", SHARE_GROUPS),
     ("group.share.", SHARE_GROUPS),
     ("group.streams.", STREAMS_GROUPS),
-    ("group.consumer.", CONSUMER_GROUPS),
+    ("group.coordinator.append.linger.ms", COORDINATOR_THREADS),
+    ("group.coordinator.background.threads", COORDINATOR_THREADS),
     (
-        "group.coordinator.rebalance.protocols",
-        "only the classic rebalance protocol is supported",
+        "group.coordinator.cached.buffer.max.bytes",
+        COORDINATOR_THREADS,
     ),
-    (
-        "group.coordinator.",
-        "coordinators run where their partition's log is owned",
-    ),
+    ("group.coordinator.threads", COORDINATOR_THREADS),
     ("sasl.kerberos.", "Kerberos is not supported"),
     (
         "sasl.oauthbearer.assertion.",
@@ -242,7 +240,7 @@ const REASONS: &[(&str, &str)] = &[
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
 const SHARE_GROUPS: &str = "share groups are not supported";
 const STREAMS_GROUPS: &str = "streams groups are not supported";
-const CONSUMER_GROUPS: &str = "groups of the newer protocol (KIP-848) are not supported";
+const COORDINATOR_THREADS: &str = "coordinators run where their partition's log is owned";
 const JAVA_TLS: &str = "a setting of Java's own TLS";
 const PURGATORY: &str = "there is no purgatory: events wake delayed requests directly";
 const LEVELS: &str = "where a topic recompresses, its codec's usual level is taken";

@@ -3,13 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use strandline_client::{
-    ClientError, Cluster, CommittedOffset, committed, decode_assignment, list_offsets,
-};
+use strandline_client::{ClientError, Cluster, CommittedOffset, committed, list_offsets};
 use strandline_wire::special_timestamp::LATEST;
 
-use super::group::{describe_group, not_found};
+use super::group::{DescribedGroup, describe_group, not_found};
 use super::listing::group_names;
 use super::members::print_members;
 use super::{COORDINATOR_COLUMN, LEAST, NOTHING, STATE_COLUMN, STRATEGY_COLUMN};
@@ -26,7 +23,7 @@ struct Assigned<'a> {
 pub(super) async fn describe(cluster: &Cluster, options: &Options) -> Result<(), ClientError> {
     for group in group_names(cluster, options).await? {
         let described = describe_group(cluster, &group).await?;
-        let state = described.group_state.to_string();
+        let state = described.state.clone();
         // A group without members and without committed offsets does not exist.
         let offsets = committed(cluster, &group, None).await?;
         if state == "Dead" && offsets.is_empty() {
@@ -43,7 +40,7 @@ pub(super) async fn describe(cluster: &Cluster, options: &Options) -> Result<(),
             "Empty" | "Dead" => {
                 eprintln!("\nConsumer group '{group}' has no active members.");
             }
-            "PreparingRebalance" | "CompletingRebalance" => {
+            "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
                 eprintln!("\nWarning: Consumer group '{group}' is rebalancing.");
             }
             _ => {}
@@ -61,7 +58,7 @@ async fn print_offsets(
 ) -> Result<(), ClientError> {
     let mut readers: BTreeMap<(Arc<str>, i32), Assigned<'_>> = BTreeMap::new();
     for member in &described.members {
-        for (topic, partition) in decode_assignment(&member.member_assignment).unwrap_or_default() {
+        for (topic, partition) in member.assignment.iter().cloned() {
             let assigned = Assigned {
                 consumer_id: &member.member_id,
                 host: &member.client_host,
@@ -140,12 +137,15 @@ async fn print_state(
         || NOTHING.to_owned(),
         |node| format!("{}:{}  ({id})", node.host, node.port),
     );
-    let strategy = if described.protocol_data.is_empty() {
+    let strategy = if described.assignor.is_empty() {
         NOTHING
     } else {
-        &described.protocol_data
+        &described.assignor
     };
     let members = described.members.len().to_string();
+    let epochs = described
+        .epochs
+        .map(|(group, target)| [group, target].map(|epoch| epoch.to_string()));
     let mut widths = vec![
         table::width(LEAST, std::iter::once(group)),
         table::width(COORDINATOR_COLUMN, std::iter::once(coordinator.as_str())),
@@ -153,11 +153,15 @@ async fn print_state(
         STATE_COLUMN,
     ];
     let mut header = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE"];
-    let state: &str = &described.group_state;
+    let state: &str = &described.state;
     let mut row = vec![group, &coordinator, strategy, state];
     if verbose {
         header.extend(["GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"]);
-        row.extend([NOTHING, NOTHING]);
+        row.extend(
+            epochs
+                .as_ref()
+                .map_or([NOTHING; 2], |both| both.each_ref().map(String::as_str)),
+        );
         widths.extend([15, 25]);
     }
     header.push("#MEMBERS");

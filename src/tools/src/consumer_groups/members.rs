@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use strandline_client::decode_assignment;
-
+use super::group::DescribedGroup;
 use super::{LEAST, NOTHING};
 use crate::table;
 
@@ -29,19 +27,30 @@ fn assignment_text(assignment: &[(String, i32)]) -> String {
 }
 
 pub(super) fn print_members(group: &str, described: &DescribedGroup, verbose: bool) {
+    let has = |is_classic| described.members.iter().any(|m| m.is_classic == is_classic);
+    let is_migrating = has(true) && has(false);
     let mut rows: Vec<Vec<String>> = Vec::new();
     for member in &described.members {
-        let assignment = decode_assignment(&member.member_assignment).unwrap_or_default();
+        let assignment = &member.assignment;
         let mut row = vec![
             group.to_owned(),
-            member.member_id.to_string(),
-            member.client_host.to_string(),
-            member.client_id.to_string(),
+            member.member_id.clone(),
+            member.client_host.clone(),
+            member.client_id.clone(),
             assignment.len().to_string(),
         ];
         if verbose {
-            let told = assignment_text(&assignment);
-            row.extend([NOTHING.into(), told, NOTHING.into(), NOTHING.into()]);
+            let current = assignment_text(assignment);
+            row.extend(match described.epochs.zip(member.target.as_ref()) {
+                Some(((_, target_epoch), (epoch, target))) => [
+                    epoch.to_string(),
+                    current,
+                    target_epoch.to_string(),
+                    assignment_text(target),
+                ],
+                None => [NOTHING.into(), current, NOTHING.into(), NOTHING.into()],
+            });
+            row.extend(is_migrating.then(|| (!member.is_classic).to_string()));
         }
         rows.push(row);
     }
@@ -61,7 +70,11 @@ pub(super) fn print_members(group: &str, described: &DescribedGroup, verbose: bo
             "TARGET-EPOCH",
             "TARGET-ASSIGNMENT",
         ]);
-        widths.extend([15, column(6, 20), 15, 20]);
+        widths.extend([15, column(6, 20), 15, column(8, 20)]);
+        if is_migrating {
+            header.push("UPGRADED");
+            widths.push(0);
+        }
     }
     println!("\n{} ", table::line(&header, &widths));
     for row in &rows {

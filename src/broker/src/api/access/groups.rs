@@ -6,7 +6,7 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use strandline_security::authorizer::Resource;
-use strandline_types::acl::AclOperation::{Delete, Describe};
+use strandline_types::acl::AclOperation::{Delete, Describe, Read};
 use strandline_types::acl::ResourceType;
 use strandline_wire::ErrorCode;
 
@@ -21,6 +21,44 @@ impl Guarded for m::DescribeGroupsRequest {
         Verdict::without(refused, |response: &mut Self::Response, refused| {
             response.groups.extend(refused.into_iter().map(|group| {
                 DescribedGroup::default()
+                    .with_group_id(group)
+                    .with_error_code(GROUP)
+                    .with_authorized_operations(operations::NOT_ASKED)
+            }));
+        })
+    }
+}
+
+/// The handler filters the topics of a regular expression.
+impl Guarded for m::ConsumerGroupHeartbeatRequest {
+    type Response = m::ConsumerGroupHeartbeatResponse;
+
+    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        let code = if !rights.group(Read, &self.group_id) {
+            GROUP
+        } else if !topics.all(|topic| rights.topic(Describe, topic)) {
+            ErrorCode::TopicAuthorizationFailed.code()
+        } else {
+            return Verdict::Granted;
+        };
+        Verdict::of(false, || {
+            Self::Response::default()
+                .with_error_code(code)
+                .with_assignment(None)
+        })
+    }
+}
+
+/// The handler checks the topics of each group.
+impl Guarded for m::ConsumerGroupDescribeRequest {
+    type Response = m::ConsumerGroupDescribeResponse;
+
+    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
+        let refused = take_refused(&mut self.group_ids, |group| rights.group(Describe, group));
+        Verdict::without(refused, |response: &mut Self::Response, refused| {
+            response.groups.extend(refused.into_iter().map(|group| {
+                m::consumer_group_describe_response::DescribedGroup::default()
                     .with_group_id(group)
                     .with_error_code(GROUP)
                     .with_authorized_operations(operations::NOT_ASKED)

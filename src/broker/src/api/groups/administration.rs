@@ -4,7 +4,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use strandline_coordinator::Reply;
+use strandline_coordinator::{GroupCoordinator, Reply};
 use strandline_security::authorizer::Resource;
 use strandline_wire::{ErrorCode, StrBytes};
 
@@ -33,6 +33,7 @@ pub async fn describe_groups(
                 let asked = id.to_string();
                 call.services
                     .groups
+                    .running
                     .query(partition, move |c| c.describe(&asked))
                     .await
             }
@@ -74,43 +75,45 @@ pub async fn describe_groups(
 }
 
 pub async fn list_groups(call: &Call, request: m::ListGroupsRequest) -> m::ListGroupsResponse {
-    const CLASSIC: &str = "classic";
-    let same = |a: &str, b: &StrBytes| a.eq_ignore_ascii_case(b.as_str());
-    let wanted_type =
-        request.types_filter.is_empty() || request.types_filter.iter().any(|t| same(CLASSIC, t));
+    let coordinators = &call.services.groups.running;
     let mut groups = Vec::new();
     let mut error = ErrorCode::None;
-    for partition in call.services.groups.partitions() {
-        let listed = call
-            .services
-            .groups
-            .query(partition, |c| c.list().collect::<Vec<_>>())
-            .await;
-        match listed {
+    for partition in coordinators.partitions() {
+        match coordinators.query(partition, listed).await {
             Ok(listed) => groups.extend(listed),
             Err(code) => error = code,
         }
     }
-    let shown = groups
-        .into_iter()
-        .filter(|g| {
-            let state = request.states_filter.is_empty()
-                || request
-                    .states_filter
-                    .iter()
-                    .any(|s| same(g.state.name(), s));
-            state && wanted_type
-        })
-        .map(|g| {
-            ListedGroup::default()
-                .with_group_id(m::GroupId(text(g.group)))
-                .with_protocol_type(text(g.protocol_type))
-                .with_group_state(text(g.state.name()))
-                .with_group_type(text(CLASSIC))
-        });
+    let passes = |filter: &[StrBytes], value: &str| {
+        filter.is_empty()
+            || filter
+                .iter()
+                .any(|wanted| wanted.eq_ignore_ascii_case(value))
+    };
+    groups.retain(|group| {
+        passes(&request.states_filter, &group.group_state)
+            && passes(&request.types_filter, &group.group_type)
+    });
     m::ListGroupsResponse::default()
         .with_error_code(error.code())
-        .with_groups(shown.collect())
+        .with_groups(groups)
+}
+
+fn listed(coordinator: &GroupCoordinator) -> Vec<ListedGroup> {
+    let entry = |id: String, protocol_type: String, state: &'static str, kind: &'static str| {
+        ListedGroup::default()
+            .with_group_id(m::GroupId(text(id)))
+            .with_protocol_type(text(protocol_type))
+            .with_group_state(text(state))
+            .with_group_type(text(kind))
+    };
+    let classic = coordinator
+        .list()
+        .map(|g| entry(g.group, g.protocol_type, g.state.name(), "classic"));
+    let consumer = coordinator.list_consumer_groups();
+    let consumer =
+        consumer.map(|(id, state)| entry(id.into(), "consumer".into(), state.name(), "consumer"));
+    classic.chain(consumer).collect()
 }
 
 pub async fn delete_groups(

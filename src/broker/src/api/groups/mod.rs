@@ -1,6 +1,8 @@
 //! Consumer groups: requests in Kafka's words to commands of the coordinator, and its replies back.
 
 mod administration;
+mod consumer_description;
+mod consumer_heartbeat;
 mod find_coordinator;
 mod membership;
 mod offsets;
@@ -10,6 +12,8 @@ use strandline_types::{Now, OFFSETS_TOPIC};
 use strandline_wire::{ErrorCode, StrBytes};
 
 pub use administration::{delete_groups, describe_groups, list_groups};
+pub use consumer_description::consumer_group_describe;
+pub use consumer_heartbeat::consumer_group_heartbeat;
 pub use find_coordinator::find_coordinator;
 pub use membership::{heartbeat, join_group, leave_group, sync_group};
 pub use offsets::{offset_commit, offset_delete, offset_fetch};

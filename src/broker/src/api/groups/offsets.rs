@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use strandline_coordinator::{
-    CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Reply,
+    CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Outcome, Reply,
 };
 use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_node::runtime::clock::now_ms;
@@ -24,6 +24,9 @@ use strandline_wire::{ErrorCode, StrBytes};
 use super::super::message::AnswerRoom;
 use super::super::{Call, text};
 use super::{ask, failure, home, optional, string};
+
+/// The version of OffsetCommit that members of the consumer protocol need (KIP-848).
+const WITH_MEMBER_EPOCH: i16 = 9;
 
 /// The topics of a request that names them, and since version 10 by their ids.
 struct Topics<'a> {
@@ -117,7 +120,7 @@ pub async fn offset_commit(
         }
         known.push((topic.name, partitions));
     }
-    let count = commits.len();
+    let (count, is_old) = (commits.len(), call.version < WITH_MEMBER_EPOCH);
     let asked = group.clone();
     // Before version 9, clients do not know that a group may be missing.
     let known_to_client = |code| match code {
@@ -128,6 +131,13 @@ pub async fn offset_commit(
         Vec::new()
     } else {
         match ask(call, &group, move |c, token, now| {
+            if is_old && c.uses_consumer_protocol(&asked, &member.member_id) {
+                let reply = Reply::OffsetCommit(vec![ErrorCode::UnsupportedVersion; count]);
+                return Outcome {
+                    replies: vec![(token, reply)],
+                    appends: Vec::new(),
+                };
+            }
             c.commit_offsets(token, &asked, &member, commits, now)
         })
         .await
@@ -166,6 +176,7 @@ const POSITION_BYTES: usize = 24;
 async fn committed(
     call: &Call,
     group: &str,
+    (member_id, member_epoch): (Option<String>, i32),
     wanted: Wanted,
     require_stable: bool,
     room: &mut AnswerRoom,
@@ -174,10 +185,11 @@ async fn committed(
     let asked = group.to_owned();
     let mut left = *room;
     let query = move |c: &GroupCoordinator| {
-        let found = positions(c, &asked, wanted, require_stable, &mut left);
+        let checked = c.check_offset_fetch(&asked, member_id.as_deref(), member_epoch);
+        let found = checked.and_then(|()| positions(c, &asked, wanted, require_stable, &mut left));
         (found, left)
     };
-    let (found, left) = call.services.groups.query(partition, query).await?;
+    let (found, left) = call.services.groups.running.query(partition, query).await?;
     *room = left;
     found
 }
@@ -253,9 +265,10 @@ pub async fn offset_fetch(call: &Call, request: m::OffsetFetchRequest) -> m::Off
                 }
                 wanted
             });
+            let member = (optional(asked.member_id.as_ref()), asked.member_epoch);
             let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id.clone());
             groups.push(
-                match committed(call, &asked.group_id, wanted, stable, &mut room).await {
+                match committed(call, &asked.group_id, member, wanted, stable, &mut room).await {
                     Ok(found) => {
                         let found = found.into_iter().filter_map(|(name, partitions)| {
                             let partitions = partitions.into_iter().map(|(index, offset)| {
@@ -299,7 +312,16 @@ pub async fn offset_fetch(call: &Call, request: m::OffsetFetchRequest) -> m::Off
             .collect::<Vec<_>>()
     });
     let mut room = AnswerRoom::of(call);
-    match committed(call, &request.group_id, wanted.clone(), stable, &mut room).await {
+    match committed(
+        call,
+        &request.group_id,
+        (None, -1),
+        wanted.clone(),
+        stable,
+        &mut room,
+    )
+    .await
+    {
         Ok(found) => {
             let topics = found.into_iter().map(|(name, partitions)| {
                 let partitions = partitions.into_iter().map(|(index, offset)| {

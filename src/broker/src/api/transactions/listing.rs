@@ -7,7 +7,6 @@ use kafka_protocol::messages::describe_transactions_response::{
     TopicData, TransactionState as DescribedState,
 };
 use kafka_protocol::messages::list_transactions_response::TransactionState as ListedState;
-use regex::Regex;
 use strandline_coordinator::transaction::{TransactionFilter, TransactionState};
 use strandline_node::runtime::clock::now;
 use strandline_wire::ErrorCode;
@@ -23,8 +22,7 @@ pub async fn list_transactions(
     let answer = m::ListTransactionsResponse::default();
     let pattern = request.transactional_id_pattern.as_deref();
     let pattern = pattern.filter(|pattern| !pattern.is_empty());
-    // The whole id must match.
-    let pattern = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$")));
+    let pattern = pattern.map(crate::api::pattern::compile);
     let Ok(pattern) = pattern.transpose() else {
         return answer.with_error_code(ErrorCode::InvalidRegularExpression.code());
     };

@@ -8,7 +8,7 @@
 
 mod durable;
 mod races;
-mod random;
+pub mod random;
 mod world;
 
 use random::Random;

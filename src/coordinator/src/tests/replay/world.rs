@@ -251,6 +251,7 @@ impl World {
 
     fn count(&mut self, append: &PendingAppend) {
         match &append.effect {
+            Effect::Backlog { .. } => panic!("only classic members join"),
             Effect::Offsets { .. } => self.seen.count("offsets"),
             Effect::Forget { .. } => self.seen.count("forget"),
             Effect::Group { group, change } => match change {
