@@ -48,8 +48,8 @@ groups:
           runbook: Clients are slow or fall behind
       - alert: StrandlineGroupFallsBehind
         expr: >
-          sum by (group, topic) (kafka_consumergroup_lag) > 10000
-          and sum by (group, topic) (deriv(kafka_consumergroup_lag[30m])) > 0
+          sum by (group, topic) (kafka_consumergroup_lag or kafka_sharegroup_lag) > 10000
+          and sum by (group, topic) (deriv(kafka_consumergroup_lag[30m]) or deriv(kafka_sharegroup_lag[30m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

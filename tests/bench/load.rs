@@ -1,7 +1,9 @@
 //! The load of the benchmarks: producers, a consumer, a loop of requests. Prints one JSON object.
 
 mod groups;
+mod heartbeats;
 mod raw;
+mod share;
 mod transact;
 
 use std::collections::BTreeMap;
@@ -79,6 +81,10 @@ enum Load {
     Transact(transact::Transact),
     /// Groups that commit positions, and are asked for them.
     Groups(groups::Groups),
+    /// Members of consumer groups that send heartbeats.
+    Heartbeats(heartbeats::Heartbeats),
+    /// Members of a share group that accept every record.
+    Share(share::Share),
     /// Connections that send ready-made batches to all partitions in turn with acks=all.
     RawProduce(raw::RawProduce),
     /// Asks as a consumer does, for a MiB of every partition, and looks at batch headers only.
@@ -130,6 +136,8 @@ async fn main() -> Result<(), Failure> {
         } => create(&bootstrap, &prefix, topics, partitions).await?,
         Load::Transact(options) => transact::transact(options).await?,
         Load::Groups(options) => groups::groups(options).await?,
+        Load::Heartbeats(options) => heartbeats::heartbeats(options).await?,
+        Load::Share(options) => share::share(options).await?,
         Load::RawProduce(options) => raw::produce(options).await?,
         Load::Fetch {
             bootstrap,

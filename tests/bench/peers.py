@@ -223,6 +223,7 @@ class Broker(Process):
             f"log.dirs={self.directory}/data", "num.partitions=6", f"offsets.topic.replication.factor={replicas}",
             f"default.replication.factor={replicas}", f"min.insync.replicas={(replicas + 1) // 2}",
             f"transaction.state.log.replication.factor={replicas}", "transaction.state.log.min.isr=1",
+            f"share.coordinator.state.topic.replication.factor={replicas}", "share.coordinator.state.topic.min.isr=1",
             "group.initial.rebalance.delay.ms=0",
             f"log.flush.interval.messages={'1' if kind.removesuffix(BEFORE) == 'flushed' else NEVER}",
         ]

@@ -221,7 +221,11 @@ impl Cluster {
              offsets.topic.replication.factor=3\noffsets.topic.num.partitions=3\n\
              replica.lag.time.max.ms=10000\n\
              transaction.state.log.num.partitions=3\ntransaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
-             log.cleaner.backoff.ms=1000\n\
+             log.cleaner.backoff.ms=1000\nshare.coordinator.state.topic.num.partitions=3\n\
+             group.consumer.min.session.timeout.ms=6000\ngroup.consumer.session.timeout.ms=6000\n\
+             group.consumer.min.heartbeat.interval.ms=1000\ngroup.consumer.heartbeat.interval.ms=1000\n\
+             group.share.min.record.lock.duration.ms=5000\ngroup.share.record.lock.duration.ms=5000\n\
+             group.share.delivery.count.limit=10\n\
              remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=500\n\
              remote.log.manager.task.retry.backoff.ms=200\nremote.log.manager.task.retry.backoff.max.ms=2000\n\
              strandline.remote.store.url=s3://cold/chaos\nstrandline.remote.store.endpoint={}\n\

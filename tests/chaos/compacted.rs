@@ -19,7 +19,7 @@ use crate::transactional::read_committed;
 use crate::workload::{self, Notes};
 
 pub const TOPIC: &str = "compacted";
-const PARTITIONS: i32 = 1;
+pub const PARTITIONS: i32 = 1;
 /// Of each producer.
 const KEYS: u64 = 20;
 /// One update of so many deletes its key.

@@ -149,14 +149,24 @@ impl Direct {
         topic: &str,
         configs: &[(&str, &str)],
     ) -> Result<(), Refusal> {
+        self.configure_resource(TOPIC_RESOURCE, topic, configs)
+            .await
+    }
+
+    pub async fn configure_resource(
+        &mut self,
+        kind: i8,
+        name: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), Refusal> {
         let configs = configs.iter().map(|(key, value)| {
             AlterableConfig::default()
                 .with_name(text(*key))
                 .with_value(Some(text(*value)))
         });
         let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(topic))
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
             .with_configs(configs.collect());
         let request = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let response: m::IncrementalAlterConfigsResponse = self

@@ -2,7 +2,7 @@
 //! everything is healed, and every replica must be in sync again within a minute. Then all records are read back and
 //! compared with the answers that clients got, and the logs of all replicas are compared with each other. Beside the topic that
 //! all clients share, one topic is deleted and made again, and records of two others are deleted. Transactions copy the shared
-//! topic, others read and append to lists, and a compacted topic is written.
+//! topic, others read and append to lists, and a compacted topic is written. A consumer group and a share group read along.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::addresses::{Addresses, Neighbour};
 use crate::cluster::{Cluster, Layout};
 use crate::compacted::Updates;
 use crate::copies::{Copies, Counts};
+use crate::groups::Groups;
 use crate::lists::Lists;
 use crate::nemesis::Nemesis;
 use crate::network::{Lane, Network};
@@ -54,6 +55,8 @@ pub struct Summary {
     pub lists: (Counts, usize),
     /// Records that are left of a compacted topic, and updates that were written to it.
     pub updates: (usize, usize),
+    /// Records that the consumer group and the share group have read.
+    pub groups: (usize, usize),
 }
 
 pub struct History {
@@ -77,12 +80,13 @@ pub struct History {
     committer: Option<std::thread::JoinHandle<()>>,
 }
 
-/// The observations of clients that an earlier release cannot serve: transactions, and updates of a compacted topic.
+/// The observations of clients that an earlier release cannot serve: transactions, updates of a compacted topic, and groups.
 #[derive(Default)]
 struct Newer {
     copies: Arc<Copies>,
     lists: Arc<Lists>,
     updates: Arc<Updates>,
+    groups: Groups,
 }
 
 impl Drop for History {
@@ -176,6 +180,7 @@ impl History {
     pub fn begin_transactions(&mut self) {
         let newer = Newer::default();
         let (addresses, bootstrap) = (self.cluster.addresses(), self.cluster.bootstrap());
+        newer.groups.begin(&addresses, &bootstrap);
         for copier in 0..transactional::COPIERS {
             let (at, notes, copies) = (bootstrap.clone(), self.notes.clone(), newer.copies.clone());
             let nodes = addresses.clone();
@@ -206,8 +211,11 @@ impl History {
         let bootstrap = self.cluster.bootstrap();
         let mut found = transactional::check_at_the_end(bootstrap.clone(), &newer.copies).await?;
         found.extend(appending::check_at_the_end(bootstrap.clone(), &newer.lists).await?);
-        let (wrong, left) = compacted::check_at_the_end(bootstrap, &newer.updates).await?;
+        let (wrong, left) = compacted::check_at_the_end(bootstrap.clone(), &newer.updates).await?;
         found.extend(wrong);
+        let (wrong, read) = newer.groups.check_at_the_end(bootstrap).await?;
+        found.extend(wrong);
+        summary.groups = read;
         summary.transactions = newer.copies.count();
         summary.lists = newer.lists.count();
         summary.updates = (left, newer.updates.count());

@@ -13,6 +13,7 @@ mod deletions;
 mod direct;
 mod disks;
 mod dying;
+mod groups;
 mod history;
 mod lists;
 mod measures;
@@ -226,6 +227,10 @@ async fn main() -> ExitCode {
                 println!(
                     "  lists: {} transactions committed, {} aborted, {} commits without an answer; {values} values read in them",
                     lists.committed, lists.aborted, lists.unknown
+                );
+                println!(
+                    "  groups: {} records read by a consumer group, {} by a share group",
+                    summary.groups.0, summary.groups.1
                 );
                 if options.secured {
                     let (authorities, users) = summary.replaced;

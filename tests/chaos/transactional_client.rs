@@ -133,7 +133,7 @@ impl TransactionalClient {
     }
 }
 
-fn connect(bootstrap: &str) -> Arc<Cluster> {
+pub fn connect(bootstrap: &str) -> Arc<Cluster> {
     let options = ClientOptions {
         client_id: "chaos-transactions".into(),
         request_timeout: REQUEST_TIMEOUT,

@@ -1,39 +1,47 @@
 # Kafka Streams on three brokers: the words of the corpus are counted exactly once, while brokers and an instance die. The input is in
 # the cold tier. Sourced by `run`.
 
+# The sessions of streams groups are as short as those that classic members ask for.
+STREAMS_SESSIONS="group.streams.min.session.timeout.ms=10000
+group.streams.session.timeout.ms=10000
+group.streams.min.heartbeat.interval.ms=1000
+group.streams.heartbeat.interval.ms=1000"
+
 suite_streams() {
     JOBS=streams suite_ecosystem || FAILED=$((FAILED + 1))
     suite_smoke || FAILED=$((FAILED + 1))
-    suite_words
+    PROTOCOL=classic suite_words || FAILED=$((FAILED + 1))
+    PROTOCOL=streams suite_words
 }
 
 # Kafka's own smoke test of Streams: its driver writes numbers and checks every aggregate, while a broker and an instance die.
 suite_smoke() {
-    local guarantee topic name node WAIT_SECONDS=600
+    local run guarantee protocol topic name node WAIT_SECONDS=600 NODE_PROPERTIES=$STREAMS_SESSIONS
     install_jars streams streams || { echo "FAILED  streams: its jars could not be had"; return 1; }
     "$STRANDLINE" tools install "$WORK/tools" >/dev/null
-    for guarantee in at_least_once exactly_once_v2; do
-        echo "--- Kafka's smoke test of Streams, $guarantee"
+    for run in ${RUNS:-at_least_once/classic exactly_once_v2/classic exactly_once_v2/streams}; do
+        guarantee=${run%/*} protocol=${run#*/}
+        echo "--- Kafka's smoke test of Streams, $run"
         start_cluster || { tail -n 5 "$WORK"/node*.log; return 1; }
         for topic in data fk echo max min min-suppressed min-raw sws-raw sws-suppressed sum dif cnt avg wcnt tagg; do
             "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --create --topic $topic --partitions 3 --config min.insync.replicas=2 >/dev/null || return 1
         done
         for name in one two; do
             printf '%s\n' "bootstrap.servers=$BOOTSTRAP" "processing.guarantee=$guarantee" "state.dir=$WORK/smoke-$name.state" auto.offset.reset=earliest \
-                commit.interval.ms=1000 session.timeout.ms=10000 >"$WORK/smoke-$name.properties"
+                "group.protocol=$protocol" commit.interval.ms=1000 session.timeout.ms=10000 >"$WORK/smoke-$name.properties"
             launch smoke-$name jvm -cp "$CACHE/streams/*" org.apache.kafka.streams.tests.StreamsSmokeTest "$WORK/smoke-$name.properties" process
             check "smoke: instance $name runs" wait_for grep -q -- '-> RUNNING' "$WORK/smoke-$name.log"
         done
         wait_for midnight_is_far
-        launch smoke-driver jvm -cp "$CACHE/streams/*" "$HERE/ecosystem/Smoke.java" "$BOOTSTRAP" $guarantee "$WORK/smoke-idle"
+        launch smoke-driver jvm -cp "$CACHE/streams/*" "$HERE/ecosystem/Smoke.java" "$BOOTSTRAP" "$guarantee" "$WORK/smoke-idle"
         check "smoke: records are processed" wait_for reaches "$BOOTSTRAP" echo 500
         check "smoke: kill -9 of node 2" not stop_node 2 KILL
         check "smoke: more records are processed" wait_for reaches "$BOOTSTRAP" echo 1500
         start_node 2
         # At least once, a killed instance counts records twice.
-        check "smoke: an instance ends" finish smoke-one "$([ $guarantee = exactly_once_v2 ] && echo KILL || echo TERM)"
+        check "smoke: an instance ends" finish smoke-one "$([ "$guarantee" = exactly_once_v2 ] && echo KILL || echo TERM)"
         check "smoke: all input is written" wait_for grep -qx generated "$WORK/smoke-driver.log"
-        check "smoke: the application is idle" wait_for smoke_is_idle
+        check "smoke: the application is idle" wait_for is_idle SmokeTest "$protocol" data 3
         touch "$WORK/smoke-idle"
         check "smoke: the driver ends" ends_well smoke-driver
         check "smoke: all results are right" expect '^SUCCESS$' grep -aE 'fail|FAIL|SUCCESS|^records|PROCESSED|DELIVERED' "$WORK/smoke-driver.log"
@@ -50,27 +58,39 @@ midnight_is_far() {
     [ $((EPOCHSECONDS % 86400)) -lt $((86400 - 400)) ]
 }
 
-# The input is consumed, and no position moves for five commit intervals.
-smoke_is_idle() {
-    local positions=("$WORK/tools/kafka-consumer-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group SmokeTest --offsets)
-    "${positions[@]}" >"$WORK/smoke-positions" && [ "$(awk '$2 == "data" && $6 == 0' "$WORK/smoke-positions" | wc -l)" = 3 ] &&
-        sleep 5 && "${positions[@]}" | cmp "$WORK/smoke-positions"
+# positions GROUP PROTOCOL: topic, committed offset and lag of each partition.
+positions() {
+    local tool=consumer
+    [ "$2" = classic ] || tool=streams
+    "$WORK/tools/kafka-$tool-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group "$1" --offsets --verbose 2>/dev/null |
+        awk -v group="$1" -v at="$([ $tool = streams ] && echo 4 || echo 5)" '$1 == group {print $2, $at, $7}'
+}
+
+# is_idle GROUP PROTOCOL TOPIC PARTITIONS: the input is consumed, and no position moves for five seconds.
+is_idle() {
+    positions "$1" "$2" >"$WORK/positions" && [ "$(grep -c "^$3 .* 0$" "$WORK/positions")" = "$4" ] &&
+        sleep 5 && positions "$1" "$2" | cmp "$WORK/positions"
+}
+
+build_words() {
+    install_jars streams streams && mkdir -p "$WORK/classes" && javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$HERE/ecosystem/Words.java"
 }
 
 suite_words() {
     local tools=$WORK/tools corpus=$WORK/corpus megabytes=${MEGABYTES:-100} lines node at WAIT_SECONDS=$((600 + 5 * ${MEGABYTES:-100}))
-    local NODE_PROPERTIES="remote.log.storage.system.enable=true
+    local PROTOCOL=${PROTOCOL:-streams}
+    local NODE_PROPERTIES="$STREAMS_SESSIONS
+remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=500
 log.retention.check.interval.ms=1000
 log.cleaner.backoff.ms=1000
-strandline.remote.store.url=s3://strandline/streams-$$
+strandline.remote.store.url=s3://strandline/streams-$PROTOCOL-$$
 strandline.remote.store.endpoint=http://127.0.0.1:$MINIO_PORT
 strandline.remote.store.access.key.id=strandline
 strandline.remote.store.secret.access.key=strandline-secret
 strandline.remote.store.create.bucket=true"
-    echo "--- the words of $megabytes MB of text, counted while brokers die"
-    install_jars streams streams || { echo "FAILED  streams: its jars could not be had"; return 1; }
-    mkdir -p "$WORK/classes" && javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$HERE/ecosystem/Words.java" || return 1
+    echo "--- the words of $megabytes MB of text, counted while brokers die, group.protocol=$PROTOCOL"
+    build_words || { echo "FAILED  streams: the application could not be built"; return 1; }
     check "words: a corpus" make_corpus "$corpus.all"
     head -c "${megabytes}000000" "$corpus.all" >"$corpus" && rm "$corpus.all"
     lines=$(LC_ALL=C grep -ac . "$corpus")
@@ -106,11 +126,11 @@ strandline.remote.store.create.bucket=true"
     for node in 1 2 3; do
         check "words: node $node stops when it is asked to" stop_node $node
     done
-    rm -rf "$WORK"/node? "$corpus"
+    rm -rf "$WORK"/node? "$corpus" "$WORK"/count-*
 }
 
 counter() {
-    launch "count-$1" jvm -XX:TieredStopAtLevel=4 -cp "$CACHE/streams/*:$WORK/classes" Words count "$BOOTSTRAP" "$WORK/count-$1.state" words exactly_once_v2 text
+    launch "count-$1" jvm -XX:TieredStopAtLevel=4 "-Dgroup.protocol=$PROTOCOL" -cp "$CACHE/streams/*:$WORK/classes" Words count "$BOOTSTRAP" "$WORK/count-$1.state" words exactly_once_v2 text
 }
 
 both_run() {
@@ -123,7 +143,7 @@ text_is_cold() {
 
 # Positions of the application in the text, added up.
 counted_lines() {
-    "$WORK/tools/kafka-consumer-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group words --offsets 2>/dev/null | awk '$2 == "text" {n += $4} END {print n + 0}'
+    positions words "$PROTOCOL" | awk '$1 == "text" {n += $2} END {print n + 0}'
 }
 
 counts_more_than() {
@@ -139,8 +159,7 @@ changelog_is_short() {
 
 # The last entries of a partition of the repartition topic may be markers, which no position passes.
 all_is_counted() {
-    "$WORK/tools/kafka-consumer-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group words --offsets 2>/dev/null |
-        awk '$1 == "words" {n++; if ($6 > ($2 == "text" ? 0 : 4)) late = 1} END {exit late || n != 8}'
+    positions words "$PROTOCOL" | awk '{n++; if ($3 > ($1 == "text" ? 0 : 4)) late = 1} END {exit late || n != 8}'
 }
 
 # The last count of each word is that of the file.

@@ -106,6 +106,7 @@ impl TestBroker {
             ("strandline.http.listener", "127.0.0.1:0"),
             ("log.dirs", &logs),
             ("offsets.topic.num.partitions", "3"),
+            ("share.coordinator.state.topic.num.partitions", "3"),
             ("offsets.topic.replication.factor", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
         ] {

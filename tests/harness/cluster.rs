@@ -163,6 +163,10 @@ impl TestCluster {
             ("log.dirs", logs.display().to_string()),
             ("default.replication.factor", "3".to_owned()),
             ("offsets.topic.num.partitions", "3".to_owned()),
+            (
+                "share.coordinator.state.topic.num.partitions",
+                "3".to_owned(),
+            ),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ] {
             properties.set(key.to_owned(), value, PropertySource::File);

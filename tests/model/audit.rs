@@ -52,6 +52,9 @@ impl Worker<'_> {
             self.make_leader(topic, &nodes)?;
             let end_offset = self.await_stable_end(topic)?;
             self.audit_leader(topic, end_offset)?;
+            if self.run.has_share_group {
+                self.drain_share_group(topic, end_offset)?;
+            }
             if !self.settings(topic).tiered {
                 self.check_tier_is_unreadable(topic)?;
             }

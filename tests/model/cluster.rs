@@ -40,6 +40,11 @@ auto.create.topics.enable=false
 auto.leader.rebalance.enable=false
 offsets.topic.num.partitions=2
 transaction.state.log.num.partitions=2
+share.coordinator.state.topic.num.partitions=2
+group.share.min.record.lock.duration.ms=1000
+group.share.record.lock.duration.ms=1000
+group.share.delivery.count.limit=10
+group.share.initialize.retry.interval.ms=1000
 replica.fetch.wait.max.ms=100
 log.retention.check.interval.ms=100
 log.cleaner.backoff.ms=100
@@ -59,6 +64,7 @@ strandline.log.dir.reserved.bytes=1048576
 const VARIED_SETTINGS: &[(&str, &[&str])] = &[
     // Rolls the internal topics, so that they are compacted too.
     ("log.roll.ms", &["1000", "604800000"]),
+    ("group.share.partition.max.record.locks", &["100", "2000"]),
     ("log.index.interval.bytes", &["200", "4096"]),
     ("strandline.remote.chunk.bytes", &["65536", "4194304"]),
     (
@@ -291,6 +297,8 @@ impl Cluster {
                 self.store.key_file.display()
             ),
             format!("offsets.topic.replication.factor={nodes}"),
+            format!("share.coordinator.state.topic.replication.factor={nodes}"),
+            format!("share.coordinator.state.topic.min.isr={}", nodes.min(2)),
             format!("transaction.state.log.replication.factor={nodes}"),
             format!("transaction.state.log.min.isr={}\n", nodes.min(2)),
         ]

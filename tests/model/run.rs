@@ -37,6 +37,7 @@ pub struct Run {
     pub topics: Vec<Topic>,
     pub history: History,
     pub cuts: AtomicUsize,
+    pub has_share_group: bool,
     /// The start and the planned length of the workload.
     began: OnceLock<Instant>,
     duration: Duration,
@@ -84,6 +85,10 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
         cluster: Cluster::new(options, directory.path(), (job, nodes), &mut rng)?,
         history: History::default(),
         cuts: AtomicUsize::new(0),
+        has_share_group: !options
+            .without
+            .iter()
+            .any(|name| name == "consume_as_share_member"),
         began: OnceLock::new(),
         duration: Duration::from_secs(options.seconds),
         model: Mutex::new(Model::new(TOPICS)),
@@ -197,6 +202,9 @@ impl Run {
         }
         for topic in 0..TOPICS {
             setup.create_topic(topic)?;
+        }
+        if self.has_share_group {
+            setup.client.configure_share_group()?;
         }
         self.began.get_or_init(Instant::now);
         let weights = operations::choose_weights(options, rng);

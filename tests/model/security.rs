@@ -64,7 +64,7 @@ const CLUSTER_ACTION: i8 = 9;
 const ALTER_CONFIGS: i8 = 11;
 
 /// User, resource type and operation. An ACL is about all resources of its type.
-pub const ACLS: [(&str, i8, i8); 10] = [
+pub const ACLS: [(&str, i8, i8); 11] = [
     ("Broker", CLUSTER, CLUSTER_ACTION),
     ("Application", TOPIC, READ),
     ("Application", TOPIC, WRITE),
@@ -73,6 +73,7 @@ pub const ACLS: [(&str, i8, i8); 10] = [
     ("Operator", TOPIC, CREATE),
     ("Operator", TOPIC, DELETE),
     ("Operator", TOPIC, ALTER_CONFIGS),
+    ("Operator", GROUP, ALTER_CONFIGS),
     ("Operator", CLUSTER, ALTER),
     ("Operator", CLUSTER, ALTER_CONFIGS),
 ];

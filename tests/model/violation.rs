@@ -19,6 +19,8 @@ pub enum Rule {
     CommittedOffset,
     /// A member epoch that the coordinator has sent is durable, and valid for a commit.
     MemberEpoch,
+    ShareRedelivery,
+    ShareRecordLost,
     RevokedPassword,
     BrokerFailure,
     Liveness,

@@ -1,13 +1,16 @@
 //! One request of every API, with the rights that it needs.
 
+use std::fmt::Debug;
+
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{self as m, ResponseKind};
+use kafka_protocol::messages as m;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use strandline_client::Connection;
 use strandline_tests::{commit_of, produce_of, topic_name, unlimited_fetch};
 use strandline_types::acl::{AclOperation, ResourceType};
-use strandline_wire::{ApiKey, text};
+use strandline_wire::share_state::{self as state, StateRequest};
+use strandline_wire::{ApiId, ApiKey, share, streams, text};
 
 /// Codes of refusals: topic, group, cluster, transactional id.
 const REFUSALS: [&str; 4] = ["29", "30", "31", "53"];
@@ -48,18 +51,32 @@ pub(super) enum Withheld {
 pub(super) type Right = (ResourceType, AclOperation);
 
 pub(super) struct Row {
-    pub key: ApiKey,
+    pub key: ApiId,
     pub version: i16,
     /// The least rights that Kafka asks for.
     pub needs: &'static [Right],
     pub withheld: Withheld,
     pub request: fn(&'static str) -> Bytes,
+    show: fn(Bytes, i16) -> String,
+}
+
+/// The API of a request, and the function that decodes and prints its response.
+fn api_of<R: Request<Response: Debug>>(
+    _: fn(&'static str) -> R,
+) -> (ApiId, fn(Bytes, i16) -> String) {
+    let show = |mut bytes: Bytes, version| {
+        format!("{:?}", R::Response::decode(&mut bytes, version).unwrap())
+    };
+    (ApiId::from_code(R::KEY).unwrap(), show)
 }
 
 macro_rules! rows {
     ($($key:ident $version:literal [$($resource:ident $operation:ident),*] $withheld:ident |$name:pat_param| $request:expr;)*) => {
-        vec![$(Row {
-            key: ApiKey::$key,
+        vec![$({let (key, show) = api_of(|$name| $request);
+        assert_eq!(format!("{key:?}"), stringify!($key));
+        Row {
+            key,
+            show,
             version: $version,
             needs: &[$((ResourceType::$resource, AclOperation::$operation)),*],
             withheld: Withheld::$withheld,
@@ -68,12 +85,14 @@ macro_rules! rows {
                 $request.encode(&mut bytes, $version).unwrap();
                 bytes.freeze()
             },
-        },)*]
+        }},)*]
     };
 }
 
 /// APIs that everybody may ask. Delegation tokens have owners, whose rights are in `tokens.rs`.
-pub(super) const OPEN: [ApiKey; 8] = [
+pub(super) const OPEN: [ApiKey; 10] = [
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
     ApiKey::CreateDelegationToken,
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
@@ -90,6 +109,17 @@ fn group(name: &'static str) -> m::GroupId {
 
 fn transactional_id(name: &'static str) -> m::TransactionalId {
     m::TransactionalId(text(name))
+}
+
+fn state_request<P: Default>(name: &str) -> StateRequest<P> {
+    let topics = vec![share::TopicData {
+        topic_id: uuid::Uuid::from_u128(7),
+        partitions: vec![P::default()],
+    }];
+    StateRequest {
+        group_id: name.into(),
+        topics,
+    }
 }
 
 pub(super) fn rows() -> Vec<Row> {
@@ -132,6 +162,33 @@ pub(super) fn rows() -> Vec<Row> {
                 .with_subscribed_topic_names(Some(vec![topic_name(name)]))
         };
         ConsumerGroupDescribe 1 [Group Describe] Refused |name| m::ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(name)]);
+        ShareGroupHeartbeat 1 [Group Read, Topic Describe] Refused |name| {
+            m::ShareGroupHeartbeatRequest::default()
+                .with_group_id(group(name))
+                .with_subscribed_topic_names(Some(vec![topic_name(name)]))
+        };
+        ShareGroupDescribe 1 [Group Describe] Refused |name| m::ShareGroupDescribeRequest::default().with_group_ids(vec![group(name)]);
+        ShareFetch 2 [Group Read] Refused |name| share::ShareFetchRequest { group_id: Some(name.into()), ..Default::default() };
+        ShareAcknowledge 2 [Group Read] Refused |name| share::ShareAcknowledgeRequest { group_id: Some(name.into()), ..Default::default() };
+        InitializeShareGroupState 0 [Cluster ClusterAction] Refused |name| state_request::<state::InitializeState>(name);
+        ReadShareGroupState 0 [Cluster ClusterAction] Refused |name| state_request::<state::ReadState>(name);
+        WriteShareGroupState 1 [Cluster ClusterAction] Refused |name| state_request::<state::WriteState>(name);
+        DeleteShareGroupState 0 [Cluster ClusterAction] Refused |name| state_request::<state::DeleteState>(name);
+        ReadShareGroupStateSummary 1 [Cluster ClusterAction] Refused |name| state_request::<state::ReadSummary>(name);
+        DescribeShareGroupOffsets 1 [Group Describe, Topic Describe] Refused |name| {
+            let topics = Some(vec![share::RequestedTopic { name: name.into(), partitions: vec![0] }]);
+            share::DescribeShareGroupOffsetsRequest { groups: vec![share::RequestedOffsets { group_id: name.into(), topics }] }
+        };
+        AlterShareGroupOffsets 0 [Group Read] Refused |name| m::AlterShareGroupOffsetsRequest::default().with_group_id(group(name));
+        DeleteShareGroupOffsets 0 [Group Delete] Refused |name| m::DeleteShareGroupOffsetsRequest::default().with_group_id(group(name));
+        StreamsGroupHeartbeat 0 [Group Read, Topic Describe] Refused |name| {
+            let subtopologies = vec![streams::Subtopology { source_topics: vec![name.into()], ..Default::default() }];
+            let topology = Some(streams::Topology { epoch: 0, subtopologies });
+            streams::StreamsGroupHeartbeatRequest { group_id: name.into(), topology, ..Default::default() }
+        };
+        StreamsGroupDescribe 0 [Group Describe] Refused |name| {
+            streams::StreamsGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() }
+        };
         ListGroups 4 [Group Describe] LeftOut |_| m::ListGroupsRequest::default();
         CreateTopics 7 [Topic Create] Refused |name| {
             let topic = m::create_topics_request::CreatableTopic::default()
@@ -323,15 +380,14 @@ pub(super) fn rows() -> Vec<Row> {
 
 pub(super) async fn ask(connection: &mut Connection, row: &Row, name: &'static str) -> Bytes {
     let request = Encoded((row.request)(name));
-    let answer: Result<Raw, _> = connection.call(row.key, row.version, &request).await;
+    let answer: Result<Raw, _> = connection.call_api(row.key, row.version, &request).await;
     answer
         .unwrap_or_else(|error| panic!("{:?}: {error}", row.key))
         .0
 }
 
 pub(super) fn shown(row: &Row, answer: &Bytes) -> String {
-    let decoded = ResponseKind::decode(row.key, &mut answer.clone(), row.version);
-    format!("{:?}", decoded.unwrap())
+    (row.show)(answer.clone(), row.version)
 }
 
 pub(super) fn is_refused(shown: &str) -> bool {

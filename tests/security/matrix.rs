@@ -7,8 +7,8 @@ use kafka_protocol::messages as m;
 use kafka_protocol::protocol::Encodable;
 use strandline_tests::{commit_of, produce_of, topic_name, unlimited_fetch};
 use strandline_types::acl::{AclOperation, ResourceType};
-use strandline_wire::api::SUPPORTED;
-use strandline_wire::{ApiKey, text};
+use strandline_wire::api::all_served;
+use strandline_wire::{ApiId, ApiKey, share, text};
 use uuid::Uuid;
 
 use super::apis::{Encoded, OPEN, Raw, Right, Row, Withheld, ask, is_refused, rows, shown};
@@ -168,9 +168,9 @@ fn all_but(row: &Row, lacking: Right) -> Vec<Right> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_api_gives_or_tells_what_a_client_has_no_right_to() {
     let rows = rows();
-    let asked = rows.iter().map(|row| row.key).chain(OPEN);
-    let asked: BTreeSet<i16> = asked.map(|key| key as i16).collect();
-    let served: BTreeSet<i16> = SUPPORTED.iter().map(|api| api.key as i16).collect();
+    let asked = rows.iter().map(|row| row.key).chain(OPEN.map(ApiId::from));
+    let asked: BTreeSet<i16> = asked.map(ApiId::code).collect();
+    let served: BTreeSet<i16> = all_served().map(|(api, _)| api.code()).collect();
     assert_eq!(asked, served, "every API has a row");
 
     let mut secured = Secured::start().await;
@@ -200,7 +200,9 @@ async fn no_api_gives_or_tells_what_a_client_has_no_right_to() {
         {
             let mut stranger = Connection::open_secured(address, &security).await.unwrap();
             let request = Encoded((row.request)(EXISTS));
-            let answer = stranger.call::<Raw>(row.key, row.version, &request).await;
+            let answer = stranger
+                .call_api::<Raw>(row.key, row.version, &request)
+                .await;
             assert!(answer.is_err(), "{:?} without a login", row.key);
         }
     }
@@ -292,4 +294,54 @@ async fn the_id_of_a_withheld_topic_looks_like_an_id_that_no_topic_has() {
     }
     let mut admin = client_of(&secured.broker, "admin").await;
     assert!(crate::read_all(&mut admin, EXISTS, 0).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_consumer_needs_the_right_to_read_the_topic() {
+    let mut secured = Secured::start().await;
+    let topic_id = crate::topic_id(&mut secured.admin, EXISTS).await;
+    let mut alice = connection_of(&secured.broker, "alice").await;
+    let partitions = vec![share::PartitionAcknowledgements::default()];
+    let fetch = share::ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some("m".into()),
+        max_bytes: 1000,
+        max_records: 1,
+        topics: vec![share::TopicData {
+            topic_id,
+            partitions,
+        }],
+        ..Default::default()
+    };
+    let acknowledge = share::ShareAcknowledgeRequest {
+        group_id: fetch.group_id.clone(),
+        member_id: fetch.member_id.clone(),
+        session_epoch: 1,
+        is_renew_ack: false,
+        topics: fetch.topics.clone(),
+    };
+    for operation in [AclOperation::Describe, AclOperation::Read] {
+        secured
+            .grant(
+                "*",
+                &[
+                    (ResourceType::Group, AclOperation::Read),
+                    (ResourceType::Topic, operation),
+                ],
+            )
+            .await;
+        let fetched: share::ShareFetchResponse =
+            alice.call(ApiKey::ShareFetch, 2, &fetch).await.unwrap();
+        let acknowledged: share::ShareAcknowledgeResponse = alice
+            .call(ApiKey::ShareAcknowledge, 2, &acknowledge)
+            .await
+            .unwrap();
+        for response in [format!("{fetched:?}"), format!("{acknowledged:?}")] {
+            assert_eq!(
+                is_refused(&response),
+                operation == AclOperation::Describe,
+                "{response}"
+            );
+        }
+    }
 }

@@ -216,9 +216,9 @@ async fn cve_2025_27817_2023_25194_no_client_sets_a_url_or_a_class_under_any_pre
     }
 }
 
-/// CVE-2026-111073: a broker decompressed telemetry without a limit. This test fails when the API is added: it needs a cap then.
+/// CVE-2026-111073: a broker decompressed telemetry without a limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn cve_2026_111073_telemetry_is_not_decompressed() {
+async fn cve_2026_111073_telemetry_is_decompressed_only_up_to_its_limit() {
     let broker = TestBroker::start(&[]).await;
     // A frame of zstd whose blocks repeat one byte: 8 GiB.
     let bomb = [
@@ -227,14 +227,10 @@ async fn cve_2026_111073_telemetry_is_not_decompressed() {
         b"\x01\0\0",
     ]
     .concat();
-    let request = m::PushTelemetryRequest::default()
-        .with_compression_type(4)
-        .with_metrics(bomb.into());
-    assert!(
-        exchange(&broker, &frame(ApiKey::PushTelemetry, 0, &request))
-            .await
-            .is_empty()
-    );
+    let connection = &mut Connection::open(&broker.address()).await.unwrap();
+    crate::cluster::three_brokers::set_configs(connection, 16, "all", &[("metrics", "*")]).await;
+    let pushed = crate::admin::client_telemetry::push(connection, |request| (request.compression_type, request.metrics) = (4, bomb.into()));
+    assert_eq!(pushed.await, strandline_wire::ErrorCode::TelemetryTooLarge.code());
 }
 
 /// Redpanda 29674: tiering that was switched on at run time let local retention delete records that were not uploaded.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Message, Request, VersionRange};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
-use strandline_wire::{ApiKey, ErrorCode, StrBytes};
+use strandline_wire::{ApiId, ApiKey, ErrorCode, StrBytes};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -40,8 +40,8 @@ struct Expected {
     answered: oneshot::Receiver<Bytes>,
 }
 
-fn key_of<R: Request>() -> ApiKey {
-    ApiKey::try_from(R::KEY).expect("a request's own key is known")
+fn key_of<R: Request>() -> ApiId {
+    ApiId::from_code(R::KEY).expect("a request's own key is known")
 }
 
 /// A connection to one broker, with the versions that it speaks. Clones share it; it ends with the last of them.

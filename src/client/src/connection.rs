@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
-use strandline_wire::{ApiKey, StrBytes};
+use strandline_wire::{ApiId, ApiKey, StrBytes};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
@@ -81,8 +81,18 @@ impl Connection {
         version: i16,
         request: &impl Encodable,
     ) -> Result<T, ClientError> {
-        let never = std::future::pending();
-        self.call_until(key, version, request, never).await
+        self.call_api(key.into(), version, request).await
+    }
+
+    /// As [`Connection::call`], also for an API that [`ApiKey`] lacks.
+    pub async fn call_api<T: Decodable>(
+        &mut self,
+        key: ApiId,
+        version: i16,
+        request: &impl Encodable,
+    ) -> Result<T, ClientError> {
+        self.send(key, version, request, std::future::pending())
+            .await
     }
 
     /// As [`Connection::call`]. When `hurry` returns before the answer is there, another request follows the first one: a broker
@@ -94,11 +104,25 @@ impl Connection {
         request: &impl Encodable,
         hurry: impl Future<Output = ()>,
     ) -> Result<T, ClientError> {
+        self.send(key.into(), version, request, hurry).await
+    }
+
+    async fn send<T: Decodable>(
+        &mut self,
+        key: ApiId,
+        version: i16,
+        request: &impl Encodable,
+        hurry: impl Future<Output = ()>,
+    ) -> Result<T, ClientError> {
         self.correlation_id += 1;
         let id = self.correlation_id;
         let frame = self.frame(key, version, request)?;
         self.correlation_id += 1;
-        let behind = self.frame(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
+        let behind = self.frame(
+            ApiKey::ApiVersions.into(),
+            0,
+            &ApiVersionsRequest::default(),
+        )?;
         let body = self
             .exchange(&frame, &behind, hurry)
             .await
@@ -111,7 +135,7 @@ impl Connection {
 
     fn frame(
         &self,
-        key: ApiKey,
+        key: ApiId,
         version: i16,
         request: &impl Encodable,
     ) -> Result<Bytes, ClientError> {

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_wire::api::codec_version;
-use strandline_wire::{ApiKey, StrBytes};
+use strandline_wire::{ApiId, ApiKey, StrBytes};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Largest answer that is read.
@@ -17,23 +17,23 @@ pub(crate) const LIST_OFFSETS: i16 = 11;
 
 /// The version whose layout a message has. The other versions that `kafka-protocol` does not know have layouts of their own,
 /// and are not sent.
-fn layout(key: ApiKey, version: i16) -> i16 {
+fn layout(key: ApiId, version: i16) -> i16 {
     match key {
-        ApiKey::ListOffsets => codec_version(key, version),
+        ApiId::Known(ApiKey::ListOffsets) => codec_version(key, version),
         _ => version,
     }
 }
 
 /// The whole frame, its length in front.
 pub(crate) fn encode_request(
-    key: ApiKey,
+    key: ApiId,
     version: i16,
     correlation_id: i32,
     client_id: StrBytes,
     request: &impl Encodable,
 ) -> Result<Bytes, String> {
     let header = RequestHeader::default()
-        .with_request_api_key(key as i16)
+        .with_request_api_key(key.code())
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(client_id));
@@ -50,7 +50,7 @@ pub(crate) fn encode_request(
 
 /// The response in a frame without its length, which must belong to this request.
 pub(crate) fn decode_response<T: Decodable>(
-    key: ApiKey,
+    key: ApiId,
     version: i16,
     correlation_id: i32,
     mut body: Bytes,

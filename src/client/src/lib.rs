@@ -19,6 +19,7 @@ mod offsets;
 mod opening;
 mod partitioner;
 mod producer;
+mod share_consumer;
 
 pub use channel::Channel;
 pub use client::Client;
@@ -32,3 +33,4 @@ pub use offsets::{CommittedOffset, Key, commit_offsets, committed, list_offsets}
 pub use opening::authenticate;
 pub use partitioner::{murmur2, partition_of_key};
 pub use producer::{Acks, Delivery, GroupMetadata, Producer, ProducerOptions, TransactionPhase};
+pub use share_consumer::{Acquired, ShareConsumer};

@@ -157,14 +157,14 @@ impl Login<'_> {
             address: self.address.to_owned(),
             reason,
         };
-        let frame = encode_request(key, SASL, self.correlation_id, client_id, request);
+        let frame = encode_request(key.into(), SASL, self.correlation_id, client_id, request);
         let frame = frame.map_err(unreadable)?;
         let answer = exchange(&mut self.stream, &frame).await;
         let answer = answer.map_err(|source| ClientError::Io {
             address: self.address.to_owned(),
             source,
         })?;
-        decode_response(key, SASL, self.correlation_id, answer).map_err(unreadable)
+        decode_response(key.into(), SASL, self.correlation_id, answer).map_err(unreadable)
     }
 }
 

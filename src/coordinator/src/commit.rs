@@ -17,7 +17,7 @@ impl GroupCoordinator {
         let PendingAppend {
             records,
             kind,
-            of_consumers,
+            modern,
             effect,
         } = append;
         let mut out = Outcome::default();
@@ -40,7 +40,7 @@ impl GroupCoordinator {
             }
         };
         if !matches!(effect, Effect::Backlog { .. }) {
-            of_consumers
+            modern
                 .into_iter()
                 .for_each(|record| self.replay_any(record, now));
         }
@@ -70,7 +70,7 @@ impl GroupCoordinator {
             Effect::Offsets { reply } => out.replies.extend(reply.map(refuse)),
             Effect::Forget { positions } => self.forgetting.refused(positions, now),
             Effect::Backlog { group, replies } => {
-                self.backlog_failed(&group, (append.of_consumers, replies), error, now, &mut out);
+                self.backlog_failed(&group, (append.modern, replies), error, now, &mut out);
             }
             Effect::Group { group, change } => {
                 self.refuse(&group, change, error, now, &mut out);

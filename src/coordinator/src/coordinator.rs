@@ -17,10 +17,9 @@ use strandline_wire::ErrorCode;
 
 use crate::classic::{self, Deferred, Group, GroupState};
 use crate::config::GroupConfig;
-use crate::consumer::{Backlog, ClusterView, ConsumerGroup, NoTopics};
 use crate::forgetting::Forgetting;
-use crate::log_record::LogRecord;
 use crate::memory::GroupMemory;
+use crate::modern::{Backlog, ClusterView, ModernGroup, ModernGroups, NoTopics};
 use crate::outcome::{GroupChange, Outcome, Token};
 use crate::pending::PendingPositions;
 use crate::reply::{DescribedGroup, DescribedMember, ListedGroup, Reply};
@@ -33,10 +32,10 @@ pub struct GroupCoordinator {
     pub(crate) config: GroupConfig,
     /// Classic groups, and the committed offsets of groups of every type.
     pub(crate) groups: BTreeMap<String, Group>,
-    pub(crate) consumer_groups: BTreeMap<String, ConsumerGroup>,
+    pub(crate) modern: ModernGroups,
     pub(crate) backlogs: BTreeMap<String, Backlog>,
-    /// No member of a consumer group has an earlier deadline.
-    pub(crate) next_consumer_check: Option<MonotonicMs>,
+    /// No member of a modern group has an earlier deadline.
+    pub(crate) next_member_check: Option<MonotonicMs>,
     pub(crate) cluster: Arc<dyn ClusterView>,
     pub(crate) responses: Vec<(Token, Response)>,
     pub(crate) forgetting: Forgetting,
@@ -53,9 +52,9 @@ impl GroupCoordinator {
         Self {
             config,
             groups: BTreeMap::new(),
-            consumer_groups: BTreeMap::new(),
+            modern: ModernGroups::default(),
             backlogs: BTreeMap::new(),
-            next_consumer_check: None,
+            next_member_check: None,
             cluster: Arc::new(NoTopics),
             responses: Vec::new(),
             forgetting: Forgetting::default(),
@@ -69,14 +68,14 @@ impl GroupCoordinator {
     /// Sets the metadata for the following commands.
     pub fn follow_cluster(&mut self, cluster: Arc<dyn ClusterView>) {
         if !Arc::ptr_eq(&self.cluster, &cluster) {
-            self.consumer_groups
-                .values_mut()
+            self.modern
+                .iter_mut()
                 .for_each(|group| group.follow(&cluster));
             self.cluster = cluster;
         }
     }
 
-    /// Takes the responses of consumer groups, which are in no [`Outcome`]. Any command may add some.
+    /// Takes the responses of modern groups, which are in no [`Outcome`]. Any command may add some.
     pub fn take_responses(&mut self) -> Vec<(Token, Response)> {
         std::mem::take(&mut self.responses)
     }
@@ -87,7 +86,7 @@ impl GroupCoordinator {
     pub fn next_deadline(&self) -> Option<MonotonicMs> {
         let groups = self.groups.values().filter_map(Group::next_deadline);
         let backlogs = self.backlogs.values().filter_map(Backlog::next_deadline);
-        let others = backlogs.chain(self.next_consumer_check);
+        let others = backlogs.chain(self.next_member_check);
         groups
             .chain(others)
             .chain(self.forgetting.next_deadline())
@@ -104,7 +103,7 @@ impl GroupCoordinator {
             classic::tick(group, config, now, &mut out);
         }
         self.retry_backlogs(now, &mut out);
-        self.expire_consumers(now, &mut out);
+        self.expire_members(now, &mut out);
         if is_scarce {
             self.forget_nothing();
         }
@@ -114,13 +113,18 @@ impl GroupCoordinator {
     // --- Administration
 
     /// Deletes a group that has no members. Until its tombstones are committed, JoinGroup and another DeleteGroups wait: a
-    /// member never joins a group that the log then removes.
+    /// member never joins a group that the log then removes. For a share group, [`Self::begin_share_deletion`] comes first.
     pub fn delete_group(&mut self, token: Token, group_id: &str) -> Outcome {
         let mut out = Outcome::default();
-        if let Some(group) = self.consumer_groups.get(group_id) {
+        let has_share_state = self
+            .modern
+            .share
+            .get(group_id)
+            .is_some_and(crate::share::ShareGroup::has_state);
+        if let Some(group) = self.modern.get(group_id) {
             let error = if !group.is_empty() {
                 Some(ErrorCode::NonEmptyGroup)
-            } else if self.backlogs.contains_key(group_id) {
+            } else if self.backlogs.contains_key(group_id) || has_share_state {
                 Some(ErrorCode::CoordinatorLoadInProgress)
             } else {
                 None
@@ -149,10 +153,11 @@ impl GroupCoordinator {
             let pending = self.pending.places().filter(|(of, _)| of == group_id);
             records.extend(pending.map(|(of, partition)| classic::tombstone(of, partition)));
             group.begin_append(records, GroupChange::Delete { reply }, &mut out);
-            out.extend_append(consumer_tombstones(
-                group_id,
-                self.consumer_groups.get(group_id),
-            ));
+            let modern = self
+                .modern
+                .get(group_id)
+                .map(ModernGroup::tombstone_records);
+            out.extend_append(modern.unwrap_or_default());
         }
         out
     }
@@ -163,7 +168,7 @@ impl GroupCoordinator {
         let group = self
             .groups
             .get(group)
-            .filter(|_| !self.is_consumer_group(group))?;
+            .filter(|_| self.modern.get(group).is_none())?;
         let protocol = group.protocol.clone().unwrap_or_default();
         let stable = group.state == GroupState::Stable;
         let members = group.members.values().map(|m| DescribedMember {
@@ -191,22 +196,11 @@ impl GroupCoordinator {
         let classic = self
             .groups
             .values()
-            .filter(|g| !self.is_consumer_group(&g.id));
+            .filter(|g| self.modern.get(&g.id).is_none());
         classic.map(|g| ListedGroup {
             group: g.id.clone(),
             protocol_type: g.protocol_type.clone().unwrap_or_default(),
             state: g.state,
         })
     }
-}
-
-pub(crate) fn consumer_tombstones(
-    id: &str,
-    group: Option<&ConsumerGroup>,
-) -> impl Iterator<Item = LogRecord> {
-    let records = group.map(ConsumerGroup::tombstones).unwrap_or_default();
-    records.into_iter().map(|record| {
-        let group = id.to_owned();
-        LogRecord::Consumer { group, record }
-    })
 }

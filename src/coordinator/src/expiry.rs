@@ -6,7 +6,7 @@
 //! | without a protocol type (a simple consumer) | its commit |
 //! | empty | the later of its commit and the moment the last member left |
 //! | stable, consumer protocol, topic not subscribed | its commit |
-//! | consumer group (KIP-848), topic not subscribed | its commit |
+//! | consumer or streams group, topic not subscribed | its commit |
 //! | anything else | never expires |
 //!
 //! A commit with a retention of its own (OffsetCommit 2 to 4) expires at the time that it named. Kafka counts the positions
@@ -15,8 +15,8 @@
 use strandline_types::TimestampMs;
 
 use crate::classic::{Group, GroupState, group_tombstones, tombstone};
-use crate::consumer::ConsumerGroup;
-use crate::coordinator::{GroupCoordinator, consumer_tombstones};
+use crate::coordinator::GroupCoordinator;
+use crate::modern::{GroupType, ModernGroup};
 use crate::outcome::{GroupChange, Outcome};
 use crate::record::OffsetAndMetadata;
 
@@ -66,16 +66,15 @@ impl GroupCoordinator {
         let retention_ms = self.config.offsets_retention_ms;
         let mut out = Outcome::default();
         self.forget_nothing();
-        // An empty consumer group without offsets is deleted as well.
-        let empty = self
-            .consumer_groups
-            .iter()
-            .filter(|(_, group)| group.is_empty());
-        for id in empty.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+        // An empty consumer or streams group without offsets is deleted as well. A share group stays.
+        let may_go =
+            |group: &dyn ModernGroup| group.is_empty() && group.group_type() != GroupType::Share;
+        let empty = self.modern.iter().filter(|group| may_go(*group));
+        for id in empty.map(|group| group.id().to_owned()).collect::<Vec<_>>() {
             self.group_or_new(&id);
         }
         for group in self.groups.values_mut() {
-            let consumers = self.consumer_groups.get(&group.id);
+            let modern = self.modern.get(&group.id);
             // The group is decided anew when the log has answered.
             if group.is_appending() || self.backlogs.contains_key(&group.id) {
                 continue;
@@ -84,7 +83,7 @@ impl GroupCoordinator {
             let subscription = group.subscription();
             let expired = group.offsets.iter().filter(|(partition, position)| {
                 !subscription.may_contain(&partition.topic)
-                    && !consumers.is_some_and(|group| group.subscribes_to(&partition.topic))
+                    && !modern.is_some_and(|group| group.subscribes_to(&partition.topic))
                     && !self.under_way.contains(&group.id, partition)
                     && !self.pending.contains(&group.id, partition)
                     && has_expired(basis, position, retention_ms, now_ms)
@@ -93,15 +92,15 @@ impl GroupCoordinator {
             let is_all = records.len() == group.offsets.len();
             let is_written =
                 self.under_way.contains_group(&group.id) || self.pending.contains_group(&group.id);
-            if is_all
-                && group.is_unused()
-                && consumers.is_none_or(ConsumerGroup::is_empty)
-                && !is_written
-            {
+            if is_all && group.is_unused() && modern.is_none_or(may_go) && !is_written {
                 let reply = None;
                 let records = group_tombstones(group, &self.under_way);
                 group.begin_append(records, GroupChange::Delete { reply }, &mut out);
-                out.extend_append(consumer_tombstones(&group.id, consumers));
+                out.extend_append(
+                    modern
+                        .map(ModernGroup::tombstone_records)
+                        .unwrap_or_default(),
+                );
             } else {
                 out.append_upkeep(records);
             }

@@ -7,7 +7,8 @@
 //!
 //! [`replay`] is how records change the groups; [`commit`] ends an append; [`coordinator`] is time and administration;
 //! [`offsets`], [`under_way`], [`pending`] (in transactions), [`expiry`] and [`forgetting`] are committed positions; [`classic`] is the protocol of JoinGroup and
-//! SyncGroup; [`consumer`] is that of KIP-848, whose groups change before their records are committed; [`memory`] bounds the bytes of all groups.
+//! SyncGroup; [`consumer`], [`share`] and [`streams`] are the `modern` groups, which change before their records are committed;
+//! [`memory`] bounds the bytes of all groups.
 
 mod batch_kind;
 mod classic;
@@ -17,8 +18,10 @@ pub mod consumer;
 mod coordinator;
 mod expiry;
 mod forgetting;
+mod group_error;
 mod log_record;
 mod memory;
+mod modern;
 mod offsets;
 mod outcome;
 mod pending;
@@ -26,15 +29,23 @@ mod record;
 mod replay;
 mod reply;
 mod response;
+pub mod share;
+pub mod streams;
 pub mod transaction;
 mod under_way;
+mod value;
 
 pub use batch_kind::{BatchKind, Producer, ProducerMarker};
 pub use classic::GroupState;
 pub use config::GroupConfig;
 pub use coordinator::GroupCoordinator;
+pub use group_error::GroupError;
 pub use log_record::LogRecord;
-pub use memory::GroupMemory;
+pub use memory::{GroupMemory, Reservation};
+pub use modern::{
+    ClusterView, ConsumerGroupConfig, GroupType, MigrationPolicy, ShareGroupConfig,
+    StreamsGroupConfig,
+};
 pub use outcome::{Outcome, PendingAppend, Token};
 pub use record::{
     CoordinatorRecord, GroupRecord, MemberRecord, OffsetAndMetadata, RecordDecodeError,

@@ -34,6 +34,18 @@ impl GroupMemory {
         self.refused.load(Ordering::Relaxed)
     }
 
+    /// Takes memory for a share partition; `None` if the limit is reached.
+    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        self.has_room_for(bytes).then(|| {
+            let mut share = Share::none(self.clone());
+            share.set(bytes);
+            Reservation {
+                share,
+                base_bytes: bytes,
+            }
+        })
+    }
+
     /// Whether what nobody needs is given up now, and not only when positions are looked at for expiry.
     pub(crate) fn is_scarce(&self) -> bool {
         let (used, limit) = self.usage();
@@ -90,5 +102,19 @@ impl Clone for Share {
 impl Drop for Share {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+/// Memory that is returned when this is dropped.
+#[derive(Debug)]
+pub struct Reservation {
+    share: Share,
+    base_bytes: usize,
+}
+
+impl Reservation {
+    /// Counts `bytes` on top of those that were reserved.
+    pub(crate) fn set_further(&mut self, bytes: usize) {
+        self.share.set(self.base_bytes + bytes);
     }
 }

@@ -5,8 +5,8 @@ use strandline_wire::ErrorCode;
 
 use crate::batch_kind::{BatchKind, ProducerMarker};
 use crate::classic::{GroupState, check_member, tombstone};
-use crate::consumer::CommitKind;
 use crate::coordinator::GroupCoordinator;
+use crate::modern::{CommitKind, GroupType};
 use crate::outcome::{Effect, Outcome, Token};
 use crate::record::{CoordinatorRecord, OffsetAndMetadata};
 use crate::reply::{CommitPartition, MemberIdentity, Reply};
@@ -20,7 +20,7 @@ impl GroupCoordinator {
         partitions: Vec<CommitPartition>,
         now: Now,
     ) -> Outcome {
-        let checked = match self.consumer_groups.get(group_id) {
+        let checked = match self.modern.get(group_id) {
             Some(group) => group.check_commit(member, &partitions, CommitKind::Plain),
             None => self.check_commit(group_id, member, now),
         };
@@ -38,7 +38,7 @@ impl GroupCoordinator {
         kind: BatchKind,
         now: Now,
     ) -> Outcome {
-        let checked = match self.consumer_groups.get(group_id) {
+        let checked = match self.modern.get(group_id) {
             Some(group) => group.check_commit(member, &partitions, CommitKind::Transactional),
             None => self.check_transactional_commit(group_id, member, now),
         };
@@ -199,10 +199,17 @@ impl GroupCoordinator {
     ) -> Outcome {
         let mut out = Outcome::default();
         let refuse = |error| Reply::OffsetDelete(error, Vec::new());
-        if self.is_consumer_group(group_id) {
-            self.group_or_new(group_id);
+        match self.group_type(group_id) {
+            Some(GroupType::Share) => {
+                out.reply(token, refuse(ErrorCode::GroupIdNotFound));
+                return out;
+            }
+            Some(_) => {
+                self.group_or_new(group_id);
+            }
+            None => {}
         }
-        let consumers = self.consumer_groups.get(group_id);
+        let modern = self.modern.get(group_id);
         let Some(group) = self.groups.get(group_id) else {
             out.reply(token, refuse(ErrorCode::GroupIdNotFound));
             return out;
@@ -217,7 +224,7 @@ impl GroupCoordinator {
         let mut records = Vec::new();
         for partition in partitions {
             if busy && subscription.may_contain(&partition.topic)
-                || consumers.is_some_and(|group| group.subscribes_to(&partition.topic))
+                || modern.is_some_and(|group| group.subscribes_to(&partition.topic))
             {
                 results.push(ErrorCode::GroupSubscribedToTopic);
                 continue;

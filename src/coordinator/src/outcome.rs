@@ -17,10 +17,10 @@ pub type Token = u64;
 /// Records to append, and what follows beside their replay when they are committed.
 #[derive(Debug)]
 pub struct PendingAppend {
-    /// Without those of consumer groups: see [`Self::log_records`].
+    /// Without those of modern groups: see [`Self::log_records`].
     pub records: Vec<CoordinatorRecord>,
     pub kind: BatchKind,
-    pub(crate) of_consumers: Vec<LogRecord>,
+    pub(crate) modern: Vec<LogRecord>,
     pub(crate) effect: Effect,
 }
 
@@ -28,7 +28,7 @@ impl PendingAppend {
     /// The key and the value of every record to write, in order.
     pub fn log_records(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         let classic = self.records.iter().map(CoordinatorRecord::encode);
-        classic.chain(self.of_consumers.iter().map(LogRecord::encode))
+        classic.chain(self.modern.iter().map(LogRecord::encode))
     }
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum Effect {
     Group { group: String, change: GroupChange },
     /// Positions, and nothing else, are set or removed.
     Offsets { reply: Option<(Token, Reply)> },
-    /// Records that a consumer group has already applied.
+    /// Records that a modern group has already applied.
     Backlog {
         group: String,
         replies: Vec<(Token, Response)>,
@@ -86,7 +86,7 @@ impl Outcome {
         self.appends.push(PendingAppend {
             records,
             kind,
-            of_consumers: Vec::new(),
+            modern: Vec::new(),
             effect,
         });
     }
@@ -94,7 +94,7 @@ impl Outcome {
     /// Adds records to the last append.
     pub(crate) fn extend_append(&mut self, records: impl IntoIterator<Item = LogRecord>) {
         if let Some(append) = self.appends.last_mut() {
-            append.of_consumers.extend(records);
+            append.modern.extend(records);
         }
     }
 

@@ -59,15 +59,15 @@ impl GroupCoordinator {
             wall_ms: 0,
         };
         for (id, group) in &mut self.groups {
-            // A release without consumer groups may have written a classic record beside theirs.
-            if self.consumer_groups.contains_key(id) {
+            // A release without modern groups may have written a classic record beside theirs.
+            if self.modern.get(id).is_some() {
                 classic::dissolve(group, now);
             } else if group.leader.is_none() && !group.members.is_empty() {
                 // A downgrade has left the rebalance to the members. None waits yet, so this has no outcome.
                 classic::prepare_rebalance(group, self.config, now, &mut Outcome::default());
             }
         }
-        self.start_consumer_sessions(now);
+        self.start_member_sessions(now);
         self.forget_nothing();
         let members = self
             .groups
@@ -118,12 +118,11 @@ impl GroupCoordinator {
         match record {
             LogRecord::Classic(record) => drop(self.replay(record, now)),
             LogRecord::Consumer { group, record } => {
-                let found = self.consumer_group_or_new(&group);
-                found.apply(record);
-                if found.is_nothing() {
-                    self.consumer_groups.remove(&group);
-                }
+                self.consumer_group_or_new(&group).apply(record);
+                self.modern.drop_nothing(&group);
             }
+            LogRecord::Share { group, record } => self.replay_modern(&group, record),
+            LogRecord::Streams { group, record } => self.replay_modern(&group, record),
         }
     }
 

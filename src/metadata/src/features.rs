@@ -22,6 +22,12 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Kafka's feature of consumer groups: 1 enables KIP-848 and its records in `__consumer_offsets`.
 pub const GROUP_VERSION: &str = "group.version";
 
+/// Kafka's feature of share groups (KIP-932): 1 enables them, their records and `__share_group_state`.
+pub const SHARE_VERSION: &str = "share.version";
+
+/// Kafka's feature of streams groups (KIP-1071): 1 enables them and their records.
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// Levels of a feature, both ends included. Level 0 means that the feature is off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct LevelRange {
@@ -46,7 +52,7 @@ impl fmt::Display for LevelRange {
 /// The levels that a release supports, by feature.
 pub type SupportedFeatures = BTreeMap<String, LevelRange>;
 
-/// Kafka's features have the levels of Kafka 4.3. The last two do not exist here yet.
+/// Kafka's features have the levels of Kafka 4.3.
 const FEATURES: [(&str, i16, i16); 8] = [
     (STRANDLINE_VERSION, 1, LEVEL_3),
     ("metadata.version", 30, 30),
@@ -54,8 +60,8 @@ const FEATURES: [(&str, i16, i16); 8] = [
     ("eligible.leader.replicas.version", 1, 1),
     (TRANSACTION_VERSION, 0, 2),
     (GROUP_VERSION, 0, 1),
-    ("share.version", 0, 0),
-    ("streams.version", 0, 0),
+    (SHARE_VERSION, 0, 1),
+    (STREAMS_VERSION, 0, 1),
 ];
 
 /// Each level of [`STRANDLINE_VERSION`] with the things that it switches on, for operators.

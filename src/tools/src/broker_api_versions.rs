@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use kafka_protocol::protocol::VersionRange;
-use strandline_wire::ApiKey;
+use strandline_wire::{ApiId, api};
 
 use crate::command::{Connect, Outcome, parse};
 
@@ -44,11 +44,11 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         let lines: Vec<String> = ranges
             .iter()
             .map(|(key, range)| {
-                let api = ApiKey::try_from(*key);
-                let name = api.map_or_else(|()| "UNKNOWN".into(), |api| format!("{api:?}"));
-                let usable = api.ok().map(|api| api.valid_versions()).and_then(|ours| {
-                    let newest = ours.max.min(range.max);
-                    (newest >= ours.min.max(range.min)).then_some(newest)
+                let api = ApiId::from_code(*key);
+                let name = api.map_or_else(|| "UNKNOWN".into(), |api| format!("{api:?}"));
+                let usable = api.and_then(known_versions).and_then(|ours| {
+                    let newest = *ours.end().min(&range.max);
+                    (newest >= *ours.start().max(&range.min)).then_some(newest)
                 });
                 let usable = usable.map_or_else(
                     || "[unusable]".to_owned(),
@@ -60,4 +60,12 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         println!("{name} -> (\n{}\n)", lines.join(",\n"));
     }
     Ok(())
+}
+
+/// The versions that this release can encode.
+fn known_versions(id: ApiId) -> Option<std::ops::RangeInclusive<i16>> {
+    api::versions(id).or_else(|| match id {
+        ApiId::Known(key) => Some(key.valid_versions().min..=key.valid_versions().max),
+        _ => None,
+    })
 }

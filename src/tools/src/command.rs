@@ -133,7 +133,7 @@ fn replaced_option(arguments: &[OsString]) -> Option<String> {
 }
 
 /// How a tool reaches the cluster.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Default, Clone, Debug, clap::Args)]
 pub struct Connect {
     /// The brokers to ask first: HOST:PORT, several separated by commas. Without it, the environment's
     /// STRANDLINE_BOOTSTRAP_SERVER.

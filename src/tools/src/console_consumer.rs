@@ -85,7 +85,7 @@ pub(crate) struct Options {
 }
 
 /// How a record is printed (`DefaultMessageFormatter`).
-struct Formatter {
+pub(crate) struct Formatter {
     timestamp: bool,
     key: bool,
     offset: bool,
@@ -101,7 +101,7 @@ struct Formatter {
 }
 
 impl Formatter {
-    fn new(properties: &Properties) -> Self {
+    pub fn new(properties: &Properties) -> Self {
         let bytes =
             |key: &str, default: &str| properties.get(key).unwrap_or(default).as_bytes().to_vec();
         Self {
@@ -121,6 +121,16 @@ impl Formatter {
     }
 
     fn write(&self, consumed: &Consumed, out: &mut Vec<u8>) {
+        self.write_delivery(consumed, None, out);
+    }
+
+    /// Only a share consumer knows a delivery count.
+    pub fn write_delivery(
+        &self,
+        consumed: &Consumed,
+        delivery_count: Option<i16>,
+        out: &mut Vec<u8>,
+    ) {
         let record = &consumed.record;
         let mut fields: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
@@ -141,7 +151,8 @@ impl Formatter {
             fields.push(format!("Offset:{}", record.offset).into_bytes());
         }
         if self.delivery {
-            fields.push(b"Delivery:NOT_PRESENT".to_vec());
+            let count = delivery_count.map_or("NOT_PRESENT".to_owned(), |count| count.to_string());
+            fields.push(format!("Delivery:{count}").into_bytes());
         }
         if self.epoch {
             fields.push(b"Epoch:NOT_PRESENT".to_vec());

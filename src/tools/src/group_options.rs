@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::command::Connect;
 
-#[derive(clap::Parser)]
+#[derive(Default, clap::Parser)]
 pub struct Options {
     #[command(flatten)]
     pub connect: Connect,

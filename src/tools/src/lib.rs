@@ -7,11 +7,13 @@
 
 mod acls;
 mod broker_api_versions;
+mod client_metrics;
 mod cluster;
 mod command;
 pub mod configs;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_groups;
 mod consumer_perf;
 mod delegation_tokens;
@@ -20,6 +22,7 @@ mod dump_log;
 mod features;
 mod get_offsets;
 mod group_options;
+mod groups;
 mod internal_records;
 mod leader_election;
 mod log_dirs;
@@ -34,7 +37,9 @@ mod reassign;
 mod replica_moves;
 mod reset_offsets;
 mod scram;
+mod share_groups;
 mod storage;
+mod streams_groups;
 mod table;
 mod text_input;
 mod time;
@@ -48,13 +53,15 @@ use std::process::ExitCode;
 pub use command::{Failure, Outcome, client_options};
 
 /// Every tool, by the name that Kafka's script has without its `.sh`.
-pub const TOOLS: [&str; 22] = [
+pub const TOOLS: [&str; 27] = [
     "kafka-acls",
     "kafka-broker-api-versions",
+    "kafka-client-metrics",
     "kafka-cluster",
     "kafka-configs",
     "kafka-console-consumer",
     "kafka-console-producer",
+    "kafka-console-share-consumer",
     "kafka-consumer-groups",
     "kafka-consumer-perf-test",
     "kafka-delegation-tokens",
@@ -62,13 +69,16 @@ pub const TOOLS: [&str; 22] = [
     "kafka-dump-log",
     "kafka-features",
     "kafka-get-offsets",
+    "kafka-groups",
     "kafka-leader-election",
     "kafka-log-dirs",
     "kafka-metadata-quorum",
     "kafka-preferred-replica-election",
     "kafka-producer-perf-test",
     "kafka-reassign-partitions",
+    "kafka-share-groups",
     "kafka-storage",
+    "kafka-streams-groups",
     "kafka-topics",
     "kafka-transactions",
 ];
@@ -105,6 +115,11 @@ pub fn command_of(tool: &'static str) -> clap::Command {
         "kafka-reassign-partitions" => described::<reassign::Options>(tool),
         "kafka-storage" => described::<storage::Options>(tool),
         "kafka-transactions" => described::<transactions::Options>(tool),
+        "kafka-client-metrics" => described::<client_metrics::Options>(tool),
+        "kafka-console-share-consumer" => described::<console_share_consumer::Options>(tool),
+        "kafka-groups" => described::<groups::Options>(tool),
+        "kafka-share-groups" => described::<share_groups::Options>(tool),
+        "kafka-streams-groups" => described::<streams_groups::Options>(tool),
         _ => described::<topics::Options>(tool),
     }
 }
@@ -133,6 +148,11 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
         "kafka-reassign-partitions" => reassign::run(tool, arguments).await,
         "kafka-storage" => storage::run(tool, arguments),
         "kafka-transactions" => transactions::run(tool, arguments).await,
+        "kafka-client-metrics" => client_metrics::run(tool, arguments).await,
+        "kafka-console-share-consumer" => console_share_consumer::run(tool, arguments).await,
+        "kafka-groups" => groups::run(tool, arguments).await,
+        "kafka-share-groups" => share_groups::run(tool, arguments).await,
+        "kafka-streams-groups" => streams_groups::run(tool, arguments).await,
         _ => topics::run(tool, arguments).await,
     };
     command::finish(outcome)

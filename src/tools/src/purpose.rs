@@ -40,6 +40,19 @@ pub(crate) fn purpose(tool: &str) -> &'static str {
         "kafka-transactions" => {
             "Shows transactions and their producers, and finds and aborts hanging transactions."
         }
+        "kafka-client-metrics" => {
+            "Lists, describes, alters and deletes subscriptions to client metrics."
+        }
+        "kafka-console-share-consumer" => {
+            "Prints the records of a topic as a member of a share group."
+        }
+        "kafka-groups" => "Lists the groups of every type.",
+        "kafka-share-groups" => {
+            "Lists, describes and deletes share groups, and resets their offsets."
+        }
+        "kafka-streams-groups" => {
+            "Lists, describes and deletes streams groups, and resets their offsets."
+        }
         _ => "Creates, lists, describes, alters and deletes topics.",
     }
 }

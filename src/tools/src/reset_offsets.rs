@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups --reset-offsets`: where a group is to begin next.
+//! `--reset-offsets` of the tools of consumer, share and streams groups: where a group is to begin next.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -6,15 +6,16 @@ use std::sync::Arc;
 use strandline_client::{
     ClientError, Cluster, Key, check, commit_offsets, committed, list_offsets,
 };
+use strandline_coordinator::GroupType;
 use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
-use crate::command::{Failure, Outcome, told};
+use crate::command::{Failure, told};
 use crate::consumer_groups::{group_names, named_partitions, state_with_members};
 use crate::group_options::Options;
 use crate::offsets_file::{self, Plan};
-use crate::table;
 use crate::time::{now_ms, parse_date_time, parse_duration};
+use crate::{share_groups, streams_groups, table};
 
 /// Where to.
 enum Target {
@@ -65,7 +66,12 @@ fn target(options: &Options) -> Result<Target, Failure> {
     })
 }
 
-pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
+/// Returns the groups whose offsets were changed.
+pub async fn run(
+    cluster: &Cluster,
+    options: &Options,
+    kind: GroupType,
+) -> Result<Vec<String>, Failure> {
     let target = target(options)?;
     if options.dry_run && options.execute {
         return Err(Failure::stderr(
@@ -98,10 +104,11 @@ pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
             ));
         }
     }
-    let mut plan = Plan::new();
+    let (mut plan, mut inactive) = (Plan::new(), Vec::new());
     for group in &groups {
-        match plan_group(cluster, options, group, &target).await {
+        match plan_group(cluster, options, (group, kind), &target).await {
             Ok(Some(offsets)) => {
+                inactive.push(group.clone());
                 plan.insert(group.clone(), offsets);
             }
             Ok(None) => {
@@ -112,14 +119,20 @@ pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
                     Some(ErrorCode::UnknownTopicOrPartition) => error.reason(),
                     _ => error.java(),
                 };
-                println!("\nError: Executing consumer group command failed due to {reason}");
+                println!(
+                    "\nError: Executing {} group command failed due to {reason}",
+                    kind.name()
+                );
                 return Err(Failure::stderr(told(&error)));
             }
         }
     }
     if options.execute {
         for (group, offsets) in plan.iter().filter(|(_, offsets)| !offsets.is_empty()) {
-            commit_offsets(cluster, group, ("", -1), offsets).await?;
+            match kind {
+                GroupType::Share => share_groups::alter_offsets(cluster, group, offsets).await?,
+                _ => commit_offsets(cluster, group, ("", -1), offsets).await?,
+            }
         }
     }
     if options.export {
@@ -127,24 +140,44 @@ pub async fn run(cluster: &Cluster, options: &Options) -> Outcome {
     } else {
         print(&plan);
     }
-    Ok(())
+    Ok(if options.execute {
+        inactive
+    } else {
+        Vec::new()
+    })
 }
 
 /// The new offsets of one group; `None` while it has members.
 async fn plan_group(
     cluster: &Cluster,
     options: &Options,
-    group: &str,
+    (group, kind): (&str, GroupType),
     target: &Target,
 ) -> Result<Option<BTreeMap<Key, i64>>, ClientError> {
-    if let Some(state) = state_with_members(cluster, group).await? {
+    let active = match kind {
+        GroupType::Share => share_groups::state_with_members(cluster, group).await?,
+        GroupType::Streams => streams_groups::state_with_members(cluster, group).await?,
+        _ => state_with_members(cluster, group).await?,
+    };
+    if let Some(state) = active {
         println!(
             "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
         );
         return Ok(None);
     }
-    let known = committed(cluster, group, None).await?;
-    let known: HashMap<Key, i64> = known.into_iter().map(|(k, c)| (k, c.offset)).collect();
+    let known: HashMap<Key, i64> = if kind == GroupType::Share {
+        let offsets = share_groups::start_offsets(cluster, group)
+            .await?
+            .into_iter();
+        offsets
+            .map(|(key, offset)| (key, offset.start_offset))
+            .collect()
+    } else {
+        let offsets = committed(cluster, group, None).await?.into_iter();
+        offsets
+            .map(|(key, committed)| (key, committed.offset))
+            .collect()
+    };
     let partitions: BTreeSet<Key> = if let Target::File(plan) = target {
         plan.get(group)
             .into_iter()

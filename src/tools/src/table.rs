@@ -47,6 +47,41 @@ pub fn line(values: &[&str], widths: &[usize]) -> String {
     line
 }
 
+/// Lines without a final line break. Each column is as wide as its longest value, and at least as
+/// wide as its number. The last one is not padded. A column without a header is left out.
+pub fn fitted(columns: &[(&str, usize)], rows: &[Vec<String>]) -> String {
+    let shown: Vec<_> = columns
+        .iter()
+        .enumerate()
+        .filter(|(_, (header, _))| !header.is_empty())
+        .collect();
+    let widths = shown.iter().map(|(at, (_, least))| {
+        width(
+            *least,
+            rows.iter()
+                .filter_map(|row| row.get(*at))
+                .map(String::as_str),
+        )
+    });
+    let widths: Vec<_> = widths.take(shown.len().saturating_sub(1)).collect();
+    let header = shown
+        .iter()
+        .map(|(_, (header, _))| *header)
+        .collect::<Vec<_>>();
+    let rows = rows.iter().map(|row| {
+        shown
+            .iter()
+            .filter_map(|(at, _)| row.get(*at))
+            .map(String::as_str)
+            .collect()
+    });
+    let lines = [header]
+        .into_iter()
+        .chain(rows)
+        .map(|values| line(&values, &widths));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,8 +1,9 @@
 //! Times as the tools print and read them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
+pub use strandline_metadata::config::parse_duration;
 
 /// Milliseconds since 1970.
 #[expect(clippy::disallowed_methods, reason = "timestamps of records")]
@@ -42,45 +43,6 @@ pub fn parse_date_time(text: &str) -> Result<i64, String> {
     plain
         .map(|at| Utc.from_utc_datetime(&at).timestamp_millis())
         .map_err(|_| format!("Error parsing date time '{text}': it is not YYYY-MM-DDTHH:mm:ss.sss"))
-}
-
-/// An ISO 8601 duration: `PnDTnHnMnS`.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let bad = || format!("Text cannot be parsed to a Duration: {text}");
-    let rest = text.strip_prefix('P').ok_or_else(bad)?;
-    let (days, times) = match rest.split_once('T') {
-        Some((_, "")) => return Err(bad()),
-        Some((days, times)) => (days, times),
-        None => (rest, ""),
-    };
-    let mut seconds = 0.0;
-    let mut parts = 0;
-    for (part, units) in [(days, "D"), (times, "HMS")] {
-        let mut number = String::new();
-        for c in part.chars() {
-            if c.is_ascii_digit() || c == '.' {
-                number.push(c);
-                continue;
-            }
-            let each = match (units.contains(c), c) {
-                (true, 'D') => 86400.0,
-                (true, 'H') => 3600.0,
-                (true, 'M') => 60.0,
-                (true, 'S') => 1.0,
-                _ => return Err(bad()),
-            };
-            seconds += number.parse::<f64>().map_err(|_| bad())? * each;
-            number.clear();
-            parts += 1;
-        }
-        if !number.is_empty() {
-            return Err(bad());
-        }
-    }
-    if parts == 0 {
-        return Err(bad());
-    }
-    Duration::try_from_secs_f64(seconds).map_err(|_| bad())
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The state of transactional ids.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
+/// The delivery state of share groups.
+pub const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
 
 const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_GROUPS_TOPIC];
 

@@ -33,7 +33,9 @@ pub use extent::{
 pub use ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId, TopicIdPartition, TopicPartition,
 };
-pub use internal_topic::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
+pub use internal_topic::{
+    OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic,
+};
 pub use log_window::{AdmittedLine, LogWindow, SharedLogWindow};
 pub use moment::{MonotonicMs, Now};
 pub use mutant::{Mutant, is_mutant};

@@ -1,7 +1,10 @@
 //! Which APIs and versions this broker answers. An API is advertised only when it is complete.
 
+use std::ops::RangeInclusive;
+
 use kafka_protocol::messages::ApiKey;
 
+use crate::ApiId;
 use crate::by_topic_id::{BY_ID, CORDONED};
 use crate::txn_markers::WITH_TRANSACTION_VERSION;
 
@@ -25,7 +28,7 @@ const fn api(key: ApiKey, min: i16, max: i16) -> SupportedApi {
     }
 }
 
-/// Every API that is answered, by key.
+/// Every served API that has an [`ApiKey`], by key. [`versions`] knows the others too.
 pub const SUPPORTED: &[SupportedApi] = &[
     SupportedApi {
         key: ApiKey::Produce,
@@ -89,11 +92,44 @@ pub const SUPPORTED: &[SupportedApi] = &[
     api(ApiKey::ListTransactions, 0, 2),
     api(ApiKey::ConsumerGroupHeartbeat, 0, 1),
     api(ApiKey::ConsumerGroupDescribe, 0, 1),
+    api(ApiKey::GetTelemetrySubscriptions, 0, 0),
+    api(ApiKey::PushTelemetry, 0, 0),
     api(ApiKey::ListConfigResources, 0, 1),
     api(ApiKey::DescribeTopicPartitions, 0, 0),
+    api(ApiKey::ShareGroupHeartbeat, 1, 1),
+    api(ApiKey::ShareGroupDescribe, 1, 1),
+    api(ApiKey::ShareFetch, 1, 2),
+    api(ApiKey::ShareAcknowledge, 1, 2),
     api(ApiKey::AddRaftVoter, 0, 0),
     api(ApiKey::RemoveRaftVoter, 0, 0),
+    api(ApiKey::InitializeShareGroupState, 0, 0),
+    api(ApiKey::ReadShareGroupState, 0, 0),
+    api(ApiKey::WriteShareGroupState, 0, 1),
+    api(ApiKey::DeleteShareGroupState, 0, 0),
+    api(ApiKey::ReadShareGroupStateSummary, 0, 1),
+    api(ApiKey::DescribeShareGroupOffsets, 0, 1),
+    api(ApiKey::AlterShareGroupOffsets, 0, 0),
+    api(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
+
+/// The served versions of any API.
+pub const fn versions(id: ApiId) -> Option<RangeInclusive<i16>> {
+    match id {
+        ApiId::Known(key) => match served(key) {
+            Some(api) => Some(api.min..=api.max),
+            None => None,
+        },
+        ApiId::StreamsGroupHeartbeat | ApiId::StreamsGroupDescribe => Some(0..=0),
+    }
+}
+
+/// Every served API with its versions, by key.
+pub fn all_served() -> impl Iterator<Item = (ApiId, RangeInclusive<i16>)> {
+    let last = SUPPORTED.last().map_or(0, |api| api.key as i16);
+    (0..=last)
+        .filter_map(ApiId::from_code)
+        .filter_map(|id| Some((id, versions(id)?)))
+}
 
 /// The entry for a key from the wire, if that API is answered at all.
 pub fn supported(api_key: i16) -> Option<SupportedApi> {
@@ -118,7 +154,10 @@ pub const fn served(key: ApiKey) -> Option<SupportedApi> {
 /// The version whose layout `kafka-protocol` knows for `version`. `ListOffsets` 11 (Kafka 4.3) only gave a meaning to a
 /// further special timestamp and has version 10's layout. Others are read and written by [`crate::by_topic_id`] and
 /// [`crate::txn_markers`], as messages of the version before.
-pub fn codec_version(key: ApiKey, version: i16) -> i16 {
+pub fn codec_version(key: impl Into<ApiId>, version: i16) -> i16 {
+    let ApiId::Known(key) = key.into() else {
+        return version;
+    };
     match (key, version) {
         (ApiKey::ListOffsets, 11) => 10,
         (ApiKey::OffsetCommit | ApiKey::OffsetFetch, BY_ID) => BY_ID - 1,
@@ -128,13 +167,22 @@ pub fn codec_version(key: ApiKey, version: i16) -> i16 {
     }
 }
 
+/// Whether the messages of an API are declared with [`crate::flexible!`].
+#[cfg(test)]
+pub(crate) fn has_flexible_codec(id: ApiId) -> bool {
+    matches!(id.code(), 78 | 79 | 83..=90)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn every_supported_version_has_a_codec() {
-        for api in SUPPORTED {
+        for api in SUPPORTED
+            .iter()
+            .filter(|api| !has_flexible_codec(api.key.into()))
+        {
             let range = api.key.valid_versions();
             assert!(api.min >= range.min, "{:?}", api.key);
             assert!(

@@ -1,9 +1,9 @@
 //! The size prefix of a frame and the request header behind it.
 
 use bytes::Bytes;
-use kafka_protocol::messages::ApiKey;
 use strandline_types::Piece;
 
+use crate::ApiId;
 use crate::primitive::{DecodeError, Reader, Writer};
 
 /// A request's header and its still undecoded body.
@@ -44,7 +44,7 @@ impl RequestFrame {
         let api_version = reader.i16()?;
         let correlation_id = reader.i32()?;
         let header_version =
-            ApiKey::try_from(api_key).map_or(1, |key| key.request_header_version(api_version));
+            ApiId::from_code(api_key).map_or(1, |key| key.request_header_version(api_version));
         let client_id = if header_version >= 1 {
             reader.nullable_string(false)?
         } else {
@@ -72,11 +72,11 @@ impl RequestFrame {
 /// Starts a response: room for the size prefix, then the header of the right version.
 ///
 /// Call [`finish_response`] with the length of everything behind the prefix.
-pub fn start_response(api_key: ApiKey, api_version: i16, correlation_id: i32) -> Writer {
+pub fn start_response(api_key: impl Into<ApiId>, api_version: i16, correlation_id: i32) -> Writer {
     let mut writer = Writer::with_capacity(256);
     writer.i32(0);
     writer.i32(correlation_id);
-    if api_key.response_header_version(api_version) >= 1 {
+    if api_key.into().response_header_version(api_version) >= 1 {
         writer.buffer.extend_from_slice(&[0]);
     }
     writer

@@ -39,7 +39,7 @@ const GROUPS: [&str; 2] = ["g", "h"];
 const PARTITIONS: [(&str, i32); 3] = [("t", 0), ("t", 1), ("u", 0)];
 /// The first version of JoinGroup whose clients ask for a member id before they join.
 const ASKS_FOR_ID: i16 = 4;
-const CLIENT: (&str, &str) = ("c", "/127.0.0.1");
+pub const CLIENT: (&str, &str) = ("c", "/127.0.0.1");
 
 pub struct OurGroups {
     config: GroupConfig,
@@ -366,7 +366,7 @@ impl OurGroups {
 }
 
 impl Words<'_> {
-    fn optional(&mut self) -> Result<Option<String>> {
+    pub fn optional(&mut self) -> Result<Option<String>> {
         let word = self.text()?;
         Ok((word != "-").then(|| word.to_owned()))
     }
@@ -376,7 +376,7 @@ fn coordinator(config: GroupConfig) -> GroupCoordinator {
     GroupCoordinator::new(config, Arc::new(GroupMemory::new(usize::MAX)))
 }
 
-fn at(ms: i64) -> Now {
+pub fn at(ms: i64) -> Now {
     Now {
         monotonic: MonotonicMs::new(ms),
         wall_ms: ms,
@@ -409,7 +409,7 @@ fn named_bytes(word: &str) -> Result<(String, Bytes)> {
     Ok((name.to_owned(), bytes(value)?))
 }
 
-fn bytes(hex: &str) -> Result<Bytes> {
+pub fn bytes(hex: &str) -> Result<Bytes> {
     let digits = (0..hex.len()).step_by(2);
     let bytes: Result<Vec<u8>, _> = digits
         .map(|at| u8::from_str_radix(&hex[at..at + 2], 16))
@@ -417,7 +417,7 @@ fn bytes(hex: &str) -> Result<Bytes> {
     Ok(Bytes::from(bytes?))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     use std::fmt::Write;
     bytes.iter().fold(String::new(), |mut out, byte| {
         let _ = write!(out, "{byte:02x}");

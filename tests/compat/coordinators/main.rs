@@ -18,6 +18,7 @@
 //! A list has commas between its entries; `-` is an empty list.
 
 mod groups;
+mod modern;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Write, stdin, stdout};
@@ -444,14 +445,15 @@ fn names(partitions: &[TopicPartition]) -> String {
 fn main() -> Result<()> {
     let mut side = OurSide::new(0, 0, 0);
     let mut groups = groups::OurGroups::new(0);
-    let asks_groups = std::env::args().nth(1).is_some_and(|of| of == "groups");
+    let mut modern = modern::OurModernGroups::new();
+    let kind = std::env::args().nth(1);
     let mut out = stdout().lock();
     for command in stdin().lock().lines() {
         let command = command?;
-        let answer = if asks_groups {
-            groups.run(&command)
-        } else {
-            side.run(&command)
+        let answer = match kind.as_deref() {
+            Some("groups") => groups.run(&command),
+            Some("modern") => modern.run(&command),
+            _ => side.run(&command),
         };
         let answer = answer.with_context(|| command.clone())?;
         writeln!(out, "{answer}")?;

@@ -26,7 +26,7 @@ import org.apache.kafka.streams.processor.StateRestoreListener;
  * <p>Usage: Words feed BOOTSTRAP BEGIN FROM TO: produces lines, of which line i has the timestamp BEGIN + 50 i ms.
  * Words count BOOTSTRAP STATE_DIRECTORY APPLICATION GUARANTEE [TOPIC]: counts until it is killed, to the topics APPLICATION-totals
  * and APPLICATION-minutes; says when it runs and what it has restored. GUARANTEE is at_least_once or exactly_once_v2. With a TOPIC
- * of any text, its words are counted over all time only.
+ * of any text, its words are counted over all time only. The system property group.protocol may be streams.
  */
 public class Words {
   static final String LINES = "words-lines";
@@ -81,6 +81,7 @@ public class Words {
     config.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 500);
     config.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 1000);
     config.put("auto.offset.reset", "earliest");
+    config.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, System.getProperty("group.protocol", "classic"));
     // The coordinator waits so long for an instance that was killed.
     config.put("session.timeout.ms", 6000);
     config.put("heartbeat.interval.ms", 2000);

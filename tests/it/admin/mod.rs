@@ -1,4 +1,5 @@
 //! Metrics and readiness.
 
+pub(crate) mod client_telemetry;
 pub(crate) mod monitoring;
 pub(crate) mod readiness;

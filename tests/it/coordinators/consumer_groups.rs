@@ -10,7 +10,7 @@ fn group() -> m::GroupId {
     m::GroupId(text("g"))
 }
 
-fn join() -> m::ConsumerGroupHeartbeatRequest {
+pub(crate) fn join() -> m::ConsumerGroupHeartbeatRequest {
     m::ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group())
         .with_member_id(text("a"))

@@ -6,11 +6,11 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{RequestHeader, RequestKind, TopicName};
-use kafka_protocol::protocol::Encodable;
+use kafka_protocol::protocol::{Encodable, Request};
 use strandline_tests::{TestBroker, eventually};
-use strandline_wire::api::{SUPPORTED, codec_version};
+use strandline_wire::api::{all_served, codec_version};
 use strandline_wire::batch::BatchBuilder;
-use strandline_wire::{ApiKey, ErrorCode};
+use strandline_wire::{ApiId, ApiKey, ErrorCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use uuid::Uuid;
@@ -45,6 +45,12 @@ fn request(key: ApiKey, version: i16, topic: Uuid) -> RequestKind {
         DescribeGroups DescribeGroupsRequest,
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest,
         ConsumerGroupDescribe ConsumerGroupDescribeRequest,
+        ShareGroupHeartbeat ShareGroupHeartbeatRequest,
+        ShareGroupDescribe ShareGroupDescribeRequest,
+        AlterShareGroupOffsets AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest,
+        GetTelemetrySubscriptions GetTelemetrySubscriptionsRequest,
+        PushTelemetry PushTelemetryRequest,
         ListGroups ListGroupsRequest,
         SaslHandshake SaslHandshakeRequest,
         SaslAuthenticate SaslAuthenticateRequest,
@@ -133,19 +139,46 @@ fn request(key: ApiKey, version: i16, topic: Uuid) -> RequestKind {
     request
 }
 
-fn frame(key: ApiKey, version: i16, request: &RequestKind, behind: &[u8]) -> Bytes {
+/// The body of a request. `kafka-protocol` lacks the newest versions of the APIs in the table.
+fn body(api: ApiId, version: i16, topic: Uuid) -> BytesMut {
+    use strandline_wire::{share, share_state as state, streams};
+    let mut out = BytesMut::new();
+    macro_rules! encode {
+        ($($request:ty,)*) => {
+            match api {
+                $(_ if api.code() == <$request>::KEY => <$request>::default().encode(&mut out, version),)*
+                ApiId::Known(key) => request(key, version, topic).encode(&mut out, codec_version(key, version)),
+                other => panic!("{other:?} has no request"),
+            }
+        };
+    }
+    let encoded = encode!(
+        share::ShareFetchRequest,
+        share::ShareAcknowledgeRequest,
+        share::DescribeShareGroupOffsetsRequest,
+        state::StateRequest<state::InitializeState>,
+        state::StateRequest<state::ReadState>,
+        state::StateRequest<state::WriteState>,
+        state::StateRequest<state::DeleteState>,
+        state::StateRequest<state::ReadSummary>,
+        streams::StreamsGroupHeartbeatRequest,
+        streams::StreamsGroupDescribeRequest,
+    );
+    encoded.unwrap();
+    out
+}
+
+fn frame(key: ApiId, version: i16, body: &[u8], behind: &[u8]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i32(0);
     let header = RequestHeader::default()
-        .with_request_api_key(key as i16)
+        .with_request_api_key(key.code())
         .with_request_api_version(version)
         .with_correlation_id(7)
         .with_client_id(Some("c".to_owned().into()));
     let header_version = key.request_header_version(version);
     header.encode(&mut out, header_version).unwrap();
-    request
-        .encode(&mut out, codec_version(key, version))
-        .unwrap();
+    out.put_slice(body);
     out.put_slice(behind);
     let length = out.len() as i32 - 4;
     out[..4].copy_from_slice(&length.to_be_bytes());
@@ -164,7 +197,7 @@ async fn ask(stream: &mut TcpStream, frame: &[u8]) -> Result<Vec<u8>, std::io::E
 /// Waits until groups are served: the first look for a coordinator creates the topic of positions.
 async fn await_coordinator(stream: &mut TcpStream, topic: Uuid) {
     let [find, join] = [ApiKey::FindCoordinator, ApiKey::JoinGroup]
-        .map(|key| frame(key, 0, &request(key, 0, topic), &[]));
+        .map(|key| frame(key.into(), 0, &body(key.into(), 0, topic), &[]));
     let stream = tokio::sync::Mutex::new(stream);
     eventually("groups are served", || async {
         let mut stream = stream.lock().await;
@@ -177,11 +210,16 @@ async fn await_coordinator(stream: &mut TcpStream, topic: Uuid) {
     .await;
 }
 
-/// Answers that are new each time: a producer id, offsets, free bytes of a disk.
-fn is_new_each_time(key: ApiKey) -> bool {
+/// Answers that are new each time: a producer id, a client instance id, offsets, free bytes of a disk.
+fn is_new_each_time(key: ApiId) -> bool {
     matches!(
         key,
-        ApiKey::Produce | ApiKey::InitProducerId | ApiKey::DescribeLogDirs
+        ApiId::Known(
+            ApiKey::Produce
+                | ApiKey::InitProducerId
+                | ApiKey::DescribeLogDirs
+                | ApiKey::GetTelemetrySubscriptions
+        )
     )
 }
 
@@ -196,23 +234,23 @@ async fn bytes_after_the_last_field_change_no_answer_of_any_api_and_version() {
     let mut stream = TcpStream::connect(broker.address()).await.unwrap();
     await_coordinator(&mut stream, topic).await;
     let mut produced = 10;
-    for api in SUPPORTED {
-        for version in api.min..=api.max {
-            let request = request(api.key, version, topic);
-            let plain = frame(api.key, version, &request, &[]);
+    for (api, versions) in all_served() {
+        for version in versions {
+            let request = body(api, version, topic);
+            let plain = frame(api, version, &request, &[]);
             let plain = ask(&mut stream, &plain).await.unwrap();
             for behind in [&[0][..], &[0, 0, 0], &[0xff; 40]] {
-                let what = format!("{:?} version {version}, {behind:?} behind it", api.key);
-                let longer = frame(api.key, version, &request, behind);
+                let what = format!("{api:?} version {version}, {behind:?} behind it");
+                let longer = frame(api, version, &request, behind);
                 let answer = ask(&mut stream, &longer).await;
                 let answer = answer.unwrap_or_else(|e| panic!("{what}: no answer, {e}"));
-                if is_new_each_time(api.key) {
+                if is_new_each_time(api) {
                     assert_eq!(answer.len(), plain.len(), "{what}");
                 } else {
                     assert_eq!(answer, plain, "{what}");
                 }
             }
-            if api.key == ApiKey::Produce {
+            if api == ApiKey::Produce {
                 produced += 4;
                 let end = client.list_offset("t", 0, LATEST).await.unwrap();
                 assert_eq!(

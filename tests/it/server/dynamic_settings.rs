@@ -70,6 +70,11 @@ const CONNECTIONS: [Row; 4] = [
     ),
     ("max.connection.creation.rate", "1", "100000"),
 ];
+const GROUPS: [Row; 3] = [
+    ("group.consumer.assignment.interval.ms", "15000", "0"),
+    ("group.share.assignment.interval.ms", "15000", "0"),
+    ("group.streams.assignment.interval.ms", "15000", "0"),
+];
 /// Defaults of topics, each with a value that differs from its own default.
 const TOPIC_DEFAULTS: [(&str, &str); 23] = [
     ("compression.type", "lz4"),
@@ -122,6 +127,7 @@ async fn a_setting_without_a_row_is_reported() {
         &DIRECTORIES,
         &PRODUCERS,
         &CONNECTIONS,
+        &GROUPS,
     ]
     .concat();
     let tested = [dynamic(&rows), TOPIC_DEFAULTS.into(), vec![UNCLEAN]].concat();
@@ -408,4 +414,28 @@ async fn connection_limits_follow() {
     tokio::time::timeout(Duration::from_secs(60), opening)
         .await
         .expect("no connection waits for a second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_member_of_each_group_type_gets_a_new_epoch_without_a_wait() {
+    use crate::coordinators::{consumer_groups, streams_groups};
+    let broker = start(&GROUPS, &[("group.streams.initial.rebalance.delay.ms", "0")]).await;
+    broker.client().await.create_topic("t", 2, &[]).await.unwrap();
+    let cluster = strandline_client::Cluster::new(&broker.address(), strandline_client::ClientOptions::default());
+    let mut epochs = Vec::new();
+    for member in ["a", "b"] {
+        let consumer = consumer_groups::join().with_member_id(member.into());
+        let share = m::ShareGroupHeartbeatRequest::default()
+            .with_group_id(m::GroupId("s".into()))
+            .with_member_id(member.into())
+            .with_subscribed_topic_names(consumer.subscribed_topic_names.clone());
+        let mut streams = streams_groups::join(streams_groups::changelog("c", "compact"));
+        streams.member_id = member.into();
+        epochs.push([
+            cluster.call_coordinator("g", &consumer, |r| r.error_code).await.unwrap().member_epoch,
+            cluster.call_coordinator("s", &share, |r| r.error_code).await.unwrap().member_epoch,
+            cluster.call_coordinator("app", &streams, |r| r.error_code).await.unwrap().member_epoch,
+        ]);
+    }
+    assert!((0..3).all(|kind| epochs[0][kind] < epochs[1][kind]), "{epochs:?}");
 }

@@ -60,9 +60,9 @@ async fn levels_are_those_of_the_metadata_and_rise_no_further_than_every_process
         reason.ends_with("Local controller 1 only supports versions 1-3"),
         "{reason}"
     );
-    let (_, reason) = update(&mut connection, "share.version", 1).await;
+    let (_, reason) = update(&mut connection, "share.version", 2).await;
     assert!(
-        reason.ends_with("does not support this feature."),
+        reason.ends_with("only supports versions 0-1"),
         "{reason}"
     );
     broker.stop().await;

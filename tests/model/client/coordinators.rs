@@ -14,12 +14,13 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 use kafka_protocol::messages::{self as m, GroupId, ProducerId, TransactionalId};
 use kafka_protocol::protocol::Request;
 use strandline_wire::batch::TransactionResult;
+use strandline_wire::streams::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
 use strandline_wire::text;
 
 use super::{Client, check, only, topic_name};
 use crate::model::TopicId;
 
-const GROUP: i8 = 0;
+pub(super) const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 /// The only member of a worker's consumer group.
 const MEMBER: &str = "member";
@@ -136,7 +137,37 @@ impl Client<'_> {
         })
     }
 
-    /// Commits as the member of [`Self::join_consumer_group`], or without an epoch as an administrator.
+    /// Joins a streams group anew, whose topology reads every topic. Returns the member epoch.
+    pub fn join_streams_group(&mut self, group: &str) -> Result<i32> {
+        let source_topics = (0..self.run.topics.len())
+            .map(|topic| topic_name(topic).to_string())
+            .collect();
+        let subtopologies = vec![Subtopology {
+            id: "0".into(),
+            source_topics,
+            ..Subtopology::default()
+        }];
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: MEMBER.into(),
+            process_id: Some(MEMBER.into()),
+            rebalance_timeout_ms: 60_000,
+            topology: Some(Topology {
+                epoch: 0,
+                subtopologies,
+            }),
+            active_tasks: Some(Vec::new()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks: Some(Vec::new()),
+            ..StreamsGroupHeartbeatRequest::default()
+        };
+        self.retry("StreamsGroupHeartbeat", |client| {
+            let response = client.call_coordinator(GROUP, group, 0, &request)?;
+            check(response.error_code).map(|()| response.member_epoch)
+        })
+    }
+
+    /// Commits as the member of a consumer group or a streams group, or without an epoch as an administrator.
     pub fn commit_offset(
         &mut self,
         group: &str,
@@ -216,7 +247,7 @@ impl Client<'_> {
         })
     }
 
-    fn call_coordinator<R: Request>(
+    pub(super) fn call_coordinator<R: Request>(
         &mut self,
         key_type: i8,
         key: &str,

@@ -8,6 +8,7 @@ mod coordinators;
 mod fetch;
 mod produce;
 mod security;
+mod share;
 mod tier;
 
 use std::collections::HashMap;
@@ -24,6 +25,7 @@ use self::connection::Connection;
 pub use self::coordinators::{Protocol, Session};
 pub use self::fetch::FetchPlan;
 pub use self::produce::{Batch, ID_HEADER};
+pub use self::share::{Acquisition, ShareSession};
 use crate::cluster::NodeId;
 use crate::model::TopicId;
 use crate::run::Run;

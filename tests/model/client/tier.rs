@@ -21,12 +21,16 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 impl Client<'_> {
     /// The topic's id, as the keys of its objects have it.
     pub fn topic_id(&mut self, topic: TopicId) -> Result<String> {
+        Ok(self.topic_uuid(topic)?.simple().to_string())
+    }
+
+    pub(super) fn topic_uuid(&mut self, topic: TopicId) -> Result<uuid::Uuid> {
         let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
         self.retry("Metadata", |client| {
             let described = only(client.call_any(12, &request)?.topics)?;
             check(described.error_code)?;
-            Ok(described.topic_id.simple().to_string())
+            Ok(described.topic_id)
         })
     }
 

@@ -99,7 +99,7 @@ impl Model {
         checked
     }
 
-    fn check_record(
+    pub(super) fn check_record(
         &mut self,
         before: Before,
         offset: i64,
@@ -116,7 +116,7 @@ impl Model {
         self.place(id, offset, now_ms)
     }
 
-    fn check_committed(&mut self, offset: i64, id: RecordId) -> Result<(), Violation> {
+    pub(super) fn check_committed(&mut self, offset: i64, id: RecordId) -> Result<(), Violation> {
         let record = &self.records[id.0];
         let Some(transaction) = record.transaction else {
             return Ok(());

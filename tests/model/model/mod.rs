@@ -5,10 +5,11 @@
 //! A permission to remove is registered before the request that grants it, and is never withdrawn. The checks
 //! therefore hold under any schedule.
 //!
-//! `fetches` checks responses, `removal` says which records may be gone, and `timestamps` checks look-ups.
+//! `fetches` checks responses, `share` checks deliveries to the share group, `removal` says which records may be gone, and `timestamps` checks look-ups.
 
 mod fetches;
 mod removal;
+mod share;
 #[cfg(test)]
 mod tests;
 mod timestamps;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 
 pub use fetches::{Content, Fetched, FetchedRecord, Isolation};
+pub use share::Delivered;
 pub use timestamps::{Lookup, check_lookup_against_scans};
 
 use crate::violation::{Rule, Violation};
@@ -80,6 +82,8 @@ struct Log {
     reported_log_start: i64,
     /// Per key: the offset of a tombstone that compaction removed, and the tick at which a reader saw that.
     removed_tombstones: HashMap<Bytes, (i64, u64)>,
+    /// The offsets that a share consumer has accepted or rejected, each with the tick of the confirmation.
+    share_settled: HashMap<i64, Option<u64>>,
 }
 
 impl Log {

@@ -400,3 +400,30 @@ fn a_consumer_group_has_its_last_committed_offset() {
         Some(Rule::CommittedOffset)
     );
 }
+
+#[test]
+fn a_share_group_settles_every_record_and_gets_none_again() {
+    let mut model = Scene::new(CleanupPolicy::Delete).values(&["a", "b"]).0;
+    let record = Delivered {
+        offset: 0,
+        id: RecordId(0),
+        payload: model.records[0].payload.clone(),
+    };
+    model.request_settlement(0, 0);
+    let concurrent = model.before(0);
+    model.confirm_settlement(0, 0);
+    let later = model.before(0);
+    assert_eq!(
+        rule(model.check_delivery(concurrent, &record, NOW_MS)),
+        None
+    );
+    assert_eq!(
+        rule(model.check_delivery(later, &record, NOW_MS)),
+        Some(Rule::ShareRedelivery)
+    );
+    assert_eq!(rule(model.check_share_start(0, 1, NOW_MS)), None);
+    assert_eq!(
+        rule(model.check_share_start(0, 2, NOW_MS)),
+        Some(Rule::ShareRecordLost)
+    );
+}

@@ -8,11 +8,13 @@ mod faults;
 mod power;
 mod reads;
 mod security;
+mod share;
 mod store;
 mod tiering;
 mod transactions;
 mod writes;
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -36,13 +38,14 @@ pub enum Role {
     Transactor,
     Reader,
     SlowReader,
+    Sharer,
     Admin,
     Faults,
     Store,
     Users,
 }
 
-use Role::{Admin, Faults, Producer, Reader, SlowReader, Store, Transactor, Users};
+use Role::{Admin, Faults, Producer, Reader, Sharer, SlowReader, Store, Transactor, Users};
 
 impl Role {
     /// The number of workers of each role. Topic settings, processes and the store have one each, so their changes have an order.
@@ -51,6 +54,7 @@ impl Role {
         (Transactor, 3),
         (Reader, 2),
         (SlowReader, 2),
+        (Sharer, 2),
         (Admin, 1),
         (Faults, 1),
         (Store, 1),
@@ -61,7 +65,7 @@ impl Role {
     fn pause_ms(self) -> u64 {
         match self {
             Producer | Transactor | Reader => 25,
-            SlowReader => 100,
+            SlowReader | Sharer => 100,
             Admin | Users => 500,
             Faults => 1_500,
             Store => 3_000,
@@ -99,6 +103,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Producer, 2, repeat_last_batch),
     operation!(Producer, 2, commit_offset),
     operation!(Producer, 2, commit_as_member),
+    operation!(Producer, 1, commit_as_streams_member),
     operation!(Transactor, 20, commit_transaction),
     operation!(Transactor, 12, abort_transaction),
     operation!(Transactor, 2, fence_open_transaction),
@@ -111,6 +116,8 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Reader, 2, read_tail),
     operation!(Reader, 3, look_up_timestamp),
     operation!(SlowReader, 1, read_slowly),
+    operation!(Sharer, 9, consume_as_share_member),
+    operation!(Sharer, 1, check_share_start),
     operation!(Admin, 6, change_settings),
     operation!(Admin, 3, delete_records),
     operation!(Admin, 5, elect_leader),
@@ -158,8 +165,8 @@ pub struct Worker<'a> {
     name: String,
     session: Option<Session>,
     last_idempotent_batch: Option<Batch>,
-    /// The last epoch in the worker's consumer group of KIP-848.
-    member_epoch: i32,
+    /// The last epoch in each of the worker's groups.
+    member_epochs: HashMap<String, i32>,
 }
 
 impl<'a> Worker<'a> {
@@ -171,7 +178,7 @@ impl<'a> Worker<'a> {
             name,
             session: None,
             last_idempotent_batch: None,
-            member_epoch: 0,
+            member_epochs: HashMap::new(),
         }
     }
 

@@ -8,7 +8,7 @@ use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
 
 use super::Worker;
-use crate::client::{Batch, ID_HEADER, Protocol, Session, error_code, is_retriable};
+use crate::client::{Batch, Client, ID_HEADER, Protocol, Session, error_code, is_retriable};
 use crate::history::now_ms;
 use crate::model::{Payload, TopicId, TransactionId};
 use crate::random::{pick, value};
@@ -67,19 +67,35 @@ impl Worker<'_> {
 
     /// A member epoch that the coordinator has sent is durable: later ones are no lower.
     pub(super) fn commit_as_member(&mut self) -> Result<()> {
-        let (topic, group) = (self.any_topic(), format!("{}-consumer", self.name));
+        self.commit_in("consumer", |client, group, topic| {
+            client.join_consumer_group(group, topic)
+        })
+    }
+
+    pub(super) fn commit_as_streams_member(&mut self) -> Result<()> {
+        self.commit_in("streams", |client, group, _| {
+            client.join_streams_group(group)
+        })
+    }
+
+    fn commit_in(
+        &mut self,
+        kind: &str,
+        join: fn(&mut Client, &str, TopicId) -> Result<i32>,
+    ) -> Result<()> {
+        let (topic, group) = (self.any_topic(), format!("{}-{kind}", self.name));
         self.check_committed_offset(&group, topic)?;
         let offset = self.rng.random_range(0..1_000_000);
         for _ in 0..MEMBER_ATTEMPTS {
-            let epoch = self.client.join_consumer_group(&group, topic)?;
-            if epoch < self.member_epoch {
-                let detail = format!(
-                    "{group} went from epoch {} back to {epoch}",
-                    self.member_epoch
-                );
+            let epoch = join(&mut self.client, &group, topic)?;
+            if let Some(before) = self
+                .member_epochs
+                .insert(group.clone(), epoch)
+                .filter(|before| epoch < *before)
+            {
+                let detail = format!("{group} went from epoch {before} back to {epoch}");
                 return Err(Rule::MemberEpoch.broken(detail).into());
             }
-            self.member_epoch = epoch;
             match self
                 .client
                 .commit_offset(&group, Some(epoch), topic, offset)

@@ -1,102 +1,101 @@
-//! The lag of the groups that are coordinated here, for the metrics.
+//! The lag of the groups and share partitions that are coordinated here, for the metrics.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Duration;
-
-use strandline_client::{ClientOptions, Cluster, Key, list_offsets};
+use strandline_coordinator::GroupCoordinator;
+use strandline_coordinator::share::{ShareCoordinator, ShareSnapshot};
 use strandline_types::TopicPartition;
-use strandline_wire::special_timestamp::LATEST;
 
 use crate::admin::Observed;
+use crate::coordinators::end_offsets;
 
-const PATIENCE: Duration = Duration::from_secs(2);
-
-/// A group's position in one partition.
+/// A group's progress in one partition.
 pub struct GroupLag {
     pub group: String,
     pub partition: TopicPartition,
+    /// The committed offset, or the start offset of a share group.
     pub committed: i64,
-    /// Records behind the position, in both tiers.
+    /// Records that the group has yet to consume, in both tiers.
     pub lag: i64,
 }
 
-/// Leaves out partitions whose end offset cannot be learnt in time.
-pub async fn group_lags(broker: &Observed) -> Vec<GroupLag> {
-    let mut positions: BTreeMap<(String, TopicPartition), i64> = BTreeMap::new();
-    for partition in broker.groups.running.partitions() {
-        let found = broker.groups.running.query(partition, |coordinator| {
-            let consumer = coordinator
-                .list_consumer_groups()
-                .map(|(id, _)| id.to_owned());
-            let groups: Vec<String> = coordinator
-                .list()
-                .map(|g| g.group)
-                .chain(consumer)
-                .collect();
-            let positions = groups.iter().flat_map(|group| {
-                let offsets = coordinator.offsets(group);
-                offsets.map(move |(tp, at)| ((group.clone(), tp.clone()), at.offset))
-            });
-            positions.collect::<Vec<_>>()
-        });
-        // A coordinator that has just moved away has no groups here.
-        positions.extend(found.await.unwrap_or_default());
-    }
-    let wanted: BTreeSet<TopicPartition> = positions.keys().map(|(_, tp)| tp.clone()).collect();
-    let ends = ends(broker, wanted).await;
-    let lags = positions
-        .into_iter()
-        .filter_map(|((group, partition), at)| {
-            let end = ends.get(&partition)?;
-            Some(GroupLag {
-                group,
-                committed: at,
-                lag: (end - at).max(0),
-                partition,
-            })
-        });
-    lags.collect()
+#[derive(Default)]
+pub struct Lags {
+    /// Of classic, consumer and streams groups.
+    pub committed: Vec<GroupLag>,
+    pub share: Vec<GroupLag>,
 }
 
-/// High watermarks: at once for partitions led here, for the rest from their leaders.
-async fn ends(broker: &Observed, wanted: BTreeSet<TopicPartition>) -> HashMap<TopicPartition, i64> {
-    let mut ends = HashMap::new();
-    let mut elsewhere: BTreeSet<Key> = BTreeSet::new();
-    for tp in wanted {
-        let here = broker.partitions.get(&tp.topic, tp.partition);
-        match here.filter(|p| p.is_leader()) {
-            Some(led) => {
-                ends.insert(tp, led.view().high_watermark);
-            }
-            None => {
-                elsewhere.insert((tp.topic.clone(), tp.partition));
-            }
-        }
+/// Leaves out partitions whose end offset cannot be learnt in time. A coordinator that has just
+/// moved away has no groups.
+pub async fn group_lags(broker: &Observed) -> Lags {
+    let (mut offsets, mut states) = (Vec::new(), Vec::new());
+    for partition in broker.groups.running.partitions() {
+        let found = broker.groups.running.query(partition, committed_offsets);
+        offsets.extend(found.await.unwrap_or_default());
     }
-    if elsewhere.is_empty() {
-        return ends;
+    let coordinators = &broker.share.states.running;
+    for partition in coordinators.partitions() {
+        let image = broker.node.quorum.image();
+        let found = coordinators.query(partition, move |coordinator: &ShareCoordinator| {
+            let named = coordinator.states().filter_map(|(key, state)| {
+                let topic = image.topic_by_id(key.partition.topic_id)?.name.clone();
+                let summary = ShareSnapshot {
+                    batches: Vec::new(),
+                    ..*state
+                };
+                Some((
+                    key.group.clone(),
+                    TopicPartition::new(topic, key.partition.partition),
+                    summary,
+                ))
+            });
+            named.collect::<Vec<_>>()
+        });
+        states.extend(found.await.unwrap_or_default());
     }
-    let image = broker.node.quorum.image();
-    let listener = &broker.node.settings.inter_broker_listener;
-    let brokers = image.live_brokers();
-    let addresses: Vec<String> = brokers.filter_map(|b| b.address(listener)).collect();
-    let options = ClientOptions {
-        client_id: "strandline-lag".into(),
-        request_timeout: PATIENCE,
-        api_timeout: PATIENCE,
-        security: broker.connections.security.load().as_ref().clone(),
-        ..ClientOptions::default()
-    };
-    let cluster = Cluster::new(&addresses.join(","), options);
-    let asked = list_offsets(&cluster, &elsewhere, LATEST);
-    match tokio::time::timeout(PATIENCE, asked).await {
-        Ok(Ok(found)) => {
-            for ((topic, partition), (offset, _)) in found {
-                ends.insert(TopicPartition::new(topic, partition), offset);
-            }
-        }
-        Ok(Err(error)) => tracing::debug!(%error, "end offsets for the lag could not be read"),
-        Err(_) => tracing::debug!("leaders did not report end offsets for the lag in time"),
+    let wanted = offsets
+        .iter()
+        .map(|(_, partition, _)| partition)
+        .chain(states.iter().map(|(_, partition, _)| partition));
+    let ends = end_offsets(
+        &broker.node,
+        &broker.partitions,
+        &broker.connections,
+        wanted.cloned().collect(),
+    )
+    .await;
+    offsets.sort();
+    let committed = offsets
+        .into_iter()
+        .filter_map(|(group, partition, committed)| {
+            let lag = ends.get(&partition)?.saturating_sub(committed).max(0);
+            Some(GroupLag {
+                group,
+                partition,
+                committed,
+                lag,
+            })
+        });
+    let share = states.into_iter().filter_map(|(group, partition, state)| {
+        let lag = state.lag(*ends.get(&partition)?)?;
+        Some(GroupLag {
+            group,
+            partition,
+            committed: state.start_offset,
+            lag,
+        })
+    });
+    Lags {
+        committed: committed.collect(),
+        share: share.collect(),
     }
-    ends
+}
+
+fn committed_offsets(coordinator: &GroupCoordinator) -> Vec<(String, TopicPartition, i64)> {
+    let modern = coordinator.list_modern().map(|(id, _, _)| id.to_owned());
+    let mut all = Vec::new();
+    for group in coordinator.list().map(|group| group.group).chain(modern) {
+        let offsets = coordinator.offsets(&group);
+        all.extend(offsets.map(|(partition, at)| (group.clone(), partition.clone(), at.offset)));
+    }
+    all
 }

@@ -23,7 +23,9 @@ use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::PartitionManager;
 
 use crate::api::fetch_session::FetchSessions;
+use crate::api::telemetry::ClientTelemetry;
 use crate::coordinators::Groups;
+use crate::coordinators::share::ShareService;
 use crate::remote::Tier;
 
 /// The components that pages and metrics report on.
@@ -33,6 +35,8 @@ pub(crate) struct Observed {
     pub cleaner: Arc<LogCleaner>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
+    pub share: Arc<ShareService>,
+    pub telemetry: Arc<ClientTelemetry>,
     pub fetch_sessions: Arc<FetchSessions>,
     pub memory: Arc<Memory>,
     pub quotas: Arc<ClientQuotas>,

@@ -15,7 +15,7 @@ use strandline_wire::api::codec_version;
 use strandline_wire::frame::{finish_response, start_response};
 use strandline_wire::primitive::{DecodeError, Writer};
 use strandline_wire::produce::TopicKey;
-use strandline_wire::{ApiKey, ErrorCode, StrBytes};
+use strandline_wire::{ApiId, ErrorCode, StrBytes};
 
 use super::Services;
 use super::access::Rights;
@@ -27,7 +27,7 @@ use crate::api::response::Answer;
 pub(crate) struct Call {
     pub services: Arc<Services>,
     pub peer: Peer,
-    pub key: ApiKey,
+    pub key: ApiId,
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: StrBytes,
@@ -78,7 +78,7 @@ impl Call {
     /// An answer that can only be the end of the connection.
     pub(super) fn close(&self, cause: Cause, reason: String) -> Answer {
         let api = RequestedApi {
-            key: self.key as i16,
+            key: self.key.code(),
             version: self.version,
         };
         Answer::Close(Disconnect {

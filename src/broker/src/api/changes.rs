@@ -120,6 +120,11 @@ requests! {
     RenewDelegationTokenRequest(request) => once(json!({"period_ms": request.renew_period_ms}));
     ExpireDelegationTokenRequest(request) => once(json!({"period_ms": request.expiry_time_period_ms}));
     DeleteGroupsRequest(request) => request.groups_names.iter().map(|group| json!({"group": group.as_str()}));
+    AlterShareGroupOffsetsRequest(request) => request.topics.iter().flat_map(|t| {
+        t.partitions.iter().map(|p| json!({"group": request.group_id.as_str(), "topic": t.topic_name.as_str(), "partition": p.partition_index, "offset": p.start_offset}))
+    });
+    DeleteShareGroupOffsetsRequest(request) =>
+        request.topics.iter().map(|t| json!({"group": request.group_id.as_str(), "topic": t.topic_name.as_str()}));
     OffsetDeleteRequest(request) => request.topics.iter().flat_map(|t| {
         t.partitions.iter().map(|p| json!({"group": request.group_id.as_str(), "topic": t.name.as_str(), "partition": p.partition_index}))
     });

@@ -1,5 +1,7 @@
 //! `ApiVersions`, `DescribeCluster`.
 
+use std::ops::RangeInclusive;
+
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -10,17 +12,18 @@ use strandline_metadata::controller::Command;
 use strandline_metadata::features::{self, FeatureUpdate, LevelChange};
 use strandline_replica::with_node_id;
 use strandline_security::authorizer::Resource;
-use strandline_wire::api::{SUPPORTED, SupportedApi};
-use strandline_wire::{ApiKey, ErrorCode, StrBytes};
+use strandline_wire::api::{all_served, supported};
+use strandline_wire::{ApiId, ApiKey, ErrorCode, StrBytes};
 
 use super::{Call, operations, text};
 use crate::cluster::error_codes::submit_error;
 
-fn advertise(api: SupportedApi) -> ApiVersion {
+fn advertise((api, versions): (ApiId, RangeInclusive<i16>)) -> ApiVersion {
+    let lowest = supported(api.code()).map_or(*versions.start(), |api| api.advertised_min);
     ApiVersion::default()
-        .with_api_key(api.key as i16)
-        .with_min_version(api.advertised_min)
-        .with_max_version(api.max)
+        .with_api_key(api.code())
+        .with_min_version(lowest)
+        .with_max_version(*versions.end())
 }
 
 pub async fn api_versions(call: &Call, request: m::ApiVersionsRequest) -> m::ApiVersionsResponse {
@@ -36,11 +39,15 @@ pub async fn api_versions(call: &Call, request: m::ApiVersionsRequest) -> m::Api
     if call.version >= 3 && !named {
         return m::ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
-    let response = m::ApiVersionsResponse::default()
-        .with_api_keys(SUPPORTED.iter().copied().map(advertise).collect());
+    let response =
+        m::ApiVersionsResponse::default().with_api_keys(all_served().map(advertise).collect());
     if call.version < 3 {
         return response;
     }
+    call.peer.note_software(
+        &request.client_software_name,
+        &request.client_software_version,
+    );
     // Older clients refuse a range that begins at 0 (KIP-1022).
     let features = features::supported().into_iter();
     let supported = features.filter(|(_, levels)| call.version >= 4 || levels.min > 0);
@@ -119,10 +126,8 @@ pub async fn update_features(
 
 /// The answer to a version that is not known yet: error 35 and the range of `ApiVersions` itself, in version 0.
 pub fn unsupported_api_versions() -> m::ApiVersionsResponse {
-    let range = SUPPORTED
-        .iter()
-        .copied()
-        .filter(|a| a.key == ApiKey::ApiVersions)
+    let range = all_served()
+        .filter(|(api, _)| *api == ApiKey::ApiVersions)
         .map(advertise)
         .collect();
     m::ApiVersionsResponse::default()

@@ -1,6 +1,8 @@
 //! The error codes in answers, for the metrics.
 
 use kafka_protocol::messages as m;
+use strandline_wire::share_state::{self as state, StateResponse};
+use strandline_wire::{share, streams};
 
 /// An answer with error codes: its own, and one for each part.
 pub(super) trait ErrorCodes {
@@ -9,8 +11,8 @@ pub(super) trait ErrorCodes {
 }
 
 macro_rules! codes {
-    ($($response:ident: |$answer:ident, $note:ident| $body:expr;)*) => {
-        $(impl ErrorCodes for m::$response {
+    ($($response:ty: |$answer:ident, $note:ident| $body:expr;)*) => {
+        $(impl ErrorCodes for $response {
             fn each_code(&self, $note: &mut dyn FnMut(i16)) {
                 let $answer = self;
                 $body
@@ -33,8 +35,8 @@ macro_rules! each {
 }
 
 codes! {
-    AddOffsetsToTxnResponse: |answer, note| note(answer.error_code);
-    AddPartitionsToTxnResponse: |answer, note| {
+    m::AddOffsetsToTxnResponse: |answer, note| note(answer.error_code);
+    m::AddPartitionsToTxnResponse: |answer, note| {
         note(answer.error_code);
         let transactions = answer.results_by_transaction.iter();
         let topics = transactions.flat_map(|result| &result.topic_results);
@@ -42,83 +44,83 @@ codes! {
         let partitions = topics.flat_map(|topic| &topic.results_by_partition);
         partitions.for_each(|partition| note(partition.partition_error_code));
     };
-    AddRaftVoterResponse: |answer, note| note(answer.error_code);
-    AlterClientQuotasResponse: |answer, note| each!(note, answer.entries);
-    AlterConfigsResponse: |answer, note| each!(note, answer.responses);
-    AlterPartitionReassignmentsResponse: |answer, note| {
+    m::AddRaftVoterResponse: |answer, note| note(answer.error_code);
+    m::AlterClientQuotasResponse: |answer, note| each!(note, answer.entries);
+    m::AlterConfigsResponse: |answer, note| each!(note, answer.responses);
+    m::AlterPartitionReassignmentsResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.responses, partitions);
     };
-    AlterUserScramCredentialsResponse: |answer, note| each!(note, answer.results);
-    AlterReplicaLogDirsResponse: |answer, note| each!(note, answer.results, partitions);
-    ApiVersionsResponse: |answer, note| note(answer.error_code);
-    ConsumerGroupDescribeResponse: |answer, note| each!(note, answer.groups);
-    ConsumerGroupHeartbeatResponse: |answer, note| note(answer.error_code);
-    CreateAclsResponse: |answer, note| each!(note, answer.results);
-    CreateDelegationTokenResponse: |answer, note| note(answer.error_code);
-    CreatePartitionsResponse: |answer, note| each!(note, answer.results);
-    CreateTopicsResponse: |answer, note| each!(note, answer.topics);
-    DeleteAclsResponse: |answer, note| each!(note, answer.filter_results);
-    DeleteGroupsResponse: |answer, note| each!(note, answer.results);
-    DeleteRecordsResponse: |answer, note| each!(note, answer.topics, partitions);
-    DeleteTopicsResponse: |answer, note| each!(note, answer.responses);
-    DescribeAclsResponse: |answer, note| note(answer.error_code);
-    DescribeClientQuotasResponse: |answer, note| note(answer.error_code);
-    DescribeClusterResponse: |answer, note| note(answer.error_code);
-    DescribeConfigsResponse: |answer, note| each!(note, answer.results);
-    DescribeDelegationTokenResponse: |answer, note| note(answer.error_code);
-    DescribeGroupsResponse: |answer, note| each!(note, answer.groups);
-    DescribeLogDirsResponse: |answer, note| {
+    m::AlterUserScramCredentialsResponse: |answer, note| each!(note, answer.results);
+    m::AlterReplicaLogDirsResponse: |answer, note| each!(note, answer.results, partitions);
+    m::ApiVersionsResponse: |answer, note| note(answer.error_code);
+    m::ConsumerGroupDescribeResponse: |answer, note| each!(note, answer.groups);
+    m::ConsumerGroupHeartbeatResponse: |answer, note| note(answer.error_code);
+    m::CreateAclsResponse: |answer, note| each!(note, answer.results);
+    m::CreateDelegationTokenResponse: |answer, note| note(answer.error_code);
+    m::CreatePartitionsResponse: |answer, note| each!(note, answer.results);
+    m::CreateTopicsResponse: |answer, note| each!(note, answer.topics);
+    m::DeleteAclsResponse: |answer, note| each!(note, answer.filter_results);
+    m::DeleteGroupsResponse: |answer, note| each!(note, answer.results);
+    m::DeleteRecordsResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::DeleteTopicsResponse: |answer, note| each!(note, answer.responses);
+    m::DescribeAclsResponse: |answer, note| note(answer.error_code);
+    m::DescribeClientQuotasResponse: |answer, note| note(answer.error_code);
+    m::DescribeClusterResponse: |answer, note| note(answer.error_code);
+    m::DescribeConfigsResponse: |answer, note| each!(note, answer.results);
+    m::DescribeDelegationTokenResponse: |answer, note| note(answer.error_code);
+    m::DescribeGroupsResponse: |answer, note| each!(note, answer.groups);
+    m::DescribeLogDirsResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.results);
     };
-    DescribeProducersResponse: |answer, note| each!(note, answer.topics, partitions);
-    DescribeQuorumResponse: |answer, note| {
+    m::DescribeProducersResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::DescribeQuorumResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.topics, partitions);
     };
-    DescribeTopicPartitionsResponse: |answer, note| {
+    m::DescribeTopicPartitionsResponse: |answer, note| {
         each!(note, answer.topics);
         each!(note, answer.topics, partitions);
     };
-    DescribeTransactionsResponse: |answer, note| each!(note, answer.transaction_states);
-    DescribeUserScramCredentialsResponse: |answer, note| {
+    m::DescribeTransactionsResponse: |answer, note| each!(note, answer.transaction_states);
+    m::DescribeUserScramCredentialsResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.results);
     };
-    ElectLeadersResponse: |answer, note| {
+    m::ElectLeadersResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.replica_election_results, partition_result);
     };
-    EndTxnResponse: |answer, note| note(answer.error_code);
-    ExpireDelegationTokenResponse: |answer, note| note(answer.error_code);
-    FindCoordinatorResponse: |answer, note| {
+    m::EndTxnResponse: |answer, note| note(answer.error_code);
+    m::ExpireDelegationTokenResponse: |answer, note| note(answer.error_code);
+    m::FindCoordinatorResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.coordinators);
     };
-    HeartbeatResponse: |answer, note| note(answer.error_code);
-    IncrementalAlterConfigsResponse: |answer, note| each!(note, answer.responses);
-    InitProducerIdResponse: |answer, note| note(answer.error_code);
-    JoinGroupResponse: |answer, note| note(answer.error_code);
-    LeaveGroupResponse: |answer, note| {
+    m::HeartbeatResponse: |answer, note| note(answer.error_code);
+    m::IncrementalAlterConfigsResponse: |answer, note| each!(note, answer.responses);
+    m::InitProducerIdResponse: |answer, note| note(answer.error_code);
+    m::JoinGroupResponse: |answer, note| note(answer.error_code);
+    m::LeaveGroupResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.members);
     };
-    ListConfigResourcesResponse: |answer, note| note(answer.error_code);
-    ListGroupsResponse: |answer, note| note(answer.error_code);
-    ListOffsetsResponse: |answer, note| each!(note, answer.topics, partitions);
-    ListPartitionReassignmentsResponse: |answer, note| note(answer.error_code);
-    ListTransactionsResponse: |answer, note| note(answer.error_code);
-    MetadataResponse: |answer, note| {
+    m::ListConfigResourcesResponse: |answer, note| note(answer.error_code);
+    m::ListGroupsResponse: |answer, note| note(answer.error_code);
+    m::ListOffsetsResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::ListPartitionReassignmentsResponse: |answer, note| note(answer.error_code);
+    m::ListTransactionsResponse: |answer, note| note(answer.error_code);
+    m::MetadataResponse: |answer, note| {
         each!(note, answer.topics);
         each!(note, answer.topics, partitions);
     };
-    OffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
-    OffsetDeleteResponse: |answer, note| {
+    m::OffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::OffsetDeleteResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.topics, partitions);
     };
-    OffsetFetchResponse: |answer, note| {
+    m::OffsetFetchResponse: |answer, note| {
         note(answer.error_code);
         each!(note, answer.topics, partitions);
         each!(note, answer.groups);
@@ -127,18 +129,51 @@ codes! {
             .iter()
             .for_each(|group| each!(note, group.topics, partitions));
     };
-    OffsetForLeaderEpochResponse: |answer, note| each!(note, answer.topics, partitions);
-    RemoveRaftVoterResponse: |answer, note| note(answer.error_code);
-    RenewDelegationTokenResponse: |answer, note| note(answer.error_code);
-    SaslAuthenticateResponse: |answer, note| note(answer.error_code);
-    SaslHandshakeResponse: |answer, note| note(answer.error_code);
-    SyncGroupResponse: |answer, note| note(answer.error_code);
-    TxnOffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
-    UnregisterBrokerResponse: |answer, note| note(answer.error_code);
-    UpdateFeaturesResponse: |answer, note| note(answer.error_code);
-    WriteTxnMarkersResponse: |answer, note| {
+    m::OffsetForLeaderEpochResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::RemoveRaftVoterResponse: |answer, note| note(answer.error_code);
+    m::RenewDelegationTokenResponse: |answer, note| note(answer.error_code);
+    m::SaslAuthenticateResponse: |answer, note| note(answer.error_code);
+    m::SaslHandshakeResponse: |answer, note| note(answer.error_code);
+    m::SyncGroupResponse: |answer, note| note(answer.error_code);
+    m::TxnOffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
+    m::UnregisterBrokerResponse: |answer, note| note(answer.error_code);
+    m::UpdateFeaturesResponse: |answer, note| note(answer.error_code);
+    m::WriteTxnMarkersResponse: |answer, note| {
         let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
         let partitions = topics.flat_map(|topic| &topic.partitions);
         partitions.for_each(|partition| note(partition.error_code));
     };
+    m::GetTelemetrySubscriptionsResponse: |answer, note| note(answer.error_code);
+    m::PushTelemetryResponse: |answer, note| note(answer.error_code);
+    m::ShareGroupHeartbeatResponse: |answer, note| note(answer.error_code);
+    m::ShareGroupDescribeResponse: |answer, note| each!(note, answer.groups);
+    m::AlterShareGroupOffsetsResponse: |answer, note| {
+        note(answer.error_code);
+        each!(note, answer.responses, partitions);
+    };
+    m::DeleteShareGroupOffsetsResponse: |answer, note| {
+        note(answer.error_code);
+        each!(note, answer.responses);
+    };
+    share::DescribeShareGroupOffsetsResponse: |answer, note| {
+        each!(note, answer.groups);
+        answer.groups.iter().for_each(|group| each!(note, group.topics, partitions));
+    };
+    share::ShareAcknowledgeResponse: |answer, note| {
+        note(answer.error_code);
+        each!(note, answer.topics, partitions);
+    };
+    share::ShareFetchResponse: |answer, note| {
+        note(answer.error_code);
+        each!(note, answer.topics, partitions);
+        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.for_each(|partition| note(partition.acknowledge_error_code));
+    };
+    StateResponse<state::InitializeResult>: |answer, note| each!(note, answer.results, partitions);
+    StateResponse<state::ReadResult>: |answer, note| each!(note, answer.results, partitions);
+    StateResponse<state::WriteResult>: |answer, note| each!(note, answer.results, partitions);
+    StateResponse<state::DeleteResult>: |answer, note| each!(note, answer.results, partitions);
+    StateResponse<state::SummaryResult>: |answer, note| each!(note, answer.results, partitions);
+    streams::StreamsGroupDescribeResponse: |answer, note| each!(note, answer.groups);
+    streams::StreamsGroupHeartbeatResponse: |answer, note| note(answer.error_code);
 }

@@ -48,6 +48,19 @@ pub(super) async fn begin(
     .boxed())
 }
 
+/// The same for a handler that takes the memory of its response itself.
+pub(super) async fn begin_with_records(
+    call: Call,
+    body: Bytes,
+    elements: usize,
+    handler: Begin,
+) -> Result<PendingResponse, DecodeError> {
+    Ok(match call.hold_elements(elements).await {
+        Ok(held) => handler(call, body)?.inspect(move |_| drop(held)).boxed(),
+        Err(answer) => async move { answer }.boxed(),
+    })
+}
+
 /// Counts an answer, or makes it again when there is memory for it.
 async fn counted(
     memory: &AnswerMemory,

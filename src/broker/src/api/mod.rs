@@ -33,7 +33,9 @@ pub(crate) mod response;
 mod sasl;
 mod scram;
 mod services;
+mod share;
 mod table;
+pub(crate) mod telemetry;
 mod topics;
 mod transactions;
 mod validation;
@@ -75,6 +77,11 @@ impl RequestHandler {
         Self(Arc::new(services))
     }
 
+    /// Ends the share sessions of a connection whose last request is complete.
+    pub fn connection_closed(&self, peer: &Peer) {
+        self.0.share.connection_closed(peer.connection_id());
+    }
+
     /// Begins a request: checks it and returns the future of its answer. Appends, which must happen in order of arrival,
     /// are done when this function returns. `Err` closes the connection.
     pub async fn begin(
@@ -84,7 +91,7 @@ impl RequestHandler {
     ) -> Result<PendingResponse, DecodeError> {
         let (services, started) = (&self.0, Instant::now());
         let found = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
-        let (api, handler) = (found.served, found.handler);
+        let (api, handler) = (found, found.handler);
         let authorizer = services.authorization.current();
         let rights = authorizer.map(|authorizer| Rights {
             authorizer,
@@ -105,7 +112,7 @@ impl RequestHandler {
             rights,
             meter: services.quotas.times_requests().then(Arc::default),
         };
-        if !(api.min..=api.max).contains(&frame.api_version) {
+        if !api.versions.contains(&frame.api_version) {
             if api.key == ApiKey::ApiVersions {
                 // A client newer than this broker learns the supported versions, in the layout that every client
                 // understands.
@@ -121,6 +128,10 @@ impl RequestHandler {
             match handler {
                 Handler::Produce => produce::begin(call, frame.body).await,
                 Handler::Fetch => fetch::begin(call, frame.body).await,
+                Handler::WithRecords(begin) => {
+                    let elements = check_request(frame.api_key, frame.api_version, &frame.body)?;
+                    message::begin_with_records(call, frame.body, elements, begin).await
+                }
                 Handler::Message(begin) => {
                     let elements = check_request(frame.api_key, frame.api_version, &frame.body)?;
                     message::begin(call, frame.body, elements, begin, found.changes_nothing).await

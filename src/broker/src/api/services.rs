@@ -9,12 +9,14 @@ use strandline_node::limits::quotas::ClientQuotas;
 use strandline_node::limits::throttle::Throttle;
 use strandline_node::security::{Audit, Authorization, DynamicSecurity, ListenerTable};
 use strandline_replica::partition::PartitionManager;
-use strandline_replica::{LeadershipCheck, wait_until_current};
+use strandline_replica::{BrokerConnections, LeadershipCheck, wait_until_current};
 use strandline_security::delegation::TokenSecret;
 
 use super::fetch_session::FetchSessions;
+use super::telemetry::ClientTelemetry;
 use crate::cluster::TopicCreator;
 use crate::coordinators::Groups;
+use crate::coordinators::share::ShareService;
 use crate::coordinators::transactions::TransactionService;
 use crate::remote::Tier;
 
@@ -25,6 +27,9 @@ pub(crate) struct Services {
     pub fetch_sessions: Arc<FetchSessions>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
+    pub share: Arc<ShareService>,
+    pub telemetry: Arc<ClientTelemetry>,
+    pub connections: Arc<BrokerConnections>,
     pub transactions: Arc<TransactionService>,
     pub topics: Arc<TopicCreator>,
     pub memory: Arc<Memory>,

@@ -1,16 +1,20 @@
 //! Kafka's APIs: for each the versions that are served and the handler that answers it.
 //!
-//! [`SUPPORTED`](strandline_wire::api::SUPPORTED) owns the versions, because the proofs of the codecs need them, too. A row
+//! [`strandline_wire::api`] owns the versions, because the proofs of the codecs need them, too. A row
 //! for an API without versions there is an error of the build.
+
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::messages::WriteTxnMarkersRequest;
-use strandline_wire::ApiKey;
-use strandline_wire::api::{SupportedApi, served};
+use strandline_wire::api::versions;
 use strandline_wire::by_topic_id::{self, BY_ID, CORDONED};
+use strandline_wire::frame::{finish_response, start_response};
 use strandline_wire::primitive::{DecodeError, Reader};
+use strandline_wire::share::ShareFetchResponse;
 use strandline_wire::txn_markers;
+use strandline_wire::{ApiId, ApiKey};
 
 use super::access::{Guarded, Verdict};
 use super::call::Call;
@@ -18,14 +22,14 @@ use super::changes::Changes;
 use super::message::Begin;
 use super::{
     acls, cluster, configs, delegation_tokens, groups, list_offsets, log_dirs, metadata, moves,
-    quorum, quotas, records, sasl, scram, topics, transactions,
+    quorum, quotas, records, sasl, scram, share, telemetry, topics, transactions,
 };
-use crate::api::response::PendingResponse;
+use crate::api::response::{Answer, PendingResponse};
 
 /// One API.
 pub(super) struct Api {
-    /// The key, and the versions.
-    pub served: SupportedApi,
+    pub key: ApiId,
+    pub versions: RangeInclusive<i16>,
     pub handler: Handler,
     /// The request may be served twice.
     pub changes_nothing: bool,
@@ -40,17 +44,23 @@ pub(super) enum Handler {
     Fetch,
     /// The bytes are checked against the schema of their version first.
     Message(Begin),
+    /// The same, and the handler takes the memory for the records of its response.
+    WithRecords(Begin),
 }
 
 /// The row of a key from the wire, if that API is answered at all.
 pub(super) fn find(api_key: i16) -> Option<&'static Api> {
-    TABLE.iter().find(|api| api.served.key as i16 == api_key)
+    TABLE.iter().find(|api| api.key.code() == api_key)
 }
 
 const fn api(key: ApiKey, handler: Handler) -> Api {
-    let served = served(key).expect("an API without versions");
+    row(ApiId::Known(key), handler)
+}
+
+const fn row(key: ApiId, handler: Handler) -> Api {
     Api {
-        served,
+        key,
+        versions: versions(key).expect("an API without versions"),
         handler,
         changes_nothing: false,
     }
@@ -282,6 +292,11 @@ static TABLE: &[Api] = &[
         ApiKey::ConsumerGroupDescribe,
         message!(groups::consumer_group_describe),
     ),
+    api(
+        ApiKey::GetTelemetrySubscriptions,
+        message!(telemetry::get_telemetry_subscriptions),
+    ),
+    api(ApiKey::PushTelemetry, message!(telemetry::push_telemetry)),
     query(
         ApiKey::ListConfigResources,
         message!(configs::list_config_resources),
@@ -290,9 +305,78 @@ static TABLE: &[Api] = &[
         ApiKey::DescribeTopicPartitions,
         message!(metadata::describe_topic_partitions),
     ),
+    api(
+        ApiKey::ShareGroupHeartbeat,
+        message!(share::share_group_heartbeat),
+    ),
+    query(
+        ApiKey::ShareGroupDescribe,
+        message!(share::share_group_describe),
+    ),
+    api(
+        ApiKey::ShareFetch,
+        Handler::WithRecords(|call, body| {
+            Ok(answer!(
+                call,
+                call.decode(body),
+                share::share_fetch,
+                respond_with_records
+            ))
+        }),
+    ),
+    api(ApiKey::ShareAcknowledge, message!(share::share_acknowledge)),
     api(ApiKey::AddRaftVoter, message!(quorum::add_raft_voter)),
     api(ApiKey::RemoveRaftVoter, message!(quorum::remove_raft_voter)),
+    api(
+        ApiKey::InitializeShareGroupState,
+        Handler::Message(initialize_share_state),
+    ),
+    api(
+        ApiKey::ReadShareGroupState,
+        Handler::Message(read_share_state),
+    ),
+    api(
+        ApiKey::WriteShareGroupState,
+        Handler::Message(write_share_state),
+    ),
+    api(
+        ApiKey::DeleteShareGroupState,
+        Handler::Message(delete_share_state),
+    ),
+    query(
+        ApiKey::ReadShareGroupStateSummary,
+        Handler::Message(read_share_state_summary),
+    ),
+    row(
+        ApiId::StreamsGroupHeartbeat,
+        message!(groups::streams_group_heartbeat),
+    ),
+    Api {
+        changes_nothing: true,
+        ..row(
+            ApiId::StreamsGroupDescribe,
+            message!(groups::streams_group_describe),
+        )
+    },
+    query(
+        ApiKey::DescribeShareGroupOffsets,
+        message!(share::describe_share_group_offsets),
+    ),
+    api(
+        ApiKey::AlterShareGroupOffsets,
+        message!(share::alter_share_group_offsets),
+    ),
+    api(
+        ApiKey::DeleteShareGroupOffsets,
+        message!(share::delete_share_group_offsets),
+    ),
 ];
+
+fn respond_with_records(call: &Call, response: &ShareFetchResponse) -> Answer {
+    let mut writer = start_response(call.key, call.version, call.correlation_id);
+    let parts = response.clone().encode_parts(call.version, &mut writer);
+    Answer::Frame(finish_response(writer, parts))
+}
 
 /// A handler whose answer has no throttle time.
 macro_rules! without_throttle {
@@ -334,26 +418,31 @@ without_throttle!(
     transactions::write_txn_markers,
     decode_markers
 );
+without_throttle!(initialize_share_state, share::initialize_state);
+without_throttle!(read_share_state, share::read_state);
+without_throttle!(write_share_state, share::write_state);
+without_throttle!(delete_share_state, share::delete_state);
+without_throttle!(read_share_state_summary, share::read_state_summary);
 without_throttle!(describe_quorum, quorum::describe_quorum);
 without_throttle!(sasl_handshake, sasl::sasl_handshake);
 without_throttle!(sasl_authenticate, sasl::sasl_authenticate);
 
 #[cfg(test)]
 mod tests {
-    use strandline_wire::api::SUPPORTED;
+    use strandline_wire::api::all_served;
 
     use super::*;
 
     #[test]
     fn every_api_with_versions_has_one_row_in_the_same_order() {
-        let rows: Vec<ApiKey> = TABLE.iter().map(|api| api.served.key).collect();
-        let versions: Vec<ApiKey> = SUPPORTED.iter().map(|api| api.key).collect();
+        let rows: Vec<ApiId> = TABLE.iter().map(|api| api.key).collect();
+        let versions: Vec<ApiId> = all_served().map(|(key, _)| key).collect();
         assert_eq!(rows, versions);
     }
 
     #[test]
     fn a_row_is_found_by_its_key_alone() {
-        let found = find(ApiKey::Heartbeat as i16).map(|api| api.served.max);
+        let found = find(ApiKey::Heartbeat as i16).map(|api| *api.versions.end());
         assert_eq!(found, Some(4));
         assert!(find(ApiKey::Vote as i16).is_none());
         assert!(find(-1).is_none());

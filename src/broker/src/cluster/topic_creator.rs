@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
+use strandline_metadata::features::SHARE_VERSION;
 use strandline_node::Node;
 use strandline_quorum::SubmitError;
 use strandline_replica::partition::PartitionManager;
 use strandline_replica::wait_until_current;
-use strandline_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId, is_internal_topic};
+use strandline_types::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
@@ -32,9 +33,8 @@ impl TopicCreator {
         if name == TRANSACTIONS_TOPIC {
             return self.ensure_transactions_topic().await;
         }
-        if is_internal_topic(name) {
-            // A topic with an ordinary configuration would lose records that a coordinator needs.
-            return Err(ErrorCode::UnknownTopicOrPartition);
+        if name == SHARE_GROUPS_TOPIC {
+            return self.ensure_share_state_topic().await;
         }
         self.create(NewTopic {
             name: name.to_owned(),
@@ -77,6 +77,24 @@ impl TopicCreator {
         ];
         self.ensure(TRANSACTIONS_TOPIC, "transaction.state.log", &configs)
             .await
+    }
+
+    /// Makes sure that share partitions have a home, if the cluster has share groups.
+    pub async fn ensure_share_state_topic(&self) -> Result<(), ErrorCode> {
+        const PREFIX: &str = "share.coordinator.state.topic";
+        if self.node.quorum.image().feature_level(SHARE_VERSION) < 1 {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
+        let config = self.node.config();
+        let number = |key: &str| config.number(&format!("{PREFIX}.{key}")).to_string();
+        let configs = [
+            ("cleanup.policy", "compact".to_owned()),
+            ("compression.type", "producer".to_owned()),
+            ("unclean.leader.election.enable", "false".to_owned()),
+            ("min.insync.replicas", number("min.isr")),
+            ("segment.bytes", number("segment.bytes")),
+        ];
+        self.ensure(SHARE_GROUPS_TOPIC, PREFIX, &configs).await
     }
 
     /// Creates an internal topic that is not there, with the partitions and replicas that the properties under `prefix` say.

@@ -1,76 +1,190 @@
-//! The topics and settings that consumer groups read: one metadata image and the broker's configuration.
+//! The topics and settings that groups read: one metadata image and the broker's configuration.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strandline_coordinator::consumer::{
-    Assignor, ClusterView, ConsumerGroupConfig, MigrationPolicy,
+use strandline_coordinator::consumer::Assignor;
+use strandline_coordinator::share::DeliveryConfig;
+use strandline_coordinator::{
+    ClusterView, ConsumerGroupConfig, GroupError, GroupType, MigrationPolicy, ShareGroupConfig,
+    StreamsGroupConfig,
 };
-use strandline_metadata::config::BrokerConfig;
-use strandline_metadata::features::GROUP_VERSION;
+use strandline_metadata::config::{BrokerConfig, OffsetReset, broker_def};
+use strandline_metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::TopicId;
+use strandline_wire::ErrorCode;
+
+/// The numbers that a group may override. The broker's default has the prefix `group.`.
+const OVERRIDABLE: [&str; 14] = [
+    "consumer.assignment.interval.ms",
+    "consumer.heartbeat.interval.ms",
+    "consumer.session.timeout.ms",
+    "share.assignment.interval.ms",
+    "share.delivery.count.limit",
+    "share.heartbeat.interval.ms",
+    "share.partition.max.record.locks",
+    "share.record.lock.duration.ms",
+    "share.session.timeout.ms",
+    "streams.assignment.interval.ms",
+    "streams.heartbeat.interval.ms",
+    "streams.initial.rebalance.delay.ms",
+    "streams.num.standby.replicas",
+    "streams.session.timeout.ms",
+];
 
 #[derive(Debug, Default)]
 pub struct GroupCluster {
     pub image: Arc<ClusterImage>,
-    /// `group.version` and `group.coordinator.rebalance.protocols` both allow consumer groups.
-    pub has_consumer_groups: bool,
-    defaults: ConsumerGroupConfig,
-    /// The broker's minimum and maximum for each of [`TIMES`].
-    bounds: [(i32, i32); 3],
+    /// `group.share.max.share.sessions`
+    pub max_share_sessions: usize,
+    /// The types that `group.coordinator.rebalance.protocols` allows.
+    listed: Vec<GroupType>,
+    consumer: ConsumerGroupConfig,
+    share: ShareGroupConfig,
+    streams: StreamsGroupConfig,
+    numbers: BTreeMap<&'static str, Bounded>,
 }
 
-/// The settings that a group may override, without `consumer.`.
-const TIMES: [&str; 3] = [
-    "session.timeout.ms",
-    "heartbeat.interval.ms",
-    "assignment.interval.ms",
-];
+#[derive(Clone, Copy, Debug, Default)]
+struct Bounded {
+    default: i32,
+    min: i32,
+    max: i32,
+}
 
-fn times(config: &mut ConsumerGroupConfig) -> [&mut i32; 3] {
-    [
-        &mut config.session_timeout_ms,
-        &mut config.heartbeat_interval_ms,
-        &mut config.assignment_interval_ms,
-    ]
+/// The settings of a share group that the leader of a partition reads.
+#[derive(Clone, Copy, Debug)]
+pub struct ShareFetchConfig {
+    pub delivery: DeliveryConfig,
+    pub is_read_committed: bool,
+    pub reset: OffsetReset,
+}
+
+impl Bounded {
+    fn of(key: &str, broker: &BrokerConfig) -> Self {
+        let (kind, name) = key.split_once('.').unwrap_or_default();
+        let bound = |which: &str| {
+            let key = format!("group.{kind}.{which}.{}", name.trim_start_matches("num."));
+            broker_def(&key).map(|_| broker.number(&key) as i32)
+        };
+        Self {
+            default: broker.number(&format!("group.{key}")) as i32,
+            min: bound("min").unwrap_or(0),
+            max: bound("max").unwrap_or(i32::MAX),
+        }
+    }
 }
 
 impl GroupCluster {
     pub fn new(image: Arc<ClusterImage>, broker: &BrokerConfig) -> Self {
-        let number = |name: &str| broker.number(&format!("group.consumer.{name}"));
         let text = |key: &str| broker.get(key).unwrap_or_default();
-        let mut defaults = ConsumerGroupConfig::default();
-        for (time, name) in times(&mut defaults).into_iter().zip(TIMES) {
-            *time = number(name) as i32;
-        }
-        defaults.pattern_refresh_interval_ms = number("regex.refresh.interval.ms");
-        defaults.max_size = number("max.size").max(1) as usize;
+        let size = |key: &str| broker.number(key).max(1) as usize;
+        let mut consumer = ConsumerGroupConfig::default();
+        consumer.pattern_refresh_interval_ms =
+            broker.number("group.consumer.regex.refresh.interval.ms");
+        consumer.max_size = size("group.consumer.max.size");
         let assignors = text("group.consumer.assignors");
-        let assignors = assignors
+        let assignors: Vec<_> = assignors
             .split(',')
-            .filter_map(|name| Assignor::from_name(name.trim()));
-        let assignors: Vec<_> = assignors.collect();
+            .filter_map(|name| Assignor::from_name(name.trim()))
+            .collect();
         if !assignors.is_empty() {
-            defaults.assignors = assignors;
+            consumer.assignors = assignors;
         }
         let policy = text("group.consumer.migration.policy")
             .trim()
             .to_lowercase();
-        defaults.migration = MigrationPolicy {
+        consumer.migration = MigrationPolicy {
             upgrades: matches!(&*policy, "bidirectional" | "upgrade"),
             downgrades: matches!(&*policy, "bidirectional" | "downgrade"),
         };
         let protocols = text("group.coordinator.rebalance.protocols");
-        let is_listed = protocols
-            .split(',')
-            .any(|name| name.trim().eq_ignore_ascii_case("consumer"));
-        let bound = |which: &str, name: &str| number(&format!("{which}.{name}")) as i32;
+        let is_listed = |kind: &GroupType| {
+            protocols
+                .split(',')
+                .any(|name| name.trim().eq_ignore_ascii_case(kind.name()))
+        };
         Self {
-            has_consumer_groups: is_listed && image.feature_level(GROUP_VERSION) >= 1,
             image,
-            defaults,
-            bounds: TIMES.map(|name| (bound("min", name), bound("max", name))),
+            max_share_sessions: size("group.share.max.share.sessions"),
+            listed: [GroupType::Consumer, GroupType::Streams]
+                .into_iter()
+                .filter(is_listed)
+                .collect(),
+            consumer,
+            share: ShareGroupConfig {
+                initialize_retry_interval_ms: broker
+                    .number("group.share.initialize.retry.interval.ms")
+                    as i32,
+                max_size: size("group.share.max.size"),
+                ..ShareGroupConfig::default()
+            },
+            streams: StreamsGroupConfig {
+                max_size: size("group.streams.max.size"),
+                ..StreamsGroupConfig::default()
+            },
+            numbers: OVERRIDABLE
+                .map(|key| (key, Bounded::of(key, broker)))
+                .into(),
         }
+    }
+
+    /// Checks that the cluster and this broker have groups of a type. As in Kafka, the feature alone
+    /// decides about share groups.
+    pub fn check_enabled(&self, kind: GroupType) -> Result<(), GroupError> {
+        let feature = match kind {
+            GroupType::Consumer => GROUP_VERSION,
+            GroupType::Share => SHARE_VERSION,
+            GroupType::Streams => STREAMS_VERSION,
+            _ => return Ok(()),
+        };
+        let name = kind.name();
+        let remedy = if self.image.feature_level(feature) < 1 {
+            format!("Enable it with kafka-features upgrade --feature {feature}=1.")
+        } else if kind != GroupType::Share && !self.listed.contains(&kind) {
+            format!("Add {name} to group.coordinator.rebalance.protocols.")
+        } else {
+            return Ok(());
+        };
+        Err(GroupError::new(
+            ErrorCode::UnsupportedVersion,
+            format!("The {name} group protocol is disabled. {remedy}"),
+        ))
+    }
+
+    pub fn share_fetch_config(&self, group: &str) -> ShareFetchConfig {
+        let own = self.own(group);
+        let has = |key: &str, value: &str| {
+            own.get(key)
+                .is_some_and(|own| own.trim().eq_ignore_ascii_case(value))
+        };
+        let reset = own
+            .get("share.auto.offset.reset")
+            .and_then(|value| OffsetReset::parse(value));
+        ShareFetchConfig {
+            delivery: DeliveryConfig {
+                lock_duration_ms: self.number(own, "share.record.lock.duration.ms"),
+                delivery_limit: self.number(own, "share.delivery.count.limit") as i16,
+                max_locks: self.number(own, "share.partition.max.record.locks"),
+                allows_renewal: !has("share.renew.acknowledge.enable", "false"),
+            },
+            is_read_committed: has("share.isolation.level", "read_committed"),
+            reset: reset.unwrap_or(OffsetReset::Latest),
+        }
+    }
+
+    fn own(&self, group: &str) -> &BTreeMap<String, String> {
+        self.image.configs(&ConfigResource::Group(group.to_owned()))
+    }
+
+    /// A group's value is clamped, because the broker's bounds may have changed since it was set.
+    fn number(&self, own: &BTreeMap<String, String>, key: &str) -> i32 {
+        let Bounded { default, min, max } = self.numbers.get(key).copied().unwrap_or_default();
+        let value = own
+            .get(key)
+            .and_then(|value| value.trim().parse::<i32>().ok());
+        value.map_or(default, |value| value.min(max).max(min))
     }
 }
 
@@ -88,17 +202,67 @@ impl ClusterView for GroupCluster {
         self.image.topic_by_id(id).map(|topic| &*topic.name)
     }
 
-    /// A group's value is clamped, because the broker's bounds may have changed since it was set.
     fn config(&self, group: &str) -> ConsumerGroupConfig {
-        let own = self.image.configs(&ConfigResource::Group(group.to_owned()));
-        let mut config = self.defaults.clone();
-        for ((time, name), (min, max)) in times(&mut config).into_iter().zip(TIMES).zip(self.bounds)
-        {
-            let value = own.get(&format!("consumer.{name}"));
-            if let Some(value) = value.and_then(|value| value.trim().parse::<i32>().ok()) {
-                *time = value.min(max).max(min);
-            }
-        }
+        let (own, mut config) = (self.own(group), self.consumer.clone());
+        config.session_timeout_ms = self.number(own, "consumer.session.timeout.ms");
+        config.heartbeat_interval_ms = self.number(own, "consumer.heartbeat.interval.ms");
+        config.assignment_interval_ms = self.number(own, "consumer.assignment.interval.ms");
         config
+    }
+
+    fn share_config(&self, group: &str) -> ShareGroupConfig {
+        let own = self.own(group);
+        ShareGroupConfig {
+            session_timeout_ms: self.number(own, "share.session.timeout.ms"),
+            heartbeat_interval_ms: self.number(own, "share.heartbeat.interval.ms"),
+            assignment_interval_ms: self.number(own, "share.assignment.interval.ms"),
+            ..self.share
+        }
+    }
+
+    fn streams_config(&self, group: &str) -> StreamsGroupConfig {
+        let own = self.own(group);
+        StreamsGroupConfig {
+            session_timeout_ms: self.number(own, "streams.session.timeout.ms"),
+            heartbeat_interval_ms: self.number(own, "streams.heartbeat.interval.ms"),
+            assignment_interval_ms: self.number(own, "streams.assignment.interval.ms"),
+            initial_rebalance_delay_ms: self.number(own, "streams.initial.rebalance.delay.ms"),
+            standby_replicas: self.number(own, "streams.num.standby.replicas"),
+            ..self.streams
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_kafkas_and_a_groups_numbers_stay_within_the_brokers_bounds() {
+        let cluster = GroupCluster::new(Arc::default(), &BrokerConfig::default());
+        assert_eq!(cluster.share_config("g"), ShareGroupConfig::default());
+        let unlimited = StreamsGroupConfig {
+            max_size: usize::MAX,
+            ..cluster.streams_config("g")
+        };
+        assert_eq!(unlimited, StreamsGroupConfig::default());
+        let delivery = DeliveryConfig {
+            lock_duration_ms: 30_000,
+            delivery_limit: 5,
+            max_locks: 2000,
+            allows_renewal: true,
+        };
+        assert_eq!(cluster.share_fetch_config("g").delivery, delivery);
+        for (key, set, used) in [
+            ("streams.num.standby.replicas", "9", 2),
+            ("share.partition.max.record.locks", "1", 100),
+            ("share.delivery.count.limit", "7", 7),
+        ] {
+            assert_eq!(
+                cluster.number(&[(key.to_owned(), set.to_owned())].into(), key),
+                used,
+                "{key}"
+            );
+        }
     }
 }

@@ -152,6 +152,7 @@ impl Broker {
             tokio::join!(
                 connections.wait(),
                 components.groups.running.shutdown(),
+                components.share.shutdown(),
                 components.transactions.running.shutdown()
             )
         };

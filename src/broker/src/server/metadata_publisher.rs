@@ -18,9 +18,10 @@ use strandline_node::security::Authorization;
 use strandline_node::security::node_config;
 use strandline_replica::ReplicaFetchers;
 use strandline_replica::partition::PartitionManager;
-use strandline_types::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use strandline_types::{BrokerId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
+use crate::coordinators::share::ShareService;
 use crate::coordinators::transactions::TransactionService;
 use crate::coordinators::{GroupCluster, Groups};
 use crate::remote::Tier;
@@ -35,6 +36,7 @@ pub(super) struct MetadataPublisher {
     pub fetchers: Arc<ReplicaFetchers>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
+    pub share: Arc<ShareService>,
     pub transactions: Arc<TransactionService>,
     pub memory: Arc<Memory>,
     pub quotas: Arc<ClientQuotas>,
@@ -117,6 +119,7 @@ impl MetadataPublisher {
         let memory = &self.memory.groups;
         let groups = &self.groups;
         groups.follow_partitions(&led(OFFSETS_TOPIC), &config, memory);
+        self.share.states.follow(&led(SHARE_GROUPS_TOPIC), memory);
         let version = image.feature_level(TRANSACTION_VERSION);
         let transactions = &self.transactions;
         transactions.follow(&led(TRANSACTIONS_TOPIC), &config, version, memory);

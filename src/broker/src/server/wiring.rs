@@ -30,8 +30,10 @@ use super::start_error::StartError;
 use crate::admin::http::Pages;
 use crate::admin::{AuditWriter, Observed, write_audit};
 use crate::api::fetch_session::FetchSessions;
+use crate::api::telemetry::ClientTelemetry;
 use crate::api::{RequestHandler, Services};
 use crate::cluster::{Lifecycle, TopicCreator};
+use crate::coordinators::share::{ShareService, ShareStates, forget_deleted_topics};
 use crate::coordinators::transactions::{
     Origin, TransactionService, end_hanging_transactions, send_markers,
 };
@@ -68,6 +70,7 @@ pub(super) struct Components {
     pub fetchers: Arc<ReplicaFetchers>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
+    pub share: Arc<ShareService>,
     pub transactions: Arc<TransactionService>,
     pub listeners: Arc<ListenerTable>,
     pub socket_server: Arc<SocketServer>,
@@ -140,6 +143,14 @@ impl Components {
             tier.clone(),
             outbox,
         ));
+        let states = ShareStates::new(node.clone(), topics.clone(), connections.clone());
+        states.running.confirm_with(leadership.clone());
+        let share = Arc::new(ShareService::new(
+            states,
+            groups.clone(),
+            memory.groups.clone(),
+        ));
+        let telemetry = Arc::new(ClientTelemetry::new(&file));
         groups.running.confirm_with(leadership.clone());
         transactions.running.confirm_with(leadership.clone());
 
@@ -153,6 +164,9 @@ impl Components {
             tier: tier.clone(),
             groups: groups.clone(),
             transactions: transactions.clone(),
+            share: share.clone(),
+            telemetry: telemetry.clone(),
+            connections: connections.clone(),
             topics: topics.clone(),
             memory: memory.clone(),
             quotas: quotas.clone(),
@@ -192,6 +206,8 @@ impl Components {
             cleaner: cleaner.clone(),
             tier: tier.clone(),
             groups: groups.clone(),
+            share: share.clone(),
+            telemetry,
             fetch_sessions,
             memory: memory.clone(),
             quotas: quotas.clone(),
@@ -206,6 +222,7 @@ impl Components {
             fetchers: fetchers.clone(),
             tier: tier.clone(),
             groups: groups.clone(),
+            share: share.clone(),
             transactions: transactions.clone(),
             memory,
             quotas,
@@ -219,6 +236,7 @@ impl Components {
             fetchers,
             tier,
             groups,
+            share,
             transactions,
             listeners,
             socket_server,
@@ -275,6 +293,11 @@ impl Components {
             tokio::spawn(clean_logs(self.cleaner.clone(), stop())),
             tokio::spawn(report_full_memory(
                 self.publisher.memory.groups.clone(),
+                stop(),
+            )),
+            tokio::spawn(forget_deleted_topics(
+                self.share.clone(),
+                partitions(),
                 stop(),
             )),
             tokio::spawn(end_hanging_transactions(transactions(), stop())),

@@ -9,6 +9,7 @@ use super::rebalance::{joined_reply, rebalance};
 use super::static_member::begin_replacement;
 use crate::config::GroupConfig;
 use crate::coordinator::GroupCoordinator;
+use crate::modern::GroupType;
 use crate::outcome::{Outcome, Token};
 use crate::reply::{JoinRequest, Reply};
 
@@ -50,9 +51,12 @@ impl GroupCoordinator {
             return refuse(ErrorCode::InvalidSessionTimeout);
         }
         let supports = |g: &Group| g.supports(&request.protocol_type, &request.protocols);
-        if let Some(group) = self.consumer_groups.get(&request.group) {
-            if !group.is_empty() {
+        if let Some(group) = self.modern.get(&request.group) {
+            let group_type = group.group_type();
+            if group_type == GroupType::Consumer && !group.is_empty() {
                 return self.join_consumer_group(token, &request, now, out);
+            } else if group_type == GroupType::Share || !group.is_empty() {
+                return Err((ErrorCode::InconsistentGroupProtocol, String::new()));
             } else if !request.member_id.is_empty() {
                 return refuse(ErrorCode::UnknownMemberId);
             } else if !supports(&Group::new(&request.group, self.memory.clone())) {
@@ -62,6 +66,7 @@ impl GroupCoordinator {
                 .get(&request.group)
                 .is_some_and(Group::is_appending)
             {
+                self.release_streams_group(&request.group);
                 self.release_for_classic(&request.group, now, out);
             }
         }

@@ -81,8 +81,7 @@ impl GroupCoordinator {
             return ErrorCode::UnknownMemberId;
         };
         let checked = group.classic_heartbeat(sender, now);
-        let next_check = group.next_check;
-        self.next_consumer_check = self.next_consumer_check.into_iter().chain(next_check).min();
+        self.follow_sessions(id);
         checked.err().unwrap_or(ErrorCode::None)
     }
 
@@ -188,7 +187,7 @@ impl ConsumerGroup {
         self.update_target(now);
         self.reconcile(id, resubscribed, Some(&subscription.owned));
         self.renew_session(id, now);
-        self.clear_rebalance_deadline(id);
+        self.sessions.clear_rebalance(id);
         self.start_rebalance_deadline(id, now);
         Ok(())
     }
@@ -218,7 +217,7 @@ impl ConsumerGroup {
         }
         let assignment = encode_assignment(current.assigned.keys(), subscription, &*self.cluster);
         self.renew_session(id, now);
-        self.clear_rebalance_deadline(id);
+        self.sessions.clear_rebalance(id);
         Ok(Reply::Sync {
             error: ErrorCode::None,
             protocol_type: request.protocol_type.clone(),

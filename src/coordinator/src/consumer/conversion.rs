@@ -7,19 +7,20 @@ use strandline_wire::ErrorCode;
 use super::description::ConsumerGroupState;
 use super::embedded::{CONSUMER, decode_assignment, decode_subscription, encode_assignment};
 use super::group::ConsumerGroup;
-use super::heartbeat::HeartbeatError;
 use super::record::{
     ClassicMetadata, ConsumerRecord, CurrentAssignment, MemberMetadata, MemberState,
     PartitionEpochs, TargetEpoch,
 };
 use crate::classic::{self, Group, GroupState, Member};
 use crate::coordinator::GroupCoordinator;
+use crate::group_error::GroupError;
+use crate::modern::ModernGroup;
 use crate::outcome::Outcome;
 use crate::record::{CoordinatorRecord, GroupRecord, MemberRecord};
 
 impl GroupCoordinator {
     /// A consumer group with the members of the classic group `id`, if there is one.
-    pub(super) fn upgraded(&self, id: &str, now: Now) -> Result<ConsumerGroup, HeartbeatError> {
+    pub(super) fn upgraded(&self, id: &str, now: Now) -> Result<ConsumerGroup, GroupError> {
         let mut group = ConsumerGroup::new(id, self.cluster.clone(), self.memory.clone());
         let Some(classic) = self.groups.get(id).filter(|g| !g.members.is_empty()) else {
             return Ok(group);
@@ -27,7 +28,7 @@ impl GroupCoordinator {
         let refuse = |reason: &str| {
             let message =
                 format!("Cannot upgrade classic group {id} to consumer group because {reason}.");
-            HeartbeatError::new(ErrorCode::GroupIdNotFound, message)
+            GroupError::new(ErrorCode::GroupIdNotFound, message)
         };
         if !group.config.migration.upgrades {
             return Err(refuse("online upgrade is disabled"));
@@ -60,19 +61,12 @@ impl GroupCoordinator {
     /// Puts the result of [`Self::upgraded`] in the place of the classic group.
     pub(super) fn install_upgraded(&mut self, group: ConsumerGroup, now: Now, out: &mut Outcome) {
         let id = group.id.clone();
-        if let Some(classic) = self.groups.get_mut(&id) {
-            for member in classic::dissolve(classic, now) {
-                classic::turn_away(&member, ErrorCode::RebalanceInProgress, out);
-            }
-            let group = id.clone();
-            self.queue(&id, Some(CoordinatorRecord::Group { group, value: None }));
-            self.drop_nothing(&id);
-        }
-        self.consumer_groups.insert(id, group);
+        self.delete_classic(&id, now, out);
+        self.modern.consumer.insert(id, group);
     }
 
     pub(super) fn may_downgrade(&self, id: &str) -> bool {
-        self.consumer_groups.get(id).is_some_and(|group| {
+        self.modern.consumer.get(id).is_some_and(|group| {
             let size = group.durable.members.len();
             group.config.migration.downgrades
                 && group.index.classic_members == size
@@ -81,7 +75,7 @@ impl GroupCoordinator {
     }
 
     pub(super) fn downgrade(&mut self, id: &str, now: Now, out: &mut Outcome) {
-        let group = self.consumer_groups.get(id);
+        let group = self.modern.consumer.get(id);
         if group.is_some_and(|group| group.state() == ConsumerGroupState::Stable) {
             self.replace_by_classic(id, Leader::First, now);
         } else {
@@ -116,7 +110,7 @@ impl GroupCoordinator {
         group.unwritten.extend(tombstones);
         let (group, value) = (id.to_owned(), record.clone());
         self.queue(id, Some(CoordinatorRecord::Group { group, value }));
-        self.consumer_groups.remove(id);
+        self.modern.consumer.remove(id);
         let classic = self.group_or_new(id);
         classic::replay(classic, record, now);
         // The record has only the chosen protocol of each member.

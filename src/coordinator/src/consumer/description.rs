@@ -4,6 +4,7 @@ use super::assignor::Assignor;
 use super::group::ConsumerGroup;
 use super::record::{MemberMetadata, MemberState, Partitions};
 use crate::coordinator::GroupCoordinator;
+use crate::modern::ModernGroup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupState {
@@ -48,7 +49,7 @@ pub struct DescribedConsumer {
 
 impl GroupCoordinator {
     pub fn describe_consumer_group(&self, id: &str) -> Option<DescribedConsumerGroup> {
-        let group = self.consumer_groups.get(id)?;
+        let group = self.modern.consumer.get(id)?;
         let members = group
             .durable
             .members
@@ -69,13 +70,8 @@ impl GroupCoordinator {
         })
     }
 
-    pub fn is_consumer_group(&self, id: &str) -> bool {
-        self.consumer_groups.contains_key(id)
-    }
-
-    pub fn list_consumer_groups(&self) -> impl Iterator<Item = (&str, ConsumerGroupState)> {
-        let groups = self.consumer_groups.iter();
-        groups.map(|(id, group)| (id.as_str(), group.state()))
+    pub(crate) fn is_consumer_group(&self, id: &str) -> bool {
+        self.modern.consumer.contains_key(id)
     }
 }
 

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use strandline_types::TopicIdPartition;
 use strandline_wire::primitive::{Reader, Writer};
 
-use super::cluster::ClusterView;
 use super::codec::text;
 use super::record::{Partitions, by_topic};
+use crate::modern::ClusterView;
 use crate::record::RecordDecodeError;
 
 /// The protocol type of consumers.

@@ -3,25 +3,23 @@
 //! [`ConsumerGroup::apply`] is the only function that changes either. The state depends on the last
 //! record of each key alone, so any compacted log replays to it.
 
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use strandline_types::{MonotonicMs, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
-use super::cluster::{ClusterView, ConsumerGroupConfig};
 use super::record::{
     ConsumerRecord, CurrentAssignment, GroupEpoch, MemberMetadata, PARTITION_BYTES, Partitions,
     ResolvedPattern, TargetEpoch, names_bytes,
 };
+use crate::coordinator::GroupCoordinator;
 use crate::memory::{GroupMemory, Share};
+use crate::modern::{
+    Change, ClusterView, ConsumerGroupConfig, Counts, FIRST_EPOCH, MAX_GROUP_BYTES, Sessions,
+};
 
-/// The memory of one group. All its records fit into one batch of a default segment.
-const MAX_BYTES: usize = 64 << 20;
 const GROUP_BYTES: usize = 1000;
-/// Kafka starts both epochs at 1.
-const FIRST_EPOCH: i32 = 1;
 
 static NO_ASSIGNMENT: CurrentAssignment = CurrentAssignment::NONE;
 static NO_PARTITIONS: Partitions = Partitions::new();
@@ -66,17 +64,22 @@ pub(crate) struct ConsumerGroup {
     /// When each pattern was last given to a heartbeat for resolution, and the version of the
     /// cluster in the result, once that has arrived.
     pub(super) resolutions: BTreeMap<String, (MonotonicMs, Option<i64>)>,
-    pub(super) deadlines: BTreeMap<String, Deadlines>,
-    /// No member has an earlier deadline.
-    pub(super) next_check: Option<MonotonicMs>,
+    pub(super) sessions: Sessions,
     share: Share,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Deadlines {
-    pub session: MonotonicMs,
-    /// For a revocation, or for the next JoinGroup or SyncGroup of a classic member.
-    pub rebalance: Option<MonotonicMs>,
+impl GroupCoordinator {
+    /// The consumer group, with its current settings.
+    pub(super) fn consumer_group(&mut self, id: &str) -> Option<&mut ConsumerGroup> {
+        let group = self.modern.consumer.get_mut(id)?;
+        group.refresh_config();
+        Some(group)
+    }
+
+    pub(crate) fn consumer_group_or_new(&mut self, id: &str) -> &mut ConsumerGroup {
+        let entry = self.modern.consumer.entry(id.to_owned());
+        entry.or_insert_with(|| ConsumerGroup::new(id, self.cluster.clone(), self.memory.clone()))
+    }
 }
 
 impl ConsumerGroup {
@@ -92,14 +95,12 @@ impl ConsumerGroup {
             hashed_version: None,
             assigned_at: None,
             resolutions: BTreeMap::new(),
-            deadlines: BTreeMap::new(),
-            next_check: None,
+            sessions: Sessions::default(),
             share: Share::none(memory),
         }
     }
 
-    /// Every group gets each new view, so that idle groups do not keep old metadata in memory.
-    pub fn follow(&mut self, cluster: &Arc<dyn ClusterView>) {
+    pub(super) fn set_cluster(&mut self, cluster: &Arc<dyn ClusterView>) {
         self.cluster = cluster.clone();
         self.has_stale_config = true;
     }
@@ -161,7 +162,8 @@ impl ConsumerGroup {
     /// Whether the group and the process may use so many bytes more.
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
         bytes == 0
-            || self.index.bytes + bytes <= MAX_BYTES && self.share.memory().has_room_for(bytes)
+            || self.index.bytes + bytes <= MAX_GROUP_BYTES
+                && self.share.memory().has_room_for(bytes)
     }
 
     /// The memory for assigning those of these topics to which nobody subscribes yet.
@@ -174,19 +176,6 @@ impl ConsumerGroup {
         partitions
             .map(|(_, count)| count as usize * 3 * PARTITION_BYTES)
             .sum()
-    }
-
-    /// Whether the log has no record of the group.
-    pub fn is_nothing(&self) -> bool {
-        self.durable == Durable::default()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.durable.members.is_empty()
-    }
-
-    pub fn subscribes_to(&self, topic: &str) -> bool {
-        self.index.topics.contains(topic)
     }
 
     pub(super) fn epoch(&self) -> i32 {
@@ -297,59 +286,5 @@ fn replace<V>(
     if let Some(value) = value {
         count(&key, &value, Change::Add);
         map.insert(key, value);
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
-    Add,
-    Remove,
-}
-
-impl Change {
-    fn apply(self, total: &mut usize, amount: usize) {
-        *total = match self {
-            Self::Add => *total + amount,
-            Self::Remove => total.saturating_sub(amount),
-        };
-    }
-}
-
-/// A multiset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Counts<K>(BTreeMap<K, usize>);
-
-impl<K> Default for Counts<K> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<K: Ord + Clone> Counts<K> {
-    fn count(&mut self, key: &K, change: Change) {
-        match (self.0.get_mut(key), change) {
-            (Some(1), Change::Remove) => drop(self.0.remove(key)),
-            (Some(count), _) => change.apply(count, 1),
-            (None, Change::Add) => drop(self.0.insert(key.clone(), 1)),
-            (None, Change::Remove) => {}
-        }
-    }
-
-    pub fn of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
-    where
-        K: Borrow<Q>,
-    {
-        self.0.get(key).copied().unwrap_or(0)
-    }
-
-    pub fn contains<Q: Ord + ?Sized>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.0.contains_key(key)
-    }
-
-    pub fn keys(&self) -> impl Iterator<Item = &K> {
-        self.0.keys()
     }
 }

@@ -8,11 +8,10 @@ use strandline_wire::ErrorCode;
 use super::group::ConsumerGroup;
 use super::record::{AWAY_EPOCH, MemberMetadata, MemberState, Partitions};
 use crate::coordinator::GroupCoordinator;
+use crate::group_error::GroupError;
+use crate::modern::{GroupType, JOIN_EPOCH, LEAVE_EPOCH, News};
 use crate::outcome::{Outcome, Token};
 use crate::response::Response;
-
-const JOIN_EPOCH: i32 = 0;
-const LEAVE_EPOCH: i32 = -1;
 
 /// A field that is `None` has not changed since the member's last heartbeat.
 #[derive(Clone, Debug, Default)]
@@ -46,31 +45,9 @@ pub struct HeartbeatResponse {
     pub resolve: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeartbeatError {
-    pub code: ErrorCode,
-    pub message: Option<String>,
-}
-
-impl HeartbeatError {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        let message = Some(message.into());
-        Self { code, message }
-    }
-}
-
-impl From<ErrorCode> for HeartbeatError {
-    fn from(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: None,
-        }
-    }
-}
-
 impl HeartbeatRequest {
     /// Checks the fields against each other.
-    pub fn validate(&self) -> Result<(), HeartbeatError> {
+    pub fn validate(&self) -> Result<(), GroupError> {
         let is_blank = |text: &str| text.trim().is_empty();
         let joins = self.member_epoch == JOIN_EPOCH;
         let keys = [&self.group, &self.member_id]
@@ -102,7 +79,7 @@ impl HeartbeatRequest {
         } else {
             return Ok(());
         };
-        Err(HeartbeatError::new(ErrorCode::InvalidRequest, problem))
+        Err(GroupError::new(ErrorCode::InvalidRequest, problem))
     }
 
     /// The client sends every field after an error or a lost response.
@@ -159,17 +136,14 @@ impl GroupCoordinator {
     ) -> Outcome {
         let mut out = Outcome::default();
         let result = self.try_heartbeat(request, now, &mut out);
-        // A response that tells the member nothing new does not wait for the records of others.
-        let group = self.consumer_groups.get(&request.group);
-        let waits = result.as_ref().is_ok_and(|response| {
+        let has_news = result.as_ref().is_ok_and(|response| {
             request.member_epoch < JOIN_EPOCH
                 || response.member_epoch != request.member_epoch
                 || response.assignment.is_some()
-                || group.is_some_and(|group| !group.unwritten.is_empty())
         });
-        let mut reply = Some((token, Response::ConsumerHeartbeat(result)));
-        self.settle(&request.group, reply.take_if(|_| waits), &mut out);
-        self.responses.extend(reply);
+        let news = if has_news { News::Some } else { News::None };
+        let reply = (token, Response::ConsumerHeartbeat(result));
+        self.settle_heartbeat(&request.group, reply, news, &mut out);
         out
     }
 
@@ -178,7 +152,7 @@ impl GroupCoordinator {
         request: &HeartbeatRequest,
         now: Now,
         out: &mut Outcome,
-    ) -> Result<HeartbeatResponse, HeartbeatError> {
+    ) -> Result<HeartbeatResponse, GroupError> {
         let (id, member) = (request.group.as_str(), request.member_id.as_str());
         if self.is_blocked(id) {
             if let Some(group) = self.consumer_group(id) {
@@ -191,14 +165,12 @@ impl GroupCoordinator {
         if classic.is_some_and(crate::classic::Group::is_appending) {
             return Err(ErrorCode::CoordinatorLoadInProgress.into());
         }
-        let is_classic = classic.is_some();
-        if !self.consumer_groups.contains_key(id) {
-            let message = match (request.member_epoch, is_classic) {
-                (JOIN_EPOCH, _) => return self.join_first(request, now, out),
-                (_, true) => format!("Group {id} is not a consumer group."),
-                (_, false) => format!("Consumer group {id} not found."),
-            };
-            return Err(HeartbeatError::new(ErrorCode::GroupIdNotFound, message));
+        match self.group_type(id) {
+            Some(GroupType::Consumer) => {}
+            None | Some(GroupType::Classic) if request.member_epoch == JOIN_EPOCH => {
+                return self.join_first(request, now, out);
+            }
+            _ => return Err(self.not_found(id, GroupType::Consumer)),
         }
         let group = self.consumer_group(id).ok_or(ErrorCode::GroupIdNotFound)?;
         if request.member_epoch >= JOIN_EPOCH {
@@ -223,7 +195,7 @@ impl GroupCoordinator {
         request: &HeartbeatRequest,
         now: Now,
         out: &mut Outcome,
-    ) -> Result<HeartbeatResponse, HeartbeatError> {
+    ) -> Result<HeartbeatResponse, GroupError> {
         let mut group = self.upgraded(&request.group, now)?;
         let response = group.heartbeat(request, now)?;
         self.install_upgraded(group, now, out);
@@ -236,7 +208,7 @@ impl ConsumerGroup {
         &mut self,
         request: &HeartbeatRequest,
         now: Now,
-    ) -> Result<HeartbeatResponse, HeartbeatError> {
+    ) -> Result<HeartbeatResponse, GroupError> {
         let id = request.member_id.as_str();
         self.check_assignor(request.assignor.as_deref())?;
         let replaced = self.admit(request)?;
@@ -251,9 +223,9 @@ impl ConsumerGroup {
         let reassigned = self.reconcile(id, resubscribed, request.owned.as_ref());
         self.renew_session(id, now);
         if self.current(id).state != MemberState::Unrevoked {
-            self.clear_rebalance_deadline(id);
+            self.sessions.clear_rebalance(id);
         } else if reassigned {
-            self.clear_rebalance_deadline(id);
+            self.sessions.clear_rebalance(id);
             self.start_rebalance_deadline(id, now);
         }
         let resolve = self.pattern_to_resolve(id, now);
@@ -267,7 +239,7 @@ impl ConsumerGroup {
         })
     }
 
-    fn check_assignor(&self, name: Option<&str>) -> Result<(), HeartbeatError> {
+    fn check_assignor(&self, name: Option<&str>) -> Result<(), GroupError> {
         let known = || self.config.assignors.iter().map(|assignor| assignor.name());
         match name {
             Some(name) if !known().any(|known| known == name) => {
@@ -275,14 +247,14 @@ impl ConsumerGroup {
                 let message = format!(
                     "ServerAssignor {name} is not supported. Supported assignors: {known}."
                 );
-                Err(HeartbeatError::new(ErrorCode::UnsupportedAssignor, message))
+                Err(GroupError::new(ErrorCode::UnsupportedAssignor, message))
             }
             _ => Ok(()),
         }
     }
 
     /// Checks the member's identity and epoch. Returns the static member that the sender replaces.
-    fn admit(&self, request: &HeartbeatRequest) -> Result<Option<String>, HeartbeatError> {
+    fn admit(&self, request: &HeartbeatRequest) -> Result<Option<String>, GroupError> {
         let (id, instance) = (request.member_id.as_str(), request.instance_id.as_deref());
         if request.member_epoch == JOIN_EPOCH {
             let Some(holder) = instance.and_then(|instance| self.index.instances.get(instance))
@@ -303,10 +275,7 @@ impl ConsumerGroup {
                 "Static member {id} with instance id {} cannot join the group because the instance id is owned by {holder} member.",
                 instance.unwrap_or_default()
             );
-            return Err(HeartbeatError::new(
-                ErrorCode::UnreleasedInstanceId,
-                message,
-            ));
+            return Err(GroupError::new(ErrorCode::UnreleasedInstanceId, message));
         }
         let identified = self.identify(id, instance);
         identified.map_err(|code| self.identity_error(code, request))?;
@@ -329,10 +298,10 @@ impl ConsumerGroup {
             },
             current.epoch
         );
-        Err(HeartbeatError::new(ErrorCode::FencedMemberEpoch, message))
+        Err(GroupError::new(ErrorCode::FencedMemberEpoch, message))
     }
 
-    fn identity_error(&self, code: ErrorCode, request: &HeartbeatRequest) -> HeartbeatError {
+    fn identity_error(&self, code: ErrorCode, request: &HeartbeatRequest) -> GroupError {
         let id = &request.member_id;
         let message = match &request.instance_id {
             None => format!("Member {id} is not a member of group {}.", self.id),
@@ -343,6 +312,6 @@ impl ConsumerGroup {
                 ),
             },
         };
-        HeartbeatError::new(code, message)
+        GroupError::new(code, message)
     }
 }

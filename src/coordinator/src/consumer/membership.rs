@@ -2,11 +2,11 @@
 //! assignor changes.
 
 use strandline_wire::ErrorCode;
-use twox_hash::XxHash3_64;
 
 use super::group::ConsumerGroup;
-use super::heartbeat::HeartbeatError;
 use super::record::{ConsumerRecord, CurrentAssignment, GroupEpoch, MemberMetadata};
+use crate::group_error::GroupError;
+use crate::modern::metadata_hash;
 
 impl ConsumerGroup {
     /// Whether the group can take the member `id` with `metadata`, in place of `replaced`.
@@ -15,14 +15,14 @@ impl ConsumerGroup {
         id: &str,
         replaced: Option<&str>,
         metadata: Option<&MemberMetadata>,
-    ) -> Result<(), HeartbeatError> {
+    ) -> Result<(), GroupError> {
         let known = replaced.unwrap_or(id);
         let before = self.member(known);
         let max = self.config.max_size;
         if before.is_none() && self.durable.members.len() >= max {
             let message =
                 format!("The consumer group has reached its maximum capacity of {max} members.");
-            return Err(HeartbeatError::new(ErrorCode::GroupMaxSizeReached, message));
+            return Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message));
         }
         let Some(metadata) = metadata else {
             return Ok(());
@@ -31,7 +31,7 @@ impl ConsumerGroup {
         let freed = before.map_or(0, |before| before.bytes() + 4 * known.len());
         if !self.has_room_for(after.saturating_sub(freed)) {
             let message = "The consumer group has no memory for the member and its partitions.";
-            return Err(HeartbeatError::new(ErrorCode::GroupMaxSizeReached, message));
+            return Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message));
         }
         Ok(())
     }
@@ -62,7 +62,7 @@ impl ConsumerGroup {
         self.write(ConsumerRecord::Current(id.to_owned(), None));
         self.write(ConsumerRecord::Target(id.to_owned(), None));
         self.write(ConsumerRecord::Member(id.to_owned(), None));
-        self.deadlines.remove(id);
+        self.sessions.remove(id);
     }
 
     /// Stores changed metadata, and raises the group epoch if the subscription or the subscribed
@@ -109,28 +109,7 @@ impl ConsumerGroup {
         })));
     }
 
-    /// Kafka's hash of the subscribed topics, as for brokers without racks: no assignor reads racks.
     pub(super) fn metadata_hash(&self) -> i64 {
-        let (mut hashes, mut topic) = (Vec::new(), Vec::new());
-        for name in self.index.topics.keys() {
-            let Some((id, partitions)) = self.cluster.topic(name) else {
-                continue;
-            };
-            let (high, low) = id.0.as_u64_pair();
-            topic.clear();
-            topic.push(0);
-            topic.extend([high, low].into_iter().flat_map(u64::to_le_bytes));
-            topic.extend(name.encode_utf16().flat_map(u16::to_le_bytes));
-            let numbers = [name.len() as i32, partitions]
-                .into_iter()
-                .chain(0..partitions);
-            topic.extend(numbers.flat_map(i32::to_le_bytes));
-            hashes.extend(XxHash3_64::oneshot(&topic).to_le_bytes());
-        }
-        if hashes.is_empty() {
-            0
-        } else {
-            XxHash3_64::oneshot(&hashes) as i64
-        }
+        metadata_hash(&*self.cluster, self.index.topics.keys())
     }
 }

@@ -4,9 +4,6 @@
 //! Invariant: a partition is assigned to a member only while no other member has it assigned or is
 //! revoking it.
 //!
-//! Unlike a classic group, a consumer group changes as soon as a command produces a record. The
-//! `backlog` writes the records in order, and holds the responses until they are committed.
-//!
 //! | module | job |
 //! |---|---|
 //! | `record`, `codec` | the records in `__consumer_offsets` |
@@ -17,14 +14,11 @@
 //! | `fencing` | members that leave or time out |
 //! | `patterns` | subscriptions by regular expression |
 //! | `classic_members`, `conversion` | members of the classic protocol; online upgrade and downgrade |
-//! | `commits`, `description` | validation of offset commits; administration |
+//! | `modern`, `description` | validation of offset commits; administration |
 
 mod assignor;
-mod backlog;
 mod classic_members;
-mod cluster;
 mod codec;
-mod commits;
 mod conversion;
 mod description;
 mod embedded;
@@ -32,24 +26,21 @@ mod fencing;
 mod group;
 mod heartbeat;
 mod membership;
+mod modern;
 mod patterns;
 mod reconciliation;
 mod record;
 mod target;
 
 pub use assignor::Assignor;
-pub(crate) use backlog::Backlog;
-pub(crate) use cluster::NoTopics;
-pub use cluster::{ClusterView, ConsumerGroupConfig, MigrationPolicy};
 pub(crate) use codec::{decode, encode};
-pub(crate) use commits::CommitKind;
 pub use description::{ConsumerGroupState, DescribedConsumer, DescribedConsumerGroup};
 pub(crate) use group::ConsumerGroup;
-pub use heartbeat::{HeartbeatError, HeartbeatRequest, HeartbeatResponse};
+pub use heartbeat::{HeartbeatRequest, HeartbeatResponse};
 pub use record::{
     ClassicMetadata, ConsumerRecord, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState,
     PartitionEpochs, Partitions, ResolvedPattern, TargetEpoch, by_topic,
 };
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

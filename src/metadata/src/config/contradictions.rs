@@ -65,6 +65,7 @@ pub fn contradictions(config: &BrokerConfig) -> Vec<Contradiction> {
     for kind in GROUP_KINDS {
         group_times(config, kind, &mut found);
     }
+    unknown_assignors(config, &mut found);
     if config.boolean("remote.log.storage.system.enable") {
         local_retention(config, &mut found);
     }
@@ -96,6 +97,7 @@ pub(super) fn rules() -> Vec<String> {
         "tiered storage turned off (`remote.log.storage.system.enable`) while topics use it",
         "of groups: a session's or heartbeat's default outside of its minimum and maximum, or a heartbeat that is not below \
          the session",
+        "`group.consumer.assignors` or `group.share.assignors` with an assignor that is not built in",
         "with tiered storage: `log.local.retention.*` above `log.retention.*`, `log.remote.copy.lag.*` above the local retention",
         "`max.connections.per.ip=0` without `max.connections.per.ip.overrides`",
         "`log.dirs` one of which lies within another; `strandline.remote.cache.dir` or a store in a local directory that \
@@ -149,6 +151,39 @@ fn nothing_kept(config: &BrokerConfig, found: &mut Vec<Contradiction>) {
     if config.number(key) == 0 {
         let reason = "0 would delete every record: -1 is unlimited";
         found.push(one(key, reason.into()));
+    }
+}
+
+/// A Java plug-in cannot run, and another assignor in its place would be a surprise.
+fn unknown_assignors(config: &BrokerConfig, found: &mut Vec<Contradiction>) {
+    const PACKAGE: &str = "org.apache.kafka.coordinator.group.assignor.";
+    let built_in: [(_, &[_], &[_]); 2] = [
+        (
+            "group.consumer.assignors",
+            &["uniform", "range"],
+            &["UniformAssignor", "RangeAssignor"],
+        ),
+        ("group.share.assignors", &["simple"], &["SimpleAssignor"]),
+    ];
+    for (key, names, classes) in built_in {
+        let is_known = |name: &&str| {
+            name.strip_prefix(PACKAGE)
+                .map_or(names.contains(name), |class| classes.contains(&class))
+        };
+        let given = config.get(key).unwrap_or_default();
+        let mut given = given
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
+        if let Some(name) = given.find(|name| !is_known(name)) {
+            found.push(one(
+                key,
+                format!(
+                    "the assignor {name} is not supported; use {}",
+                    names.join(" or ")
+                ),
+            ));
+        }
     }
 }
 
@@ -264,6 +299,10 @@ mod tests {
             (&[("log.retention.ms", "0")], "log.retention.ms"),
             (&[("log.retention.hours", "0")], "log.retention.ms"),
             (&[("log.retention.minutes", "-7")], "log.retention.ms"),
+            (
+                &[("group.consumer.assignors", "range,com.example.Own")],
+                "group.consumer.assignors",
+            ),
             (
                 &[("group.consumer.min.session.timeout.ms", "45001")],
                 "group.consumer.min.session.timeout.ms",

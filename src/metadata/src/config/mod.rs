@@ -7,6 +7,7 @@ mod document;
 mod documentation;
 mod layers;
 mod listener_key;
+mod offset_reset;
 mod protection;
 mod ranges;
 mod topic;
@@ -25,6 +26,7 @@ pub use layers::{
     BrokerConfig, ConfigEntry, ConfigSource, ConfigSynonym, describe_resource, describe_topic,
 };
 pub use listener_key::{broker_or_listener_def, without_listener};
+pub use offset_reset::{OffsetReset, parse_duration};
 pub use protection::reason_without_protection;
 pub use topic::{
     CleanupPolicy, TIER_BY_DEFAULT, TIER_KEY, ThrottledReplicas, TopicConfig,

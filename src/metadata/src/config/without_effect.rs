@@ -14,9 +14,30 @@ const REASONS: &[(&str, &str)] = &[
         "transaction.two.phase.commit.enable",
         "two-phase commit is not finished in Kafka either (KIP-939)",
     ),
-    ("share.", SHARE_GROUPS),
-    ("group.share.", SHARE_GROUPS),
-    ("group.streams.", STREAMS_GROUPS),
+    ("share.coordinator.append.linger.ms", COORDINATOR_THREADS),
+    (
+        "share.coordinator.cached.buffer.max.bytes",
+        COORDINATOR_THREADS,
+    ),
+    ("share.coordinator.threads", COORDINATOR_THREADS),
+    (
+        "share.coordinator.cold.partition.snapshot.interval.ms",
+        SHARE_SNAPSHOTS,
+    ),
+    (
+        "share.coordinator.snapshot.update.records.per.snapshot",
+        SHARE_SNAPSHOTS,
+    ),
+    (
+        "share.coordinator.load.buffer.size",
+        "the topic is read as any log",
+    ),
+    (
+        "share.coordinator.state.topic.compression.codec",
+        "the share state topic is not compressed",
+    ),
+    ("share.fetch.purgatory.", PURGATORY),
+    ("group.share.persister.class.name", PLUGINS),
     ("group.coordinator.append.linger.ms", COORDINATOR_THREADS),
     ("group.coordinator.background.threads", COORDINATOR_THREADS),
     (
@@ -136,10 +157,6 @@ const REASONS: &[(&str, &str)] = &[
     ("kafka.metrics.", METRICS),
     ("metric.reporters", METRICS),
     ("metrics.", METRICS),
-    (
-        "telemetry.max.bytes",
-        "client telemetry (KIP-714) is not supported",
-    ),
     ("controller.performance.", METRICS),
     (
         "controller.socket.timeout.ms",
@@ -238,8 +255,7 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.storage.manager.", BUILT_IN),
 ];
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
-const SHARE_GROUPS: &str = "share groups are not supported";
-const STREAMS_GROUPS: &str = "streams groups are not supported";
+const SHARE_SNAPSHOTS: &str = "every record is a snapshot, and the topic is compacted";
 const COORDINATOR_THREADS: &str = "coordinators run where their partition's log is owned";
 const JAVA_TLS: &str = "a setting of Java's own TLS";
 const PURGATORY: &str = "there is no purgatory: events wake delayed requests directly";

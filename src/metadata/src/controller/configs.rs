@@ -305,9 +305,7 @@ fn validate_group(configs: &BTreeMap<String, String>) -> Result<(), Refusal> {
         let def = group_def(key)
             .ok_or_else(|| Refusal::InvalidConfig(format!("Unknown group config name: {key}")))?;
         def.validate(value).map_err(Refusal::InvalidConfig)?;
-        let is_reset =
-            matches!(value.as_str(), "earliest" | "latest") || value.starts_with("by_duration:P");
-        if key == "share.auto.offset.reset" && !is_reset {
+        if key == "share.auto.offset.reset" && crate::config::OffsetReset::parse(value).is_none() {
             return Err(Refusal::InvalidConfig(format!(
                 "Invalid value {value} for configuration {key}: Invalid share.auto.offset.reset strategy"
             )));

@@ -1,11 +1,12 @@
 //! The client at the other end of a connection, as the handlers of its requests see it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use strandline_security::Principal;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 /// The facts about a peer that handlers use.
 #[derive(Clone, Debug)]
@@ -17,9 +18,20 @@ pub struct Peer {
     pub by_delegation_token: bool,
     /// The listener that the client came in by.
     pub listener: Arc<str>,
+    /// The client's port; 0 if it is not known.
+    pub port: u16,
+    connection: Arc<Connection>,
     muted_until: Arc<Mutex<Option<Instant>>>,
     requests: Arc<Requests>,
     has_produced: Arc<AtomicBool>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    id: u64,
+    /// `client_software_name` and `client_software_version` of ApiVersions.
+    software: OnceLock<(String, String)>,
+    ended: CancellationToken,
 }
 
 /// Counts the requests of a connection.
@@ -31,7 +43,15 @@ struct Requests {
 
 impl Peer {
     pub fn new(host: Arc<str>, listener: Arc<str>) -> Self {
+        static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+        let connection = Connection {
+            id: CONNECTIONS.fetch_add(1, Ordering::Relaxed),
+            software: OnceLock::new(),
+            ended: CancellationToken::new(),
+        };
         Self {
+            port: 0,
+            connection: Arc::new(connection),
             host,
             principal: Principal::anonymous(),
             by_delegation_token: false,
@@ -40,6 +60,29 @@ impl Peer {
             requests: Arc::default(),
             has_produced: Arc::default(),
         }
+    }
+
+    /// A number that no other connection of the process has.
+    pub fn connection_id(&self) -> u64 {
+        self.connection.id
+    }
+
+    /// Cancelled when no more requests are read from the connection.
+    pub fn ended(&self) -> &CancellationToken {
+        &self.connection.ended
+    }
+
+    /// Keeps the first name and version that the client reports, cut to a usual length.
+    pub fn note_software(&self, name: &str, version: &str) {
+        let cut = |text: &str| text.chars().take(128).collect();
+        self.connection
+            .software
+            .get_or_init(|| (cut(name), cut(version)));
+    }
+
+    pub fn software(&self) -> (&str, &str) {
+        let known = self.connection.software.get();
+        known.map_or(("unknown", "unknown"), |(name, version)| (name, version))
     }
 
     /// Counts a request.

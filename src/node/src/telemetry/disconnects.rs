@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use strandline_types::{AdmittedLine, SharedLogWindow};
-use strandline_wire::ApiKey;
+use strandline_wire::ApiId;
 
 /// Lines of one cause in a [`WINDOW`].
 const LINES: u32 = 10;
@@ -90,9 +90,9 @@ pub struct RequestedApi {
 
 impl fmt::Display for RequestedApi {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match ApiKey::try_from(self.key) {
-            Ok(key) => write!(out, "{key:?}"),
-            Err(()) => write!(out, "{}", self.key),
+        match ApiId::from_code(self.key) {
+            Some(key) => write!(out, "{key:?}"),
+            None => write!(out, "{}", self.key),
         }
     }
 }

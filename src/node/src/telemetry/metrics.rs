@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use strandline_wire::produce::TopicKey;
-use strandline_wire::{ApiKey, ErrorCode};
+use strandline_wire::{ApiId, ErrorCode};
 
 use super::disconnects::Disconnects;
 use super::latencies::Latencies;
@@ -87,16 +87,16 @@ impl Metrics {
 }
 
 impl Metrics {
-    pub fn request_done(&self, key: ApiKey, elapsed: Duration) {
+    pub fn request_done(&self, key: ApiId, elapsed: Duration) {
         let known = self
             .requests
             .read()
             .expect("no holder panics")
-            .get(&(key as i16))
+            .get(&key.code())
             .cloned();
         let latencies = known.unwrap_or_else(|| {
             let mut requests = self.requests.write().expect("no holder panics");
-            requests.entry(key as i16).or_default().clone()
+            requests.entry(key.code()).or_default().clone()
         });
         latencies.record(elapsed);
     }
@@ -108,10 +108,10 @@ pub struct RequestErrors(pub Mutex<BTreeMap<(i16, i16), u64>>);
 
 impl Metrics {
     /// Counts a code of an answer; 0 is no error.
-    pub fn answered(&self, key: ApiKey, code: i16) {
+    pub fn answered(&self, key: ApiId, code: i16) {
         if code != ErrorCode::None.code() {
             let mut counts = self.errors.0.lock().expect("no holder panics");
-            *counts.entry((key as i16, code)).or_default() += 1;
+            *counts.entry((key.code(), code)).or_default() += 1;
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::command::{Failure, Outcome, parse, told};
 
 pub use self::entities::Entity;
 pub(crate) use self::options::Options;
-pub use self::resources::{BROKER, Entry, TOPIC, alter_resource, describe_configs};
+pub use self::resources::{BROKER, CLIENT_METRICS, Entry, TOPIC, alter_resource, describe_configs};
 
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let line: Vec<String> = arguments

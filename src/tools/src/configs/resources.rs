@@ -14,7 +14,7 @@ use strandline_wire::{ErrorCode, text};
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
-pub(super) const CLIENT_METRICS: i8 = 16;
+pub const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 /// Operations of `IncrementalAlterConfigs`.
 const SET: i8 = 0;

@@ -12,19 +12,14 @@ use strandline_wire::{ErrorCode, text};
 
 use super::listing::group_names;
 use crate::group_options::Options;
+use crate::groups::delete_group;
 
 pub(super) async fn delete(cluster: &Cluster, options: &Options) -> Result<(), ClientError> {
     let groups = group_names(cluster, options).await?;
     let mut failures = Vec::new();
     let mut deleted = Vec::new();
     for group in &groups {
-        let request =
-            m::DeleteGroupsRequest::default().with_groups_names(vec![m::GroupId(text(group))]);
-        let code =
-            |answer: &m::DeleteGroupsResponse| answer.results.first().map_or(0, |r| r.error_code);
-        let done = cluster.call_coordinator(group, &request, code).await;
-        let done = done.and_then(|answer| check(group, code(&answer), None));
-        match done {
+        match delete_group(cluster, group).await {
             Ok(()) => deleted.push(format!("'{group}'")),
             Err(error) => failures.push((group, error)),
         }
@@ -57,7 +52,20 @@ pub(super) async fn delete_offsets(
     options: &Options,
 ) -> Result<(), ClientError> {
     let group = options.group.first().cloned().unwrap_or_default();
-    let partitions = named_partitions(cluster, &options.topic).await?;
+    delete_committed(
+        cluster,
+        group,
+        named_partitions(cluster, &options.topic).await?,
+    )
+    .await
+}
+
+/// Deletes committed offsets, and prints the result for each partition.
+pub async fn delete_committed(
+    cluster: &Cluster,
+    group: String,
+    partitions: BTreeSet<(Arc<str>, i32)>,
+) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
     for (topic, partition) in &partitions {
         let one = OffsetDeleteRequestPartition::default().with_partition_index(*partition);

@@ -1,54 +1,19 @@
 //! The groups of a cluster: `kafka-consumer-groups --list`, and the groups that other actions mean.
 
-use std::collections::BTreeMap;
-
-use kafka_protocol::messages as m;
-use strandline_client::{ClientError, Cluster, check};
+use strandline_client::{ClientError, Cluster};
 
 use super::{GROUP_COLUMN, STATE_COLUMN};
 use crate::group_options::Options;
+use crate::groups::{Listing, listings};
 use crate::table;
 
-pub struct Listed {
-    pub group: String,
-    state: String,
-    kind: String,
-}
-
-/// The groups of every broker.
-pub async fn all_groups(cluster: &Cluster) -> Result<Vec<Listed>, ClientError> {
-    cluster.metadata(Some(&[])).await?;
-    let mut found: BTreeMap<String, Listed> = BTreeMap::new();
-    for id in cluster.nodes().into_keys() {
-        let answer = cluster
-            .call_broker(id, &m::ListGroupsRequest::default())
-            .await?;
-        check("groups", answer.error_code, None)?;
-        for group in &answer.groups {
-            let consumer = group.protocol_type.is_empty() || &*group.protocol_type == "consumer";
-            if !consumer {
-                continue;
-            }
-            let listed = Listed {
-                group: group.group_id.to_string(),
-                state: group.group_state.to_string(),
-                kind: if group.group_type.is_empty() {
-                    "Classic".into()
-                } else {
-                    capitalized(&group.group_type)
-                },
-            };
-            found.insert(listed.group.clone(), listed);
-        }
-    }
-    Ok(found.into_values().collect())
-}
-
-fn capitalized(word: &str) -> String {
-    let mut letters = word.chars();
-    letters.next().map_or_else(String::new, |first| {
-        first.to_uppercase().chain(letters).collect()
-    })
+/// The consumer groups of every broker.
+pub async fn all_groups(cluster: &Cluster) -> Result<Vec<Listing>, ClientError> {
+    Ok(listings(cluster)
+        .await?
+        .into_iter()
+        .filter(Listing::is_of_consumers)
+        .collect())
 }
 
 pub(super) async fn list(cluster: &Cluster, options: &Options) -> Result<(), ClientError> {
@@ -59,7 +24,7 @@ pub(super) async fn list(cluster: &Cluster, options: &Options) -> Result<(), Cli
             given.is_empty() || names.any(|name| name.eq_ignore_ascii_case(value))
         })
     };
-    let shown: Vec<&Listed> = groups
+    let shown: Vec<&Listing> = groups
         .iter()
         .filter(|g| wanted(&options.state, &g.state) && wanted(&options.kind, &g.kind))
         .collect();

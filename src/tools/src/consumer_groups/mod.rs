@@ -8,6 +8,8 @@ mod members;
 
 use std::ffi::OsString;
 
+use strandline_coordinator::GroupType;
+
 use self::delete::{delete, delete_offsets};
 use self::describe::describe;
 use self::listing::list;
@@ -15,7 +17,7 @@ use crate::command::{Failure, Outcome, exactly_one, parse, told};
 use crate::group_options::Options;
 use crate::reset_offsets;
 
-pub use self::delete::named_partitions;
+pub use self::delete::{delete_committed, named_partitions};
 pub use self::group::state_with_members;
 pub use self::listing::{all_groups, group_names};
 
@@ -66,7 +68,9 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     } else if options.delete_offsets {
         delete_offsets(&cluster, &options).await
     } else {
-        return reset_offsets::run(&cluster, &options).await;
+        return reset_offsets::run(&cluster, &options, GroupType::Consumer)
+            .await
+            .map(drop);
     };
     // Kafka's tool says that it failed and ends as if it had not.
     if let Err(error) = done {

@@ -92,11 +92,20 @@ impl Compression {
 
     /// All of the decompressed bytes, at most [`MAX_DECOMPRESSED_BYTES`].
     pub(crate) fn decompress(self, compressed: &[u8]) -> Result<Vec<u8>, CompressionError> {
+        self.decompress_past(compressed, usize::MAX)
+    }
+
+    /// The same, but stops after the block that exceeds `limit_bytes`.
+    pub fn decompress_past(
+        self,
+        compressed: &[u8],
+        limit_bytes: usize,
+    ) -> Result<Vec<u8>, CompressionError> {
         let Some(mut blocks) = self.decompression(compressed)? else {
             return Ok(compressed.to_vec());
         };
         let mut plain = Vec::new();
-        while blocks.more()? {
+        while plain.len() <= limit_bytes && blocks.more()? {
             let block = blocks.unread();
             plain.extend_from_slice(block);
             let bytes = block.len();

@@ -4,17 +4,20 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind};
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::check_request;
 use super::shape::{Direction, Field, MESSAGES, Type};
-use crate::api::{SUPPORTED, codec_version};
+use crate::api::{SUPPORTED, SupportedApi, all_served, codec_version, has_flexible_codec};
 use crate::by_topic_id::{BY_ID, decode_offset_commit, decode_offset_fetch};
 use crate::fetch::FetchRequest;
 use crate::primitive::{DecodeError, Reader, Writer};
 use crate::produce::ProduceRequest;
+use crate::share_state::{self as state, StateRequest};
 use crate::txn_markers::{self, WITH_TRANSACTION_VERSION};
+use crate::{share, streams};
 
 struct Generator {
     rng: StdRng,
@@ -90,7 +93,11 @@ impl Generator {
 }
 
 fn random_body(key: ApiKey, version: i16, seed: u64) -> Bytes {
-    let message = &MESSAGES[&(key as i16, Direction::Request)];
+    random_message(key as i16, Direction::Request, version, seed)
+}
+
+fn random_message(key: i16, direction: Direction, version: i16, seed: u64) -> Bytes {
+    let message = &MESSAGES[&(key, direction)];
     let mut generator = Generator {
         rng: StdRng::seed_from_u64(seed),
         version,
@@ -162,7 +169,7 @@ fn decode(key: ApiKey, version: i16, body: &Bytes) -> Result<(Decoded, Bytes), S
 
 #[test]
 fn the_check_and_the_decoder_consume_the_same_bytes_for_every_api_and_version() {
-    for api in SUPPORTED {
+    for api in of_kafka_protocol() {
         for version in api.min..=api.max {
             for seed in 0..60 {
                 let what = format!("{:?} version {version} seed {seed}", api.key);
@@ -194,7 +201,7 @@ fn the_check_and_the_decoder_consume_the_same_bytes_for_every_api_and_version() 
 
 #[test]
 fn bytes_behind_the_last_field_change_nothing_for_every_api_and_version() {
-    for api in SUPPORTED {
+    for api in of_kafka_protocol() {
         for version in api.min..=api.max {
             for (seed, behind) in [&[0][..], &[0, 0, 0], &[0xff; 9]].into_iter().enumerate() {
                 let what = format!("{:?} version {version}, {behind:?}", api.key);
@@ -229,7 +236,7 @@ fn counts_that_would_abort_the_decoder_are_refused() {
 #[test]
 fn mutated_bodies_that_pass_the_check_never_panic_the_decoder() {
     let mut rng = StdRng::seed_from_u64(7);
-    for api in SUPPORTED {
+    for api in of_kafka_protocol() {
         for version in api.min..=api.max {
             for seed in 0..40 {
                 let mut body = random_body(api.key, version, seed).to_vec();
@@ -245,5 +252,83 @@ fn mutated_bodies_that_pass_the_check_never_panic_the_decoder() {
                 }
             }
         }
+    }
+}
+
+fn of_kafka_protocol() -> impl Iterator<Item = &'static SupportedApi> {
+    SUPPORTED
+        .iter()
+        .filter(|api| !has_flexible_codec(api.key.into()))
+}
+
+/// Random messages of Kafka's shape decode, leave the bytes behind them, and encode to themselves.
+fn round_trip<T: Decodable + Encodable>(key: i16, direction: Direction, version: i16) {
+    for seed in 0..100 {
+        let what = format!("{key} {direction:?} version {version} seed {seed}");
+        let body = random_message(key, direction, version, seed);
+        let mut longer = Bytes::from([&body[..], &[7, 7]].concat());
+        let decoded = T::decode(&mut longer, version).unwrap_or_else(|e| panic!("{what}: {e}"));
+        let mut again = BytesMut::new();
+        decoded.encode(&mut again, version).unwrap();
+        assert_eq!(
+            (&again[..], &longer[..]),
+            (&body[..], &[7, 7][..]),
+            "{what}"
+        );
+        for cut in 0..body.len() {
+            assert!(
+                T::decode(&mut body.slice(..cut), version).is_err(),
+                "{what}"
+            );
+        }
+    }
+}
+
+fn prove<R: Request>() -> (i16, std::ops::RangeInclusive<i16>) {
+    let versions = R::VERSIONS.min..=R::VERSIONS.max;
+    for version in versions.clone() {
+        round_trip::<R>(R::KEY, Direction::Request, version);
+        round_trip::<R::Response>(R::KEY, Direction::Response, version);
+    }
+    (R::KEY, versions)
+}
+
+#[test]
+fn flexible_messages_have_kafkas_shapes_in_every_served_version() {
+    let proved = [
+        prove::<share::ShareFetchRequest>(),
+        prove::<share::ShareAcknowledgeRequest>(),
+        prove::<StateRequest<state::InitializeState>>(),
+        prove::<StateRequest<state::ReadState>>(),
+        prove::<StateRequest<state::WriteState>>(),
+        prove::<StateRequest<state::DeleteState>>(),
+        prove::<StateRequest<state::ReadSummary>>(),
+        prove::<streams::StreamsGroupHeartbeatRequest>(),
+        prove::<streams::StreamsGroupDescribeRequest>(),
+        prove::<share::DescribeShareGroupOffsetsRequest>(),
+    ];
+    let served = all_served().filter(|(id, _)| has_flexible_codec(*id));
+    let served: Vec<_> = served.map(|(id, versions)| (id.code(), versions)).collect();
+    assert_eq!(served, proved);
+}
+
+#[test]
+fn the_parts_of_a_share_fetch_response_make_up_its_encoding() {
+    for seed in 0..200 {
+        let mut body = random_message(78, Direction::Response, 2, seed);
+        let mut response = share::ShareFetchResponse::decode(&mut body, 2).unwrap();
+        for partition in response.topics.iter_mut().flat_map(|t| &mut t.partitions) {
+            partition.records.get_or_insert_default();
+        }
+        let mut whole = BytesMut::new();
+        response.encode(&mut whole, 2).unwrap();
+        let mut joined = Writer::default();
+        for part in response.encode_parts(2, &mut joined) {
+            let strandline_types::Piece::Bytes(bytes) = part else {
+                panic!("a file")
+            };
+            joined.buffer.extend_from_slice(&bytes);
+        }
+        assert_eq!(joined.buffer, whole, "seed {seed}");
     }
 }

@@ -140,7 +140,7 @@ impl AccessControl {
             peer.principal = principal.clone();
             broker.audit.note(&Event {
                 peer: &peer,
-                api: ApiKey::DescribeCluster,
+                api: ApiKey::DescribeCluster.into(),
                 operation,
                 resource: Resource::CLUSTER,
                 decision,

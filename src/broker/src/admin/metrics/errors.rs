@@ -1,7 +1,7 @@
 //! Errors in answers, by API and code.
 
 use strandline_node::telemetry::Metrics;
-use strandline_wire::{ApiKey, ErrorCode};
+use strandline_wire::{ApiId, ErrorCode};
 
 use super::page::Page;
 
@@ -14,7 +14,7 @@ pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     );
     let counts = metrics.errors.0.lock().expect("no holder panics").clone();
     for ((key, code), count) in counts {
-        let (Ok(api), Some(error)) = (ApiKey::try_from(key), ErrorCode::from_code(code)) else {
+        let (Some(api), Some(error)) = (ApiId::from_code(key), ErrorCode::from_code(code)) else {
             continue;
         };
         let request = format!("{api:?}");

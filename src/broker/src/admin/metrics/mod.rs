@@ -2,6 +2,7 @@
 //! paths touch counters; gauges are read when scraped.
 
 mod cleaning;
+mod clients;
 mod connections;
 mod disks;
 mod errors;
@@ -39,12 +40,14 @@ pub async fn render(broker: &Observed) -> String {
     disks::render(&mut page, broker, &partitions);
     cleaning::render(&mut page, &broker.cleaner);
     groups::render(&mut page, &group_lags(broker).await);
+    groups::render_share(&mut page, &broker.share);
     process::render(&mut page);
     quorum::render(&mut page, &broker.node.quorum);
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
         prefixes::render(&mut page, &tier.store, &broker.node.metrics);
     }
+    clients::render(&mut page, &broker.telemetry);
     page.into_text()
 }
 

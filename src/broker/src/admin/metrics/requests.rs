@@ -2,7 +2,7 @@
 
 use strandline_node::telemetry::Metrics;
 use strandline_node::telemetry::disconnects::Disconnects;
-use strandline_wire::ApiKey;
+use strandline_wire::ApiId;
 
 use super::page::Page;
 
@@ -14,7 +14,7 @@ pub(super) fn render(page: &mut Page, metrics: &Metrics) {
         "Time from a request's arrival to its response.",
     );
     for (key, latencies) in metrics.requests.read().expect("no holder panics").iter() {
-        let Ok(api) = ApiKey::try_from(*key) else {
+        let Some(api) = ApiId::from_code(*key) else {
             continue;
         };
         let request = format!("{api:?}");

@@ -6,7 +6,7 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use strandline_security::authorizer::Resource;
-use strandline_types::acl::AclOperation::{Delete, Describe, Read};
+use strandline_types::acl::AclOperation::{ClusterAction, Delete, Describe, Read};
 use strandline_types::acl::ResourceType;
 use strandline_wire::ErrorCode;
 
@@ -98,10 +98,11 @@ impl Guarded for m::ListGroupsRequest {
     }
 }
 
-/// Keys of groups, or of transactions.
+/// Keys of groups, transactions or share partitions.
 fn may_find(rights: &Rights, kind: i8, key: &str) -> Result<(), ErrorCode> {
     const GROUPS: i8 = 0;
     const TRANSACTIONS: i8 = 1;
+    const SHARE_PARTITIONS: i8 = 2;
     let (is_allowed, code) = match kind {
         GROUPS => (
             rights.group(Describe, key),
@@ -110,6 +111,10 @@ fn may_find(rights: &Rights, kind: i8, key: &str) -> Result<(), ErrorCode> {
         TRANSACTIONS => (
             rights.transactional_id(Describe, key),
             ErrorCode::TransactionalIdAuthorizationFailed,
+        ),
+        SHARE_PARTITIONS => (
+            rights.cluster(ClusterAction),
+            ErrorCode::ClusterAuthorizationFailed,
         ),
         _ => return Ok(()),
     };

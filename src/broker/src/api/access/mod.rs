@@ -9,6 +9,8 @@ mod configs;
 mod groups;
 mod offsets;
 mod rights;
+mod share;
+mod streams;
 mod topics;
 mod transactions;
 mod whole;

@@ -9,14 +9,14 @@ use strandline_security::authorizer::{Authorizer, Requester, Resource};
 use strandline_types::TopicId;
 use strandline_types::acl::{AclOperation, ResourceType};
 use strandline_wire::produce::TopicKey;
-use strandline_wire::{ApiKey, ErrorCode};
+use strandline_wire::{ApiId, ErrorCode};
 use uuid::Uuid;
 
 #[derive(Clone)]
 pub(crate) struct Rights {
     pub authorizer: Arc<Authorizer>,
     pub peer: Peer,
-    pub api: ApiKey,
+    pub api: ApiId,
     pub version: i16,
     pub image: Arc<ClusterImage>,
     pub audit: Arc<Audit>,

@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserSc
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use strandline_types::acl::AclOperation::{
-    Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write,
+    Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use strandline_wire::StrBytes;
 
@@ -54,6 +54,16 @@ fn reason() -> StrBytes {
 }
 
 whole! {
+    // KIP-714 has no ACLs: a client is asked only for the metrics that an administrator has subscribed to.
+    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse:
+        |_, _| true, code!(GetTelemetrySubscriptionsResponse, CLUSTER);
+    PushTelemetryRequest => PushTelemetryResponse:
+        |_, _| true, code!(PushTelemetryResponse, CLUSTER);
+    // The handlers check each topic.
+    AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse:
+        |request, rights| rights.group(Read, &request.group_id), code!(AlterShareGroupOffsetsResponse, GROUP);
+    DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse:
+        |request, rights| rights.group(Delete, &request.group_id), code!(DeleteShareGroupOffsetsResponse, GROUP);
     AddRaftVoterRequest => AddRaftVoterResponse:
         |_, rights| rights.cluster(Alter), told!(AddRaftVoterResponse);
     RemoveRaftVoterRequest => RemoveRaftVoterResponse:

@@ -9,6 +9,7 @@ use strandline_security::authorizer::Resource;
 use strandline_wire::{ErrorCode, StrBytes};
 
 use super::super::message::AnswerRoom;
+use super::super::share::delete_share_group;
 use super::super::{Call, operations, text};
 use super::{ask, failure, home};
 
@@ -110,10 +111,10 @@ fn listed(coordinator: &GroupCoordinator) -> Vec<ListedGroup> {
     let classic = coordinator
         .list()
         .map(|g| entry(g.group, g.protocol_type, g.state.name(), "classic"));
-    let consumer = coordinator.list_consumer_groups();
-    let consumer =
-        consumer.map(|(id, state)| entry(id.into(), "consumer".into(), state.name(), "consumer"));
-    classic.chain(consumer).collect()
+    let modern = coordinator.list_modern();
+    let modern =
+        modern.map(|(id, kind, state)| entry(id.into(), kind.name().into(), state, kind.name()));
+    classic.chain(modern).collect()
 }
 
 pub async fn delete_groups(
@@ -123,7 +124,11 @@ pub async fn delete_groups(
     let mut results = Vec::new();
     for id in request.groups_names {
         let asked = id.to_string();
-        let code = match ask(call, &id, move |c, token, _| c.delete_group(token, &asked)).await {
+        let deleted = match delete_share_group(call, &id).await {
+            Some(deleted) => deleted,
+            None => ask(call, &id, move |c, token, _| c.delete_group(token, &asked)).await,
+        };
+        let code = match deleted {
             Ok(Reply::Delete(code)) => code,
             other => failure(other),
         };

@@ -6,17 +6,17 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
-use strandline_coordinator::GroupCoordinator;
 use strandline_coordinator::consumer::{
     DescribedConsumer, DescribedConsumerGroup, Partitions, by_topic,
 };
+use strandline_coordinator::{GroupCoordinator, GroupError, GroupType};
 use strandline_metadata::ClusterImage;
 use strandline_security::authorizer::Resource;
 use strandline_wire::ErrorCode;
 
 use super::super::message::AnswerRoom;
 use super::super::{Call, operations, text};
-use super::home;
+use super::{describe_modern, hidden_topics};
 
 /// The version that tells the protocol of each member.
 const WITH_MEMBER_TYPE: i16 = 1;
@@ -31,46 +31,28 @@ pub async fn consumer_group_describe(
         let named = DescribedGroup::default()
             .with_group_id(id.clone())
             .with_authorized_operations(operations::NOT_ASKED);
-        let failed = |code: ErrorCode, message: Option<String>| {
-            let named = named.clone().with_error_code(code.code());
-            named.with_error_message(message.map(text))
+        let failed = |error: GroupError| {
+            let named = named.clone().with_error_code(error.code.code());
+            named.with_error_message(error.message.map(text))
         };
-        let found = if room.is_spent() {
-            Err((ErrorCode::InvalidRequest, None))
-        } else {
-            find(call, &id).await
-        };
+        let found = describe_modern(
+            call,
+            &id,
+            GroupType::Consumer,
+            &room,
+            GroupCoordinator::describe_consumer_group,
+        )
+        .await;
         let group = match found.and_then(|group| described(call, named.clone(), group)) {
             Ok(group) if request.include_authorized_operations => {
                 group.with_authorized_operations(call.operations(Resource::group(&id)))
             }
             Ok(group) => group,
-            Err((code, message)) => failed(code, message),
+            Err(error) => failed(error),
         };
-        groups.push(room.admit(group, || failed(ErrorCode::InvalidRequest, None)));
+        groups.push(room.admit(group, || failed(ErrorCode::InvalidRequest.into())));
     }
     m::ConsumerGroupDescribeResponse::default().with_groups(groups)
-}
-
-type GroupError = (ErrorCode, Option<String>);
-
-async fn find(call: &Call, id: &str) -> Result<DescribedConsumerGroup, GroupError> {
-    let groups = &call.services.groups;
-    if !groups.cluster().has_consumer_groups {
-        return Err((ErrorCode::UnsupportedVersion, None));
-    }
-    let partition = home(call, id).map_err(|code| (code, None))?;
-    let id = id.to_owned();
-    let query = move |c: &GroupCoordinator| {
-        c.describe_consumer_group(&id)
-            .ok_or_else(|| match c.describe(&id) {
-                Some(_) => format!("Group {id} is not a consumer group."),
-                None => format!("Group {id} not found."),
-            })
-    };
-    let found = groups.running.query(partition, query).await;
-    let found = found.map_err(|code| (code, None))?;
-    found.map_err(|message| (ErrorCode::GroupIdNotFound, Some(message)))
 }
 
 fn described(
@@ -90,12 +72,7 @@ fn described(
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
     let names: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     if !names.into_iter().all(|name| call.sees_topic(name)) {
-        let message =
-            "The group has described topic(s) that the client is not authorized to describe.";
-        return Err((
-            ErrorCode::TopicAuthorizationFailed,
-            Some(message.to_owned()),
-        ));
+        return Err(hidden_topics());
     }
     Ok(named
         .with_group_state(text(group.state.name()))

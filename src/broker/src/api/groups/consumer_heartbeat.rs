@@ -3,9 +3,9 @@
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use strandline_coordinator::consumer::{
-    ClusterView, HeartbeatError, HeartbeatRequest, HeartbeatResponse, ResolvedPattern, by_topic,
+    HeartbeatRequest, HeartbeatResponse, ResolvedPattern, by_topic,
 };
-use strandline_coordinator::{GroupCoordinator, Response};
+use strandline_coordinator::{ClusterView, GroupCoordinator, GroupError, GroupType, Response};
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
@@ -81,12 +81,11 @@ fn heartbeat_request(call: &Call, request: m::ConsumerGroupHeartbeatRequest) -> 
 async fn heartbeat(
     call: &Call,
     request: HeartbeatRequest,
-) -> Result<HeartbeatResponse, HeartbeatError> {
-    if !call.services.groups.cluster().has_consumer_groups {
-        let message = "The consumer group protocol is disabled. It needs group.version 1 (kafka-features), \
-                       and consumer in group.coordinator.rebalance.protocols.";
-        return Err(HeartbeatError::new(ErrorCode::UnsupportedVersion, message));
-    }
+) -> Result<HeartbeatResponse, GroupError> {
+    call.services
+        .groups
+        .cluster()
+        .check_enabled(GroupType::Consumer)?;
     request.validate()?;
     if let Some(pattern) = request
         .pattern
@@ -113,7 +112,7 @@ async fn heartbeat(
 }
 
 /// Tells the group which of the topics that this client may describe match the pattern.
-async fn resolve(call: &Call, group: String, pattern: String) -> Result<(), HeartbeatError> {
+async fn resolve(call: &Call, group: String, pattern: String) -> Result<(), GroupError> {
     let (groups, partition) = (&call.services.groups, home(call, &group)?);
     let (cluster, client, expression) = (groups.cluster(), call.clone(), pattern.clone());
     let resolved = blocking(move || {
@@ -131,7 +130,7 @@ async fn resolve(call: &Call, group: String, pattern: String) -> Result<(), Hear
         .await?)
 }
 
-fn compile(expression: &str) -> Result<regex::Regex, HeartbeatError> {
+fn compile(expression: &str) -> Result<regex::Regex, GroupError> {
     pattern::compile(expression).map_err(|error| {
         let error = error.to_string();
         let reason = error
@@ -142,13 +141,13 @@ fn compile(expression: &str) -> Result<regex::Regex, HeartbeatError> {
         let shown: String = expression.chars().take(200).collect();
         let message =
             format!("SubscribedTopicRegex `{shown}` is not a valid regular expression: {reason}");
-        HeartbeatError::new(ErrorCode::InvalidRegularExpression, message)
+        GroupError::new(ErrorCode::InvalidRegularExpression, message)
     })
 }
 
 async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, HeartbeatError> + Send + 'static,
-) -> Result<T, HeartbeatError> {
+    work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
+) -> Result<T, GroupError> {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|_| Err(ErrorCode::CoordinatorNotAvailable.into()))
 }

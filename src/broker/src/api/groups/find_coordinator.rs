@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
-use strandline_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use strandline_types::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use strandline_wire::{ErrorCode, StrBytes};
 
 use super::super::{Call, text};
@@ -10,6 +10,9 @@ use crate::coordinators::partition_for;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
+/// `group:topic id:partition`
+const SHARE_KEY: i8 = 2;
+const WITH_SHARE_KEYS: i16 = 6;
 
 pub async fn find_coordinator(
     call: &Call,
@@ -59,6 +62,15 @@ async fn locate(
     let name = match key_type {
         GROUP_KEY => OFFSETS_TOPIC,
         TRANSACTION_KEY => TRANSACTIONS_TOPIC,
+        SHARE_KEY if call.version >= WITH_SHARE_KEYS && key.matches(':').count() >= 2 => {
+            SHARE_GROUPS_TOPIC
+        }
+        SHARE_KEY => {
+            return Err((
+                ErrorCode::InvalidRequest,
+                "a share key is group:topicId:partition, from version 6 on".to_owned(),
+            ));
+        }
         other => {
             return Err((
                 ErrorCode::InvalidRequest,
@@ -70,6 +82,7 @@ async fn locate(
     let missing = format!("topic {name} does not exist");
     let ensured = match key_type {
         TRANSACTION_KEY => call.services.topics.ensure_transactions_topic().await,
+        SHARE_KEY => call.services.topics.ensure_share_state_topic().await,
         _ => call.services.topics.ensure_offsets_topic().await,
     };
     // Clients retry this code, and give up at the reason itself: no broker is unfenced.

@@ -131,7 +131,7 @@ pub async fn offset_commit(
         Vec::new()
     } else {
         match ask(call, &group, move |c, token, now| {
-            if is_old && c.uses_consumer_protocol(&asked, &member.member_id) {
+            if is_old && c.has_member_epoch(&asked, &member.member_id) {
                 let reply = Reply::OffsetCommit(vec![ErrorCode::UnsupportedVersion; count]);
                 return Outcome {
                     replies: vec![(token, reply)],

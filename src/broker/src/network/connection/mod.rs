@@ -19,9 +19,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use strandline_security::ReadHalf;
-use strandline_wire::ApiKey;
 use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
+use strandline_wire::{ApiId, ApiKey};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -52,6 +52,7 @@ pub async fn serve(
 ) {
     let _ = stream.set_nodelay(true);
     let mut peer = Peer::new(format!("/{}", address.ip()).into(), listener.name.clone());
+    peer.port = address.port();
     let note = |end: End| match end {
         End::ByClient(error) => {
             tracing::debug!(peer = %address, %error, "a client closed its connection");
@@ -88,17 +89,19 @@ pub async fn serve(
     });
     let login = Login::new(listener.clone(), accepted.certificate);
     let reading = Box::pin(async {
-        let reading = read_requests(&shared, peer, login, &mut reader, queue);
+        let reading = read_requests(&shared, peer.clone(), login, &mut reader, queue);
         let result = tokio::select! {
             result = reading => result,
             () = closed.cancelled() => Ok(()),
         };
+        peer.ended().cancel();
         if let Err(end) = result {
             note(end);
         }
     });
     // The writer outlives the reader by the answers that are under way.
     tokio::join!(reading, writing);
+    shared.handler.connection_closed(&peer);
     drop_unread(&mut reader);
 }
 
@@ -188,8 +191,8 @@ async fn send(queue: &mpsc::Sender<Queued>, answer: PendingResponse) -> bool {
 }
 
 fn is_supported(api: RequestedApi) -> bool {
-    let found = strandline_wire::api::supported(api.key);
-    found.is_some_and(|found| (found.min..=found.max).contains(&api.version))
+    let versions = ApiId::from_code(api.key).and_then(strandline_wire::api::versions);
+    versions.is_some_and(|versions| versions.contains(&api.version))
 }
 
 /// Reads the API and the version from the first four bytes of a frame.

@@ -34,7 +34,6 @@ fn records_have_the_bytes_of_kafka() {
         timestamp_ms: 5,
     };
     let m = || "m".to_owned();
-    let hex = |bytes: &[u8]| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
     for (record, key, value) in [
         (
             ConsumerRecord::GroupEpoch(Some(GroupEpoch {
@@ -82,17 +81,7 @@ fn records_have_the_bytes_of_kafka() {
             group: "g".into(),
             record,
         };
-        let (own_key, own_value) = record.encode();
-        let own_value = own_value.unwrap();
-        assert_eq!((&*hex(&own_key), &*hex(&own_value)), (key, value));
-        let decode = |value: Bytes| LogRecord::decode(&own_key, Some(&value));
-        assert_eq!(decode(own_value.clone()).as_ref(), Ok(&record));
-        for length in 0..own_value.len() - 1 {
-            assert!(
-                decode(own_value.slice(..length)).is_err(),
-                "{length} bytes of {record:?}"
-            );
-        }
+        assert_bytes(&record, key, value);
     }
 }
 
@@ -101,7 +90,7 @@ fn the_metadata_hash_is_that_of_kafka_without_racks() {
     let mut h = Harness::new(&[("foo", 2)]);
     h.send(&join_request("a", &["foo", "missing"])).unwrap();
     assert_eq!(
-        h.coordinator.consumer_groups["g"].metadata_hash(),
+        h.coordinator.modern.consumer["g"].metadata_hash(),
         4_908_756_985_176_566_361
     );
 }

@@ -34,6 +34,37 @@ fn a_partition_moves_only_after_its_owner_has_revoked_it() {
 }
 
 #[test]
+fn a_member_that_joins_a_hundred_others_pauses_only_the_partitions_that_it_gets() {
+    fn round(h: &mut Harness, members: &mut [(i32, Partitions)]) {
+        for (number, (epoch, owned)) in members.iter_mut().enumerate() {
+            let id = format!("m{number}");
+            let told = if *epoch == 0 {
+                h.told(&join_request(&id, &["t"]))
+            } else {
+                h.owns(&id, *epoch, owned.clone())
+            };
+            *epoch = told.0;
+            *owned = told.1.unwrap_or(owned.clone());
+        }
+    }
+    let (mut h, mut members) = (Harness::new(&[("t", 1000)]), vec![Default::default(); 100]);
+    (0..4).for_each(|_| round(&mut h, &mut members));
+    let before = members.clone();
+    members.push(Default::default());
+    let mut paused = Partitions::new();
+    for _ in 0..4 {
+        round(&mut h, &mut members);
+        paused.extend(
+            before
+                .iter()
+                .zip(&members)
+                .flat_map(|((_, before), (_, now))| before - now),
+        );
+    }
+    assert_eq!((paused.len(), &paused), (9, &members[100].1));
+}
+
+#[test]
 fn a_wrong_epoch_is_fenced_unless_a_response_was_lost() {
     let mut h = one_member();
     h.change(|cluster| cluster.topics.get_mut("t").unwrap().1 = 5);
@@ -172,7 +203,7 @@ fn a_pattern_is_resolved_at_once_and_again_when_the_topics_may_have_changed() {
     );
     h.send(&beat("a", -1)).unwrap();
     resolve(&mut h, &["u"]);
-    assert!(!h.coordinator.consumer_groups["g"].subscribes_to("u"));
+    assert!(!h.coordinator.modern.consumer["g"].subscribes_to("u"));
 }
 
 #[test]

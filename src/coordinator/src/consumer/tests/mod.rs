@@ -1,99 +1,23 @@
 //! Consumer groups through the coordinator's public commands.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use strandline_types::{MonotonicMs, Now, TopicId, TopicIdPartition};
+use strandline_types::{Now, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::primitive::Writer;
-use uuid::Uuid;
 
 use super::*;
+use crate::modern::ModernGroup;
+use crate::modern::tests::*;
 use crate::*;
 
 mod assignors;
-mod clients;
 mod conversion;
 mod formats;
 mod heartbeats;
 mod offsets;
 mod simulation;
-
-const CLASSIC: GroupConfig = GroupConfig {
-    min_session_timeout_ms: 10,
-    max_session_timeout_ms: 100_000,
-    initial_rebalance_delay_ms: 0,
-    max_size: 100,
-    offset_metadata_max_bytes: 10,
-    offsets_retention_ms: 1_000_000,
-};
-const SESSION_MS: i32 = 45_000;
-
-#[derive(Clone, Debug)]
-struct Cluster {
-    version: i64,
-    topics: BTreeMap<String, (TopicId, i32)>,
-    config: ConsumerGroupConfig,
-}
-
-impl Cluster {
-    /// The topics get the ids 1, 2 and so on.
-    fn of(topics: &[(&str, i32)]) -> Self {
-        let topics = topics.iter().zip(1..);
-        Self {
-            version: 0,
-            topics: topics
-                .map(|((name, count), id)| ((*name).to_owned(), (topic(id), *count)))
-                .collect(),
-            config: ConsumerGroupConfig {
-                assignment_interval_ms: 0,
-                ..ConsumerGroupConfig::default()
-            },
-        }
-    }
-}
-
-impl ClusterView for Cluster {
-    fn version(&self) -> i64 {
-        self.version
-    }
-
-    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        self.topics.get(name).copied()
-    }
-
-    fn topic_name(&self, id: TopicId) -> Option<&str> {
-        let found = self.topics.iter().find(|(_, (own, _))| *own == id);
-        found.map(|(name, _)| name.as_str())
-    }
-
-    fn config(&self, _: &str) -> ConsumerGroupConfig {
-        self.config.clone()
-    }
-}
-
-fn topic(id: u128) -> TopicId {
-    TopicId(Uuid::from_u128(id))
-}
-
-fn of_topic(id: u128, partitions: &[i32]) -> Partitions {
-    let topic_id = topic(id);
-    partitions
-        .iter()
-        .map(|&partition| TopicIdPartition {
-            topic_id,
-            partition,
-        })
-        .collect()
-}
-
-fn at(ms: i64) -> Now {
-    Now {
-        monotonic: MonotonicMs::new(ms),
-        wall_ms: 1_000_000 + ms,
-    }
-}
 
 fn join_request(member: &str, topics: &[&str]) -> HeartbeatRequest {
     HeartbeatRequest {
@@ -152,61 +76,7 @@ fn identity(member: &str, generation: i32) -> MemberIdentity {
     }
 }
 
-type Log = Vec<(Bytes, Option<Bytes>)>;
-
-fn loaded(log: &Log, cluster: &Cluster, now: Now) -> GroupCoordinator {
-    let mut coordinator = GroupCoordinator::new(CLASSIC, Arc::new(GroupMemory::new(1 << 30)));
-    coordinator.follow_cluster(Arc::new(cluster.clone()));
-    for (key, value) in log {
-        coordinator.load_any(LogRecord::decode(key, value.as_ref()).unwrap(), now);
-    }
-    coordinator.finish_load();
-    coordinator
-}
-
-/// A coordinator whose log commits at once.
-struct Harness {
-    coordinator: GroupCoordinator,
-    cluster: Cluster,
-    log: Log,
-    now: Now,
-}
-
 impl Harness {
-    fn new(topics: &[(&str, i32)]) -> Self {
-        let (cluster, now) = (Cluster::of(topics), at(0));
-        Self {
-            coordinator: loaded(&Log::new(), &cluster, now),
-            cluster,
-            log: Vec::new(),
-            now,
-        }
-    }
-
-    fn change(&mut self, change: impl FnOnce(&mut Cluster)) {
-        change(&mut self.cluster);
-        self.cluster.version += 1;
-        self.coordinator
-            .follow_cluster(Arc::new(self.cluster.clone()));
-    }
-
-    fn responses(&mut self, replies: Vec<(Token, Reply)>) -> Vec<(Token, Response)> {
-        let classic = replies
-            .into_iter()
-            .map(|(token, reply)| (token, Response::Classic(reply)));
-        classic.chain(self.coordinator.take_responses()).collect()
-    }
-
-    fn commit(&mut self, outcome: Outcome) -> Vec<(Token, Response)> {
-        let mut replies = self.responses(outcome.replies);
-        for append in outcome.appends {
-            self.log.extend(append.log_records());
-            let next = self.coordinator.committed(append, self.now);
-            replies.extend(self.commit(next));
-        }
-        replies
-    }
-
     /// The last reply that follows from a command.
     fn run(&mut self, command: impl FnOnce(&mut GroupCoordinator, Now) -> Outcome) -> Reply {
         let outcome = command(&mut self.coordinator, self.now);
@@ -238,18 +108,6 @@ impl Harness {
         })
     }
 
-    fn wait(&mut self, ms: i64) {
-        self.now = at(self.now.monotonic.get() + ms);
-        if self
-            .coordinator
-            .next_deadline()
-            .is_some_and(|at| at <= self.now.monotonic)
-        {
-            let outcome = self.coordinator.tick(self.now);
-            self.commit(outcome);
-        }
-    }
-
     fn members(&self) -> Vec<String> {
         let group = self.coordinator.describe_consumer_group("g").unwrap();
         group
@@ -258,8 +116,9 @@ impl Harness {
             .map(|member| member.member_id)
             .collect()
     }
+}
 
-    fn fail_over(&mut self) {
-        self.coordinator = loaded(&self.log, &self.cluster, self.now);
-    }
+/// The state that a replay of the log must give.
+pub fn state(group: &ConsumerGroup) -> impl std::fmt::Debug + PartialEq + use<> {
+    (group.durable.clone(), group.index.clone())
 }

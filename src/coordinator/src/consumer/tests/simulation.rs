@@ -1,319 +1,397 @@
-//! Random histories of one group: clients of both protocols restart and resubscribe, responses are
-//! lost, appends fail with or without reaching the log, and the coordinator fails over to a compacted log.
-//!
-//! No partition ever has two owners. Once the faults end, every subscribed partition gets one, and the
-//! log replays to the coordinator's state. `STRANDLINE_SIM_SEEDS` sets the number of histories, and
-//! `STRANDLINE_SIM_FIRST_SEED` the first seed.
+//! Clients of both protocols in random histories. A client stops consuming when it has had no
+//! confirmation for a session timeout, so the coordinator may then give its partitions to another.
 
-use std::collections::VecDeque;
-
-use super::clients::{Client, PATTERN};
 use super::*;
-use crate::tests::replay::random::Random;
+use crate::modern::tests::simulation::{Member, Random, World, seeds, simulate};
 
-struct World {
-    h: Harness,
-    random: Random,
-    clients: Vec<Client>,
-    appends: VecDeque<PendingAppend>,
-    token: Token,
-    has_faults: bool,
-    conversions: usize,
-    /// A failed history runs again with this set.
-    prints: bool,
+const PATTERN: &str = "[tu]";
+/// Longer than a history: a client cannot know when this time has started, so the protocol lets a
+/// member that exceeds it consume until its next heartbeat.
+const REBALANCE_TIMEOUT_MS: i32 = 3_600_000;
+
+#[derive(Clone, Debug)]
+enum Phase {
+    Heartbeat,
+    Join,
+    Sync(Vec<(String, Bytes)>),
 }
 
-impl World {
-    fn new(seed: u64) -> Self {
-        let mut random = Random::new(seed);
-        let mut h = Harness::new(&[("t", 4), ("u", 3), ("v", 1)]);
-        h.change(|cluster| {
-            cluster.config.assignment_interval_ms = random.pick(&[0, 1000]).unwrap();
-            cluster.config.assignors.rotate_left(random.below(2));
-            cluster.config.migration.downgrades = !random.one_in(5);
-        });
-        let clients = (0..2 + random.below(4))
-            .map(|slot| Client::new(slot, &mut random))
-            .collect();
+#[derive(Clone, Debug)]
+struct Client {
+    is_classic: bool,
+    topics: Vec<&'static str>,
+    uses_pattern: bool,
+    owned: Partitions,
+    /// The token and the time of the request that has no response yet.
+    waits: Option<(Token, i64)>,
+    instance: Option<String>,
+    id: String,
+    epoch: i32,
+    /// The last assignment; a slow client still owns partitions beside it.
+    assigned: Partitions,
+    sends_all: bool,
+    reported: Partitions,
+    confirmed_at: i64,
+    phase: Phase,
+}
+
+impl Member for Client {
+    fn start(slot: usize, random: &mut Random) -> Self {
+        let is_classic = random.one_in(3);
         Self {
-            h,
-            random,
-            clients,
-            appends: VecDeque::new(),
-            token: 0,
-            has_faults: true,
-            conversions: 0,
-            prints: false,
+            is_classic,
+            topics: random
+                .pick(&[vec!["t"], vec!["t", "u"], vec!["u", "v"]])
+                .unwrap(),
+            uses_pattern: !is_classic && random.one_in(4),
+            owned: Partitions::new(),
+            waits: None,
+            instance: (slot < 2).then(|| format!("i{slot}")),
+            id: if is_classic {
+                String::new()
+            } else {
+                format!("m{}", random.below(1 << 30))
+            },
+            epoch: 0,
+            assigned: Partitions::new(),
+            sends_all: true,
+            reported: Partitions::new(),
+            confirmed_at: 0,
+            phase: if is_classic {
+                Phase::Join
+            } else {
+                Phase::Heartbeat
+            },
         }
     }
 
-    fn print(&self, event: std::fmt::Arguments) {
-        if self.prints {
-            println!("{} {event}", self.h.now.monotonic.get());
+    fn resubscribe(&mut self, random: &mut Random) {
+        self.topics = random
+            .pick(&[vec![], vec!["t"], vec!["u"], vec!["t", "u", "v"]])
+            .unwrap();
+        self.uses_pattern = !self.is_classic && random.one_in(4);
+        self.lose_response();
+        if self.is_classic {
+            self.phase = Phase::Join;
         }
     }
 
-    fn is_faulty(&mut self, one_in: usize) -> bool {
-        self.has_faults && self.random.one_in(one_in)
-    }
-
-    fn take(&mut self, outcome: Outcome) {
-        for append in &outcome.appends {
-            self.print(format_args!("append {:?}", append.records));
-            for record in &append.of_consumers {
-                self.print(format_args!("append {record:?}"));
-            }
-        }
-        self.appends.extend(outcome.appends);
-        for (token, reply) in self.h.responses(outcome.replies) {
-            if let Response::ConsumerHeartbeat(Ok(HeartbeatResponse {
-                resolve: Some(_), ..
-            })) = &reply
-            {
-                let topics = ["t", "u"].map(str::to_owned).into();
-                let resolved = ResolvedPattern {
-                    topics,
-                    version: self.h.cluster.version,
-                    timestamp_ms: 0,
-                };
-                let outcome = self
-                    .h
-                    .coordinator
-                    .pattern_resolved("g", PATTERN.into(), resolved);
-                self.take(outcome);
-            }
-            let is_lost = self.is_faulty(15);
-            self.print(format_args!("response {token}, lost: {is_lost}: {reply:?}"));
-            match self
-                .clients
-                .iter_mut()
-                .find(|c| c.waits.is_some_and(|(own, _)| own == token))
-            {
-                Some(client) if is_lost => client.lose_response(),
-                Some(client) => client.receive(reply, &self.h.cluster, self.h.now),
-                None => {}
-            }
+    fn lose_response(&mut self) {
+        (self.waits, self.sends_all) = (None, true);
+        if matches!(self.phase, Phase::Sync(_)) {
+            self.phase = Phase::Join;
         }
     }
 
-    fn send(&mut self, slot: usize) {
-        let is_slow = self.is_faulty(3);
-        self.token += 1;
-        if self.clients[slot].waits.is_none() {
-            self.print(format_args!(
-                "request {}: {:?}",
-                self.token, self.clients[slot]
-            ));
-            let Harness {
-                coordinator,
-                cluster,
+    fn check_lease(&mut self, now: Now) {
+        if now.monotonic.get() - self.confirmed_at >= SESSION_MS.into() && !self.owned.is_empty() {
+            self.drop_partitions();
+        }
+    }
+
+    fn leave(
+        &self,
+        c: &mut GroupCoordinator,
+        token: Token,
+        random: &mut Random,
+        now: Now,
+    ) -> Outcome {
+        let (member_id, instance_id) = (self.id.clone(), self.instance.clone());
+        if self.is_classic {
+            return c.leave(
+                token,
+                "g",
+                &[LeaveMember {
+                    member_id,
+                    instance_id,
+                }],
                 now,
-                ..
-            } = &mut self.h;
-            let outcome = self.clients[slot].send(coordinator, cluster, self.token, is_slow, *now);
-            self.take(outcome);
-        }
-    }
-
-    fn end_append(&mut self) {
-        let Some(append) = self.appends.pop_front() else {
-            return;
-        };
-        let fails = self.is_faulty(25);
-        self.print(format_args!("an append ends, fails: {fails}"));
-        // Only a backlog is retried; a classic group assumes that a failed append is not in the log.
-        let is_retried = matches!(append.effect, crate::outcome::Effect::Backlog { .. });
-        if !fails || is_retried && self.random.one_in(2) {
-            self.h.log.extend(append.log_records());
-        }
-        let outcome = if fails {
-            self.h
-                .coordinator
-                .failed(append, ErrorCode::CoordinatorNotAvailable, self.h.now)
-        } else {
-            self.h.coordinator.committed(append, self.h.now)
-        };
-        self.take(outcome);
-    }
-
-    fn wait(&mut self, ms: usize) {
-        self.h.now = at(self.h.now.monotonic.get() + ms as i64);
-        self.clients
-            .iter_mut()
-            .for_each(|client| client.check_lease(self.h.now));
-        if self
-            .h
-            .coordinator
-            .next_deadline()
-            .is_some_and(|at| at <= self.h.now.monotonic)
-        {
-            let outcome = self.h.coordinator.tick(self.h.now);
-            self.take(outcome);
-        }
-    }
-
-    /// Removes some of the records that later ones replace.
-    fn compact(&mut self) {
-        let mut seen = std::collections::BTreeSet::new();
-        let log = std::mem::take(&mut self.h.log).into_iter().rev();
-        self.h.log = log
-            .filter(|(key, _)| seen.insert(key.clone()) || self.random.one_in(3))
-            .collect();
-        self.h.log.reverse();
-    }
-
-    fn fail_over(&mut self) {
-        let survivors = self.random.below(self.appends.len() + 1);
-        self.print(format_args!("failover; {survivors} appends survive"));
-        let appends = std::mem::take(&mut self.appends).into_iter();
-        self.h.log.extend(
-            appends
-                .take(survivors)
-                .flat_map(|append| append.log_records().collect::<Log>()),
-        );
-        self.compact();
-        self.h.fail_over();
-        self.clients.iter_mut().for_each(Client::lose_response);
-    }
-
-    fn restart(&mut self, slot: usize) {
-        let before =
-            std::mem::replace(&mut self.clients[slot], Client::new(slot, &mut self.random));
-        self.token += 1;
-        self.print(format_args!("restart of {before:?}"));
-        if !self.random.one_in(4) {
-            let outcome = before.leave(
-                &mut self.h.coordinator,
-                self.token,
-                &mut self.random,
-                self.h.now,
             );
-            self.take(outcome);
+        }
+        let epoch = if instance_id.is_some() && !random.one_in(3) {
+            -2
+        } else {
+            -1
+        };
+        c.consumer_heartbeat(
+            token,
+            &HeartbeatRequest {
+                instance_id,
+                ..beat(&member_id, epoch)
+            },
+            now,
+        )
+    }
+
+    fn send(
+        &mut self,
+        c: &mut GroupCoordinator,
+        cluster: &Cluster,
+        token: Token,
+        is_slow: bool,
+        now: Now,
+    ) -> Outcome {
+        self.waits = Some((token, now.monotonic.get()));
+        if !is_slow {
+            self.owned
+                .retain(|partition| self.assigned.contains(partition));
+        }
+        match self.phase.clone() {
+            Phase::Heartbeat if self.is_classic => {
+                let reply = Reply::Heartbeat(c.heartbeat("g", &self.identity(), now));
+                Outcome {
+                    replies: vec![(token, reply)],
+                    appends: Vec::new(),
+                }
+            }
+            Phase::Heartbeat => {
+                let mut request = beat(&self.id, self.epoch);
+                if self.sends_all {
+                    request = HeartbeatRequest {
+                        member_epoch: self.epoch,
+                        rebalance_timeout_ms: Some(REBALANCE_TIMEOUT_MS),
+                        pattern: Some(if self.uses_pattern { PATTERN } else { "" }.into()),
+                        ..join_request(&self.id, &self.topics)
+                    };
+                }
+                request.instance_id.clone_from(&self.instance);
+                request.owned =
+                    (self.sends_all || self.reported != self.owned).then(|| self.owned.clone());
+                self.reported = self.owned.clone();
+                request.validate().unwrap();
+                c.consumer_heartbeat(token, &request, now)
+            }
+            Phase::Join => {
+                let request = JoinRequest {
+                    instance_id: self.instance.clone(),
+                    new_member_suffix: token.to_string(),
+                    require_known_member_id: true,
+                    rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+                    ..classic_join(&self.id, &self.topics, &self.owned, cluster)
+                };
+                self.reported = self.owned.clone();
+                c.join(token, request, now)
+            }
+            Phase::Sync(assignments) => {
+                let (group, member) = ("g".into(), self.identity());
+                c.sync(
+                    token,
+                    SyncRequest {
+                        group,
+                        member,
+                        protocol_type: None,
+                        protocol: None,
+                        assignments,
+                    },
+                    now,
+                )
+            }
         }
     }
 
-    fn change_topic(&mut self) {
-        let name = self.random.pick(&["t", "u", "v"]).unwrap();
-        let is_recreated = self.random.one_in(3);
-        self.h.change(|cluster| {
-            let (id, count) = cluster.topics.get_mut(name).unwrap();
-            *count += 1;
-            if is_recreated {
-                *id = topic(100 + cluster.version as u128);
+    fn receive(&mut self, response: Response, cluster: &Cluster, now: Now) {
+        let (_, sent_at) = self.waits.take().unwrap();
+        match response {
+            Response::ConsumerHeartbeat(Ok(response)) => {
+                self.epoch = response.member_epoch;
+                // A client that dropped its partitions during the request needs its assignment again.
+                self.sends_all &= response.assignment.is_none();
+                self.confirm(response.assignment, sent_at);
             }
-        });
+            Response::ConsumerHeartbeat(Err(error)) => self.fail(error.code),
+            Response::Classic(reply) => self.receive_classic(reply, cluster, sent_at),
+            other => panic!("{other:?}"),
+        }
+        self.check_lease(now);
+    }
+
+    fn waits_for(&self) -> Option<Token> {
+        self.waits.map(|(token, _)| token)
+    }
+
+    fn follow_up(world: &mut World<Self>, response: &Response) {
+        if let Response::ConsumerHeartbeat(Ok(HeartbeatResponse {
+            resolve: Some(_), ..
+        })) = response
+        {
+            let topics = ["t", "u"].map(str::to_owned).into();
+            let resolved = ResolvedPattern {
+                topics,
+                version: world.h.cluster.version,
+                timestamp_ms: 0,
+            };
+            let outcome = world
+                .h
+                .coordinator
+                .pattern_resolved("g", PATTERN.into(), resolved);
+            world.take(outcome);
+        }
+    }
+
+    fn topics_changed(world: &mut World<Self>, _: &str) {
         // A classic consumer sees new metadata and joins again. The simulation spares it the offsets of a deleted topic.
-        for client in self.clients.iter_mut().filter(|client| client.is_classic) {
+        for client in world.clients.iter_mut().filter(|client| client.is_classic) {
             client
                 .owned
-                .retain(|p| self.h.cluster.topic_name(p.topic_id).is_some());
-            client.resubscribe(&mut self.random);
+                .retain(|p| world.h.cluster.topic_name(p.topic_id).is_some());
+            client.resubscribe(&mut world.random);
         }
     }
 
-    fn step(&mut self) {
-        let slot = self.random.below(self.clients.len());
-        let was_consumer_group = self.h.coordinator.is_consumer_group("g");
-        match self.random.below(200) {
-            0..100 => self.send(slot),
-            100..165 => self.end_append(),
-            165..188 => {
-                let ms = self.random.below(3000);
-                self.wait(ms);
-            }
-            188 => self.wait(30_000),
-            189..193 => self.restart(slot),
-            193..195 => self.clients[slot].resubscribe(&mut self.random),
-            195 => self.change_topic(),
-            196 => {
-                let outcome = self.h.coordinator.expire_offsets(self.h.now.wall_ms);
-                self.take(outcome);
-            }
-            197 => self.clients[slot].lose_response(),
-            _ => self.fail_over(),
-        }
-        self.conversions +=
-            usize::from(was_consumer_group != self.h.coordinator.is_consumer_group("g"));
-    }
-
-    /// The partitions that have an owner, or the first with two.
-    fn owned(&self) -> Result<Partitions, String> {
+    fn check(world: &World<Self>) -> Result<(), String> {
         let mut all = Partitions::new();
-        let mut each = self.clients.iter().flat_map(|client| &client.owned);
-        match each.find(|partition| !all.insert(**partition)) {
-            Some(partition) => Err(format!("{partition} has two owners: {:?}", self.clients)),
-            None => Ok(all),
-        }
+        let mut each = world.clients.iter().flat_map(|client| &client.owned);
+        each.find(|partition| !all.insert(**partition))
+            .map_or(Ok(()), |partition| {
+                Err(format!("{partition} has two owners"))
+            })
     }
 
-    fn run(&mut self) -> Result<(), String> {
-        for _ in 0..400 {
-            self.step();
-            self.owned()?;
-        }
-        self.has_faults = false;
-        for _ in 0..60 {
-            for slot in 0..self.clients.len() {
-                self.send(slot);
-                while !self.appends.is_empty() {
-                    self.end_append();
-                }
-                self.owned()?;
-            }
-            self.wait(3000);
-        }
-        self.check_end()
-    }
-
-    fn check_end(&mut self) -> Result<(), String> {
-        let names = self.clients.iter().flat_map(|client| {
+    fn check_end(world: &World<Self>) -> Result<(), String> {
+        let names = world.clients.iter().flat_map(|client| {
             client
                 .topics
                 .iter()
                 .chain(["t", "u"].iter().filter(|_| client.uses_pattern))
         });
-        let expected =
-            names
-                .map(|name| self.h.cluster.topics[*name])
-                .flat_map(|(topic_id, count)| {
-                    (0..count).map(move |partition| TopicIdPartition {
-                        topic_id,
-                        partition,
-                    })
-                });
-        if self.owned()? != expected.collect() {
-            return Err(format!("the assignment is incomplete: {:?}", self.clients));
-        }
-        self.compact();
-        let state = |c: &GroupCoordinator| {
-            c.consumer_groups
-                .get("g")
-                .map(|g| (g.durable.clone(), g.index.clone()))
-        };
-        let replayed = loaded(&self.h.log, &self.h.cluster, self.h.now);
-        if state(&replayed) != state(&self.h.coordinator) {
-            return Err(format!("the log replays to {:?}", state(&replayed)));
-        }
-        Ok(())
+        let owned: Partitions = world
+            .clients
+            .iter()
+            .flat_map(|client| client.owned.clone())
+            .collect();
+        (owned == world.partitions(names.copied()))
+            .then_some(())
+            .ok_or("the assignment is incomplete".into())
     }
+}
+
+impl Client {
+    fn drop_partitions(&mut self) {
+        (self.owned, self.assigned, self.sends_all) = (Partitions::new(), Partitions::new(), true);
+        if self.is_classic {
+            self.phase = Phase::Join;
+        }
+    }
+
+    fn identity(&self) -> MemberIdentity {
+        MemberIdentity {
+            instance_id: self.instance.clone(),
+            ..identity(&self.id, self.epoch)
+        }
+    }
+
+    fn receive_classic(&mut self, reply: Reply, cluster: &Cluster, sent_at: i64) {
+        match reply {
+            Reply::Heartbeat(ErrorCode::None) => self.confirm(None, sent_at),
+            Reply::Join {
+                error: ErrorCode::MemberIdRequired,
+                member_id,
+                ..
+            } => self.id = member_id,
+            Reply::Join {
+                error: ErrorCode::None,
+                generation,
+                member_id,
+                members,
+                led_as,
+                ..
+            } => {
+                (self.id, self.epoch) = (member_id, generation);
+                let members = if led_as.is_some() { &[] } else { &members[..] };
+                self.phase = Phase::Sync(assign_cooperatively(members, cluster));
+            }
+            Reply::Sync {
+                error: ErrorCode::None,
+                assignment,
+                ..
+            } => {
+                let assigned = embedded::decode_assignment(&assignment, cluster)
+                    .unwrap()
+                    .partitions;
+                let revokes = !self.reported.is_subset(&assigned);
+                self.phase = if revokes {
+                    Phase::Join
+                } else {
+                    Phase::Heartbeat
+                };
+                self.owned.retain(|partition| assigned.contains(partition));
+                self.confirm(Some(assigned), sent_at);
+            }
+            Reply::Heartbeat(error) | Reply::Join { error, .. } | Reply::Sync { error, .. } => {
+                self.fail(error);
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn confirm(&mut self, assignment: Option<Partitions>, sent_at: i64) {
+        if let Some(assignment) = assignment {
+            self.owned.extend(&assignment);
+            self.assigned = assignment;
+        }
+        self.confirmed_at = sent_at;
+    }
+
+    fn fail(&mut self, error: ErrorCode) {
+        self.sends_all = true;
+        if self.is_classic {
+            self.phase = Phase::Join;
+        }
+        match error {
+            ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::RebalanceInProgress => {}
+            ErrorCode::IllegalGeneration => self.drop_partitions(),
+            ErrorCode::UnknownMemberId
+            | ErrorCode::FencedMemberEpoch
+            | ErrorCode::FencedInstanceId
+            | ErrorCode::UnreleasedInstanceId
+            | ErrorCode::GroupIdNotFound => {
+                self.drop_partitions();
+                self.epoch = 0;
+                if self.is_classic {
+                    self.id.clear();
+                }
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// A leader's assignment: round robin, but a partition that another member owns is withheld.
+fn assign_cooperatively(members: &[JoinedMember], cluster: &Cluster) -> Vec<(String, Bytes)> {
+    let decode =
+        |member: &JoinedMember| embedded::decode_subscription(&member.metadata, cluster).unwrap();
+    let subscriptions: Vec<_> = members.iter().map(decode).collect();
+    let mut targets = vec![Partitions::new(); members.len()];
+    for (name, &(topic_id, count)) in &cluster.topics {
+        let subscribers = (0..members.len()).filter(|&m| subscriptions[m].topics.contains(name));
+        for (partition, member) in (0..count).zip(subscribers.cycle()) {
+            let partition = TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            if !(0..members.len())
+                .any(|m| m != member && subscriptions[m].owned.contains(&partition))
+            {
+                targets[member].insert(partition);
+            }
+        }
+    }
+    let encode = |(member, target): (&JoinedMember, _)| {
+        (
+            member.member_id.clone(),
+            embedded::encode_assignment(&target, &member.metadata, cluster),
+        )
+    };
+    members.iter().zip(targets).map(encode).collect()
 }
 
 #[test]
 fn no_partition_has_two_owners_and_each_gets_one() {
-    let seeds = std::env::var("STRANDLINE_SIM_SEEDS").map_or(2000, |n| n.parse().unwrap());
-    let mut conversions = 0;
-    let first = std::env::var("STRANDLINE_SIM_FIRST_SEED").map_or(0, |n| n.parse().unwrap());
-    for seed in first..first + seeds {
-        let mut world = World::new(seed);
-        if let Err(error) = world.run() {
-            let _ = World {
-                prints: true,
-                ..World::new(seed)
-            }
-            .run();
-            panic!("seed {seed}: {error}");
-        }
-        conversions += world.conversions as u64;
-    }
-    assert!(conversions > seeds, "{conversions} conversions");
+    let conversions = simulate::<Client>();
+    assert!(
+        conversions > seeds().count() as u64,
+        "{conversions} conversions"
+    );
 }

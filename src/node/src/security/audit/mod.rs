@@ -15,7 +15,7 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_security::authorizer::{Decision, Resource, Rule};
 use strandline_types::acl::AclOperation;
 use strandline_types::{AdmittedLine, SharedLogWindow};
-use strandline_wire::ApiKey;
+use strandline_wire::{ApiId, ApiKey};
 use tokio::sync::Notify;
 
 use crate::config::SettingsError;
@@ -42,7 +42,7 @@ pub struct Audit {
 /// A decision, with the request that it was made for.
 pub struct Event<'a> {
     pub peer: &'a Peer,
-    pub api: ApiKey,
+    pub api: ApiId,
     pub operation: AclOperation,
     pub resource: Resource<'a>,
     pub decision: Decision<'a>,
@@ -118,7 +118,7 @@ impl Audit {
     }
 
     /// Adds a line with the fields of an object, and with the client that sent the request.
-    pub fn note_request(&self, peer: &Peer, api: ApiKey, mut fields: Value) {
+    pub fn note_request(&self, peer: &Peer, api: ApiId, mut fields: Value) {
         if let Some(object) = fields.as_object_mut() {
             let client = [
                 ("time_ms", json!(now_ms())),

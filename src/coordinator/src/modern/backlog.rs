@@ -1,4 +1,4 @@
-//! Writes the records that consumer groups have applied, and holds responses until then.
+//! Writes the records that modern groups have applied, and holds responses until then.
 //!
 //! A group has one append in flight, which is one atomic batch. Records that gather meanwhile share
 //! the next one. A failed append is retried, never undone: the log may have it after all, and later
@@ -11,7 +11,7 @@
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 
-use super::group::ConsumerGroup;
+use super::ModernGroup;
 use crate::classic::Deferred;
 use crate::coordinator::GroupCoordinator;
 use crate::log_record::LogRecord;
@@ -24,6 +24,13 @@ const RETRY_MS: i64 = 1000;
 const MAX_WAITING: usize = 4096;
 /// Bytes of the records of a group's next append, above which the group accepts no change.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
+
+/// Whether a response gives a member an epoch or an assignment, which must be committed first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum News {
+    None,
+    Some,
+}
 
 /// Exists while a group has records that are not committed.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +49,7 @@ impl Backlog {
         self.retry_at
     }
 
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.has_failed
             || self.waiting.len() >= MAX_WAITING
             || self.queued_bytes >= MAX_QUEUED_BYTES
@@ -61,31 +68,15 @@ impl Backlog {
 }
 
 impl GroupCoordinator {
-    /// The consumer group, with its current settings.
-    pub(super) fn consumer_group(&mut self, id: &str) -> Option<&mut ConsumerGroup> {
-        let group = self.consumer_groups.get_mut(id)?;
-        group.refresh_config();
-        Some(group)
-    }
-
-    pub(crate) fn consumer_group_or_new(&mut self, id: &str) -> &mut ConsumerGroup {
-        let entry = self.consumer_groups.entry(id.to_owned());
-        entry.or_insert_with(|| ConsumerGroup::new(id, self.cluster.clone(), self.memory.clone()))
-    }
-
     /// Whether a request that might change the group must be retried later.
-    pub(super) fn is_blocked(&self, id: &str) -> bool {
+    pub(crate) fn is_blocked(&self, id: &str) -> bool {
         self.backlogs.get(id).is_some_and(Backlog::is_blocked)
     }
 
-    /// Queues a record that has been applied, behind those that the consumer group has applied.
-    pub(super) fn queue(&mut self, id: &str, record: Option<CoordinatorRecord>) {
-        let group = self.consumer_groups.get_mut(id);
-        let applied = group.map(|group| std::mem::take(&mut group.unwritten));
-        let applied = applied.into_iter().flatten().map(|record| {
-            let group = id.to_owned();
-            LogRecord::Consumer { group, record }
-        });
+    /// Queues a record that has been applied, behind those that the group has applied.
+    pub(crate) fn queue(&mut self, id: &str, record: Option<CoordinatorRecord>) {
+        let applied = self.modern.get_mut(id).map(ModernGroup::take_unwritten);
+        let applied = applied.into_iter().flatten();
         let mut records = applied.chain(record.map(LogRecord::Classic)).peekable();
         if records.peek().is_some() {
             let backlog = self.backlogs.entry(id.to_owned()).or_default();
@@ -98,18 +89,10 @@ impl GroupCoordinator {
     }
 
     /// Ends a command: writes the group's records, and sends `reply` when they are committed.
-    pub(super) fn settle(&mut self, id: &str, reply: Option<(Token, Response)>, out: &mut Outcome) {
+    pub(crate) fn settle(&mut self, id: &str, reply: Option<(Token, Response)>, out: &mut Outcome) {
         self.queue(id, None);
-        if let Some(group) = self.consumer_groups.get(id) {
-            self.next_consumer_check = self
-                .next_consumer_check
-                .into_iter()
-                .chain(group.next_check)
-                .min();
-            if group.is_nothing() {
-                self.consumer_groups.remove(id);
-            }
-        }
+        self.follow_sessions(id);
+        self.modern.drop_nothing(id);
         match self.backlogs.get_mut(id) {
             Some(backlog) => {
                 backlog.waiting.extend(reply);
@@ -117,6 +100,39 @@ impl GroupCoordinator {
             }
             None => self.responses.extend(reply),
         }
+    }
+
+    /// Ends a heartbeat. A response that tells the member nothing new does not wait for the records
+    /// of other members.
+    pub(crate) fn settle_heartbeat(
+        &mut self,
+        id: &str,
+        reply: (Token, Response),
+        news: News,
+        out: &mut Outcome,
+    ) {
+        let queued = |own: &Self| {
+            own.backlogs
+                .get(id)
+                .map_or(0, |backlog| backlog.queued.len())
+        };
+        let before = queued(self);
+        self.queue(id, None);
+        if news == News::Some || queued(self) > before {
+            self.settle(id, Some(reply), out);
+        } else {
+            self.settle(id, None, out);
+            self.responses.push(reply);
+        }
+    }
+
+    /// Makes sure that the coordinator wakes for the next deadline of the group.
+    pub(crate) fn follow_sessions(&mut self, id: &str) {
+        let next = self
+            .modern
+            .get_mut(id)
+            .and_then(|group| group.sessions().next_check);
+        self.next_member_check = self.next_member_check.into_iter().chain(next).min();
     }
 
     /// Returns the classic requests that have waited for a conversion.

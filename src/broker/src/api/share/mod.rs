@@ -1,0 +1,106 @@
+//! The APIs of share groups (KIP-932).
+//!
+//! | module | APIs |
+//! |---|---|
+//! | `membership` | ShareGroupHeartbeat, ShareGroupDescribe |
+//! | `fetch`, `delivery`, `reading` | ShareFetch: its session, its wait for records, its reads of both tiers |
+//! | `acknowledge` | ShareAcknowledge, and the acknowledgements of a ShareFetch |
+//! | `offsets` | the administration of start offsets |
+//! | `state` | the requests of other brokers to a share coordinator |
+
+mod acknowledge;
+mod delivery;
+mod fetch;
+mod membership;
+mod offsets;
+mod reading;
+mod state;
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use strandline_coordinator::consumer::Partitions;
+use strandline_coordinator::share::{ShareKey, StateCommand, StateResult};
+use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Outcome, Response, Token};
+use strandline_types::{Now, TopicIdPartition};
+use strandline_wire::ErrorCode;
+
+pub use acknowledge::share_acknowledge;
+pub use fetch::share_fetch;
+pub use membership::{share_group_describe, share_group_heartbeat};
+pub use offsets::{
+    alter_share_group_offsets, delete_share_group, delete_share_group_offsets,
+    describe_share_group_offsets,
+};
+pub use state::{delete_state, initialize_state, read_state, read_state_summary, write_state};
+
+use super::Call;
+use super::groups::home;
+
+/// Commands of one request that run at once.
+const CONCURRENT_COMMANDS: usize = 256;
+/// For all commands of one request. A group is locked for longer than this during a change of its state.
+const COMMANDS_TIMEOUT: Duration = Duration::from_secs(10);
+
+fn check_enabled(call: &Call) -> Result<(), GroupError> {
+    call.services
+        .groups
+        .cluster()
+        .check_enabled(GroupType::Share)
+}
+
+/// Runs a step of the group coordinator that responds with partitions.
+async fn group_step(
+    call: &Call,
+    group: &str,
+    step: impl FnOnce(&mut GroupCoordinator, Token, &str, Now) -> Outcome + Send + 'static,
+) -> Result<Partitions, GroupError> {
+    let id = group.to_owned();
+    let command =
+        move |coordinator: &mut GroupCoordinator, token, now| step(coordinator, token, &id, now);
+    match call
+        .services
+        .groups
+        .command(home(call, group)?, command)
+        .await?
+    {
+        Response::SharePartitions(result) => result,
+        _ => Err(ErrorCode::UnknownServerError.into()),
+    }
+}
+
+/// Runs a command for each partition on its share coordinator. The results have the same order.
+async fn on_coordinators(
+    call: &Call,
+    group: &str,
+    commands: Vec<(TopicIdPartition, StateCommand)>,
+) -> Vec<(TopicIdPartition, StateResult)> {
+    let began = tokio::time::Instant::now();
+    let results = futures::stream::iter(commands).map(|(partition, command)| async move {
+        let (key, left) = (
+            ShareKey {
+                group: group.to_owned(),
+                partition,
+            },
+            COMMANDS_TIMEOUT.checked_sub(began.elapsed()),
+        );
+        let Some(left) = left else {
+            return (partition, Err(ErrorCode::CoordinatorNotAvailable));
+        };
+        let result =
+            tokio::time::timeout(left, call.services.share.states.execute(&key, command)).await;
+        (
+            partition,
+            result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)),
+        )
+    });
+    results.buffered(CONCURRENT_COMMANDS).collect().await
+}
+
+fn succeeded(results: &[(TopicIdPartition, StateResult)]) -> Partitions {
+    results
+        .iter()
+        .filter(|(_, result)| result.is_ok())
+        .map(|(partition, _)| *partition)
+        .collect()
+}

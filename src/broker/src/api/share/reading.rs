@@ -1,0 +1,244 @@
+//! Reads batches for a share group from either tier, and tells which of them can be delivered.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use strandline_coordinator::share::{BatchSpan, ReadBatches};
+use strandline_log::{AbortedTransaction, LogError, LogView, ReadError, decode_transaction_index};
+use strandline_node::limits::memory::Held;
+use strandline_replica::partition::{Partition, read_batches};
+use strandline_types::Offset;
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::{BatchHeader, split_batches};
+use tokio::time::Instant;
+
+use crate::api::Call;
+use crate::api::fetch::remote_error;
+use crate::remote::Tier;
+
+/// The size of a remote read. The number of records in it is not known beforehand.
+const REMOTE_BYTES: usize = 1 << 20;
+/// The first records of a response wait this long for memory before the fetch looks again.
+const MEMORY_WAIT: Duration = Duration::from_millis(500);
+
+pub(super) struct ReadRequest {
+    /// From the first available record to the high watermark or the last stable offset.
+    pub offsets: Range<Offset>,
+    pub max_records: i64,
+    pub max_bytes: usize,
+    /// The first batch of a response may exceed `max_bytes`.
+    pub is_first: bool,
+    pub is_read_committed: bool,
+    pub remote_until: Instant,
+}
+
+pub(super) struct Read {
+    pub bytes: Bytes,
+    pub batches: ReadBatches,
+    /// The position in `bytes` at which each batch ends.
+    pub ends: Vec<usize>,
+}
+
+/// `None` means that this attempt has nothing, and another one may.
+pub(super) async fn read(
+    call: &Call,
+    partition: &Partition,
+    view: &Arc<LogView>,
+    request: ReadRequest,
+) -> Result<Option<Read>, ErrorCode> {
+    if request.offsets.start < view.local_log_start_offset {
+        return read_remote(call, partition, view, &request).await;
+    }
+    match read_local(call, view, &request).await {
+        Ok(read) => Ok(read),
+        Err(ReadError::OffsetOutOfRange { .. }) => Ok(None),
+        Err(ReadError::Log(error)) => {
+            partition.report(&error);
+            // A segment was deleted after the view was taken; the next view does not have it.
+            if error.is_not_found() && !Arc::ptr_eq(view, &partition.view()) {
+                return Ok(None);
+            }
+            tracing::error!(partition = %partition.topic_partition, %error, "a share fetch failed");
+            let is_corrupt = matches!(error, LogError::Corrupt { .. });
+            Err(if is_corrupt {
+                ErrorCode::CorruptMessage
+            } else {
+                ErrorCode::KafkaStorageError
+            })
+        }
+    }
+}
+
+async fn read_local(
+    call: &Call,
+    view: &Arc<LogView>,
+    request: &ReadRequest,
+) -> Result<Option<Read>, ReadError> {
+    let Range { start, end } = request.offsets;
+    let Some(mut slice) = view.slice(start, request.max_bytes, end)? else {
+        return Ok(Some(without_batches(start..end)));
+    };
+    let last_wanted = start.saturating_add(request.max_records - 1);
+    if last_wanted < end
+        && let Some(last) = view.slice(last_wanted, 1, end)?
+        && Arc::ptr_eq(&last.segment, &slice.segment)
+    {
+        slice.length = slice
+            .length
+            .min(last.position.saturating_sub(slice.position) as usize + last.length);
+    }
+    if slice.length == 0 {
+        return Ok(Some(without_batches(start..start)));
+    }
+    let Some(held) = take_memory(call, request, slice.length).await else {
+        return Ok(None);
+    };
+    let path = slice.segment.log_path.clone();
+    let bytes = held.until_dropped(read_batches(slice).await?);
+    let headers = headers(&bytes, request);
+    let mut aborted = Vec::new();
+    if request.is_read_committed && view.has_aborted_transactions() {
+        let (view, until) = (
+            view.clone(),
+            headers
+                .last()
+                .map_or(start, |(_, header)| header.end_offset()),
+        );
+        let found =
+            tokio::task::spawn_blocking(move || view.aborted_transactions(start, until)).await;
+        aborted = found.map_err(|error| LogError::Io {
+            path,
+            source: std::io::Error::other(error),
+        })??;
+    }
+    Ok(Some(classify(bytes, &headers, start, &aborted)))
+}
+
+async fn read_remote(
+    call: &Call,
+    partition: &Partition,
+    view: &LogView,
+    request: &ReadRequest,
+) -> Result<Option<Read>, ErrorCode> {
+    let tier = call
+        .services
+        .tier
+        .as_ref()
+        .ok_or(ErrorCode::KafkaStorageError)?;
+    let (image, start, lineage) = (
+        call.services.node.quorum.image(),
+        request.offsets.start,
+        view.epochs.entries(),
+    );
+    let max_bytes = request.max_bytes.min(REMOTE_BYTES);
+    let Some(held) = take_memory(call, request, max_bytes).await else {
+        return Ok(None);
+    };
+    let reading = tier.read(&image, partition.id(), lineage, start, max_bytes);
+    let records = match tokio::time::timeout_at(request.remote_until, reading).await {
+        // The chunk is still being loaded, and the next attempt finds it.
+        Err(_) => return Ok(None),
+        Ok(Ok(Some(records))) if records.bytes > request.max_bytes && !request.is_first => {
+            return Ok(None);
+        }
+        Ok(Ok(Some(records))) => records,
+        Ok(Ok(None)) => {
+            // Remote storage may end in offsets that no replica has, as after compaction. Any other
+            // missing offset is an error, and is never skipped.
+            let end = Tier::end_of_answers(&image, partition.id(), lineage, start);
+            let is_gap = end > start && end >= view.local_log_start_offset;
+            return is_gap
+                .then(|| Some(without_batches(start..view.local_log_start_offset)))
+                .ok_or(ErrorCode::KafkaStorageError);
+        }
+        Ok(Err(error)) => {
+            if let Some(unsaid) = tier.read_failed(partition.id()) {
+                tracing::warn!(partition = %partition.topic_partition, offset = start, %error, unsaid, "a remote read failed");
+            }
+            return Err(remote_error(&error));
+        }
+    };
+    let bytes = held.until_dropped(match records.slices.as_slice() {
+        [whole] => whole.clone(),
+        parts => parts.concat().into(),
+    });
+    let aborted = request
+        .is_read_committed
+        .then(|| decode_transaction_index(&records.aborted_transactions));
+    let aborted = aborted
+        .unwrap_or(Some(Vec::new()))
+        .ok_or(ErrorCode::CorruptMessage)?;
+    let headers = headers(&bytes, request);
+    Ok(Some(classify(bytes, &headers, start, &aborted)))
+}
+
+async fn take_memory(call: &Call, request: &ReadRequest, bytes: usize) -> Option<Held> {
+    let budget = &call.services.memory.answers.records;
+    if request.is_first {
+        tokio::time::timeout(MEMORY_WAIT, budget.take(bytes))
+            .await
+            .ok()
+    } else {
+        (bytes <= request.max_bytes).then(|| budget.try_take(bytes))?
+    }
+}
+
+fn without_batches(offsets: Range<Offset>) -> Read {
+    Read {
+        bytes: Bytes::new(),
+        batches: ReadBatches {
+            offsets,
+            batches: Vec::new(),
+        },
+        ends: Vec::new(),
+    }
+}
+
+/// The first batch and those with wanted offsets, each with its position.
+fn headers(bytes: &[u8], request: &ReadRequest) -> Vec<(usize, BatchHeader)> {
+    let wanted_end = request.offsets.start.saturating_add(request.max_records);
+    let all = split_batches(bytes).map_while(Result::ok);
+    all.take_while(|(at, header)| {
+        header.base_offset < request.offsets.end && (*at == 0 || header.base_offset < wanted_end)
+    })
+    .collect()
+}
+
+fn classify(
+    bytes: Bytes,
+    headers: &[(usize, BatchHeader)],
+    start: Offset,
+    aborted: &[AbortedTransaction],
+) -> Read {
+    let end = headers
+        .last()
+        .map_or(start, |(_, header)| header.end_offset());
+    let aborted: Vec<_> = aborted
+        .iter()
+        .filter(|each| each.overlaps(start, end))
+        .collect();
+    let is_aborted = |header: &BatchHeader| {
+        let holds = |each: &&AbortedTransaction| {
+            each.producer_id == header.producer_id
+                && (each.first_offset..=each.last_offset).contains(&header.base_offset)
+        };
+        header.is_transactional() && aborted.iter().any(holds)
+    };
+    let batches = headers.iter().map(|(_, header)| BatchSpan {
+        offsets: header.base_offset..header.end_offset(),
+        is_deliverable: !header.is_control() && header.record_count > 0 && !is_aborted(header),
+    });
+    Read {
+        bytes,
+        batches: ReadBatches {
+            offsets: start..end,
+            batches: batches.collect(),
+        },
+        ends: headers
+            .iter()
+            .map(|(at, header)| at + header.size())
+            .collect(),
+    }
+}

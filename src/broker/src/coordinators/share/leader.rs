@@ -1,0 +1,236 @@
+//! One share partition on its leader, for one leader epoch. Requests change it under a lock. Its
+//! task loads it, keeps one write to the share coordinator in flight, and expires its locks.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use strandline_coordinator::Reservation;
+use strandline_coordinator::share::{
+    DeliveryConfig, ShareKey, SharePartition, StateCommand, Ticket,
+};
+use strandline_node::runtime::clock::monotonic;
+use strandline_replica::partition::Partition;
+use strandline_types::{LeaderEpoch, MonotonicMs};
+use strandline_wire::ErrorCode;
+use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
+
+use super::{ShareService, lock};
+
+/// Between checks that the broker still leads and that the share partition is still used.
+const CHECK_INTERVAL_MS: i64 = 5000;
+/// An idle share partition leaves the memory when no request has used it for this long.
+const UNUSED_MS: i64 = 60_000;
+const RETRY: Duration = Duration::from_millis(200);
+
+pub struct LedShare {
+    pub(super) key: ShareKey,
+    pub leader_epoch: LeaderEpoch,
+    state: Mutex<State>,
+    /// Wakes the task.
+    work: Notify,
+    /// Wakes fetches: an earlier record is available, or the share partition is closed.
+    deliverable: Arc<Notify>,
+    /// Wakes acknowledgements.
+    written: Notify,
+}
+
+struct State {
+    /// `None` during the load.
+    partition: Option<SharePartition>,
+    closed: Option<ErrorCode>,
+    used_at: MonotonicMs,
+}
+
+impl LedShare {
+    /// The error of a share partition whose state must be read again.
+    pub const STALE: ErrorCode = ErrorCode::FencedStateEpoch;
+    pub const LOADING: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
+
+    pub(super) fn new(key: ShareKey, leader_epoch: LeaderEpoch) -> Self {
+        Self {
+            key,
+            leader_epoch,
+            state: Mutex::new(State {
+                partition: None,
+                closed: None,
+                used_at: monotonic(),
+            }),
+            work: Notify::new(),
+            deliverable: Arc::default(),
+            written: Notify::new(),
+        }
+    }
+
+    /// Runs a request's step, and wakes whoever its change concerns.
+    pub fn change<T>(
+        &self,
+        config: &DeliveryConfig,
+        step: impl FnOnce(&mut SharePartition) -> T,
+    ) -> Result<T, ErrorCode> {
+        let mut state = lock(&self.state);
+        state.used_at = monotonic();
+        self.step(&mut state, config, step)
+    }
+
+    /// Resolves at the next change after this call that may give a fetch something to do.
+    pub fn deliverable(&self) -> OwnedNotified {
+        self.deliverable.clone().notified_owned()
+    }
+
+    /// Waits until the share coordinator has the change. The caller sets the deadline.
+    pub async fn durable(&self, ticket: Ticket) -> Result<(), ErrorCode> {
+        loop {
+            let written = self.written.notified();
+            {
+                let state = lock(&self.state);
+                if state
+                    .partition
+                    .as_ref()
+                    .is_some_and(|share| share.is_durable(ticket))
+                {
+                    return Ok(());
+                }
+                state.closed.map_or(Ok(()), Err)?;
+            }
+            written.await;
+        }
+    }
+
+    /// Makes the next fetch read the stored state, if that loses nothing. An administrator may have
+    /// changed the state while the group was empty.
+    pub fn close_if_idle(&self) {
+        let mut state = lock(&self.state);
+        if state
+            .partition
+            .as_ref()
+            .is_some_and(SharePartition::is_idle)
+        {
+            self.close_locked(&mut state, Self::STALE);
+        }
+    }
+
+    pub(super) fn is_open_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.leader_epoch == leader_epoch && lock(&self.state).closed.is_none()
+    }
+
+    pub(super) fn close(&self, error: ErrorCode) {
+        self.close_locked(&mut lock(&self.state), error);
+    }
+
+    fn close_locked(&self, state: &mut State, error: ErrorCode) {
+        state.closed.get_or_insert(error);
+        self.work.notify_one();
+        self.deliverable.notify_waiters();
+        self.written.notify_waiters();
+    }
+
+    fn step<T>(
+        &self,
+        state: &mut State,
+        config: &DeliveryConfig,
+        step: impl FnOnce(&mut SharePartition) -> T,
+    ) -> Result<T, ErrorCode> {
+        state.closed.map_or(Ok(()), Err)?;
+        let share = state.partition.as_mut().ok_or(Self::LOADING)?;
+        let (next, ticket) = (share.next_fetch_offset(config), share.ticket());
+        let expiry = share.next_expiry();
+        let result = step(share);
+        if (ticket, expiry) != (share.ticket(), share.next_expiry()) {
+            self.work.notify_one();
+        }
+        if share
+            .next_fetch_offset(config)
+            .is_some_and(|now| next.is_none_or(|before| now < before))
+        {
+            self.deliverable.notify_waiters();
+        }
+        Ok(result)
+    }
+}
+
+pub(super) async fn run(
+    service: Arc<ShareService>,
+    led: Arc<LedShare>,
+    partition: Arc<Partition>,
+    memory: Reservation,
+) {
+    let served = service
+        .stop
+        .run_until_cancelled(serve(&service, &led, &partition, memory))
+        .await;
+    let error = match served {
+        Some(Err(error)) if error != ErrorCode::FencedLeaderEpoch => error,
+        _ => ErrorCode::NotLeaderOrFollower,
+    };
+    tracing::debug!(group = led.key.group, partition = %partition.topic_partition, %error, "a share partition is closed");
+    led.close(error);
+    service.forget(&led);
+}
+
+/// Returns when the broker does not lead the partition any more, or with the reason to close.
+async fn serve(
+    service: &ShareService,
+    led: &LedShare,
+    partition: &Partition,
+    memory: Reservation,
+) -> Result<(), ErrorCode> {
+    let leader_epoch = led.leader_epoch.0;
+    let stored = service
+        .states
+        .execute(&led.key, StateCommand::Read { leader_epoch })
+        .await?;
+    lock(&led.state).partition = Some(SharePartition::new(&stored, leader_epoch, memory));
+    led.deliverable.notify_waiters();
+    while partition.is_leader()
+        && !partition.is_offline()
+        && partition.leader_epoch() == led.leader_epoch
+    {
+        let (config, now) = (
+            service
+                .groups
+                .cluster()
+                .share_fetch_config(&led.key.group)
+                .delivery,
+            monotonic(),
+        );
+        let (write, expiry) = led.step(&mut lock(&led.state), &config, |share| {
+            share.expire_locks(&config, now);
+            (share.pending_write(), share.next_expiry())
+        })?;
+        let Some((ticket, write)) = write else {
+            if now.ms_since(lock(&led.state).used_at) > UNUSED_MS {
+                led.close_if_idle();
+            }
+            let wait_ms = expiry.map_or(CHECK_INTERVAL_MS, |at| {
+                at.ms_since(now).min(CHECK_INTERVAL_MS)
+            });
+            let _ =
+                tokio::time::timeout(Duration::from_millis(wait_ms as u64), led.work.notified())
+                    .await;
+            continue;
+        };
+        match service
+            .states
+            .execute(&led.key, StateCommand::Write(write))
+            .await
+        {
+            Ok(_) => {
+                led.step(&mut lock(&led.state), &config, |share| {
+                    share.write_succeeded(ticket);
+                })?;
+                led.written.notify_waiters();
+            }
+            Err(ErrorCode::FencedLeaderEpoch) => break,
+            // An administrator has replaced or deleted the state.
+            Err(ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest) => {
+                return Err(LedShare::STALE);
+            }
+            Err(_) => {
+                led.step(&mut lock(&led.state), &config, SharePartition::write_failed)?;
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+    Ok(())
+}

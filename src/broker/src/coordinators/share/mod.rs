@@ -1,0 +1,157 @@
+//! Share groups at run time: the share sessions and share partitions of this broker, and the share
+//! coordinators that store their state. The decisions are in `strandline_coordinator::share`.
+//!
+//! | module | job |
+//! |---|---|
+//! | this one | sessions; finds or starts the share partition of a group |
+//! | `leader` | one share partition, with the task that loads it, writes it and expires its locks |
+//! | `states`, `remote` | commands to a share coordinator on this broker or on another |
+//! | `machine`, `cleanup` | the coordinator on the common runtime; the state of deleted topics |
+
+mod cleanup;
+mod leader;
+mod machine;
+mod remote;
+mod states;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use strandline_coordinator::GroupMemory;
+use strandline_coordinator::share::{SessionKey, ShareKey, ShareSessions};
+use strandline_replica::partition::Partition;
+use strandline_types::TopicIdPartition;
+use strandline_wire::ErrorCode;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use cleanup::forget_deleted_topics;
+pub use leader::LedShare;
+pub use states::ShareStates;
+
+use super::Groups;
+
+/// The memory of a share partition and its task, without the states of its records.
+const LED_BYTES: usize = 4 << 10;
+
+type Led = HashMap<String, BTreeMap<TopicIdPartition, Arc<LedShare>>>;
+
+pub struct ShareService {
+    pub states: ShareStates,
+    /// Offsets by the code of their acknowledge type.
+    pub acknowledged: [AtomicU64; 5],
+    groups: Arc<Groups>,
+    memory: Arc<GroupMemory>,
+    sessions: Mutex<ShareSessions>,
+    led: Mutex<Led>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ShareService {
+    pub fn new(states: ShareStates, groups: Arc<Groups>, memory: Arc<GroupMemory>) -> Self {
+        Self {
+            states,
+            acknowledged: Default::default(),
+            groups,
+            memory,
+            sessions: Mutex::default(),
+            led: Mutex::default(),
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    pub fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
+        lock(&self.sessions)
+    }
+
+    /// The share partition, if it is in memory.
+    pub fn find(&self, group: &str, partition: TopicIdPartition) -> Option<Arc<LedShare>> {
+        lock(&self.led).get(group)?.get(&partition).cloned()
+    }
+
+    /// The share partition of the partition's current leader epoch. Starts to load it if need be.
+    pub fn find_or_load(
+        self: &Arc<Self>,
+        group: &str,
+        partition: &Arc<Partition>,
+    ) -> Result<Arc<LedShare>, ErrorCode> {
+        let mut all = lock(&self.led);
+        let known = all
+            .get(group)
+            .and_then(|of_group| of_group.get(&partition.id()));
+        match known {
+            Some(led) if led.is_open_in(partition.leader_epoch()) => return Ok(led.clone()),
+            Some(led) => led.close(ErrorCode::NotLeaderOrFollower),
+            None => {}
+        }
+        let memory = self.memory.reserve(LED_BYTES + 3 * group.len());
+        let memory = memory.ok_or(ErrorCode::GroupMaxSizeReached)?;
+        let key = ShareKey {
+            group: group.to_owned(),
+            partition: partition.id(),
+        };
+        let led = Arc::new(LedShare::new(key, partition.leader_epoch()));
+        all.entry(group.to_owned())
+            .or_default()
+            .insert(partition.id(), led.clone());
+        self.tasks.spawn(leader::run(
+            self.clone(),
+            led.clone(),
+            partition.clone(),
+            memory,
+        ));
+        Ok(led)
+    }
+
+    /// Releases the records of a member whose session has ended.
+    pub fn release(&self, member: &SessionKey) {
+        let of_group = lock(&self.led)
+            .get(&*member.group)
+            .cloned()
+            .unwrap_or_default();
+        let config = self
+            .groups
+            .cluster()
+            .share_fetch_config(&member.group)
+            .delivery;
+        for led in of_group.values() {
+            // A share partition that is loading or closed has no locks.
+            let _ = led.change(&config, |share| {
+                share.release_member(&member.member_id, &config);
+            });
+        }
+    }
+
+    pub fn connection_closed(&self, connection: u64) {
+        let ended = self.sessions().disconnect(connection);
+        ended.iter().for_each(|member| self.release(member));
+    }
+
+    pub async fn shutdown(&self) {
+        self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+        self.states.running.shutdown().await;
+    }
+
+    fn forget(&self, led: &Arc<LedShare>) {
+        let (mut all, key) = (lock(&self.led), &led.key);
+        if let Some(of_group) = all.get_mut(&key.group)
+            && of_group
+                .get(&key.partition)
+                .is_some_and(|known| Arc::ptr_eq(known, led))
+        {
+            of_group.remove(&key.partition);
+            if of_group.is_empty() {
+                all.remove(&key.group);
+            }
+        }
+    }
+}

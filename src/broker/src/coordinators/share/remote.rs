@@ -1,0 +1,253 @@
+//! Commands to the share coordinators of other brokers.
+//!
+//! A few requests are in flight to each broker. Commands that wait meanwhile share the next request,
+//! if they have the same group and kind. Each has a caller with a deadline, which bounds the queue.
+
+use std::collections::HashMap;
+use std::mem::discriminant;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_protocol::protocol::Request;
+use strandline_coordinator::share::{ShareKey, ShareSnapshot, StateCommand, StateResult};
+use strandline_replica::BrokerConnections;
+use strandline_types::BrokerId;
+use strandline_wire::share::TopicData;
+use strandline_wire::share_state::{
+    DeleteState, InitializeState, ReadState, ReadSummary, StateRequest, StateResponse, WriteState,
+};
+use strandline_wire::{ApiKey, ErrorCode};
+use tokio::sync::{Semaphore, oneshot};
+
+use super::lock;
+
+/// Requests in flight to one broker. Each takes a connection.
+const IN_FLIGHT: usize = 6;
+const COMMANDS_PER_REQUEST: usize = 256;
+/// Bounds the array elements of a request, which a broker limits.
+const BATCHES_PER_REQUEST: usize = 1 << 16;
+
+struct Waiting {
+    key: ShareKey,
+    command: StateCommand,
+    result: oneshot::Sender<StateResult>,
+}
+
+struct Destination {
+    turns: Semaphore,
+    waiting: Mutex<Vec<Waiting>>,
+}
+
+pub(super) struct RemoteCoordinators {
+    connections: Arc<BrokerConnections>,
+    timeout: Duration,
+    destinations: Mutex<HashMap<BrokerId, Arc<Destination>>>,
+}
+
+impl RemoteCoordinators {
+    pub fn new(connections: Arc<BrokerConnections>, timeout: Duration) -> Self {
+        Self {
+            connections,
+            timeout,
+            destinations: Mutex::default(),
+        }
+    }
+
+    /// Cancel safe: the other commands of a cancelled request get a retriable error.
+    pub async fn execute(
+        &self,
+        broker: BrokerId,
+        key: ShareKey,
+        command: StateCommand,
+    ) -> StateResult {
+        let new = || {
+            Arc::new(Destination {
+                turns: Semaphore::new(IN_FLIGHT),
+                waiting: Mutex::default(),
+            })
+        };
+        let destination = lock(&self.destinations)
+            .entry(broker)
+            .or_insert_with(new)
+            .clone();
+        let (result, mut response) = oneshot::channel();
+        lock(&destination.waiting).push(Waiting {
+            key,
+            command,
+            result,
+        });
+        let response = loop {
+            let turn = tokio::select! {
+                biased;
+                response = &mut response => break response,
+                turn = destination.turns.acquire() => turn,
+            };
+            let commands = take_request(&mut lock(&destination.waiting));
+            if commands.is_empty() {
+                // Another caller is sending this command.
+                drop(turn);
+                break response.await;
+            }
+            let results = self.send(broker, &commands).await;
+            commands
+                .into_iter()
+                .zip(results)
+                .for_each(|(waiting, result)| drop(waiting.result.send(result)));
+        };
+        response.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    }
+
+    /// The results in the order of the commands; none if the request fails.
+    async fn send(&self, broker: BrokerId, commands: &[Waiting]) -> Vec<StateResult> {
+        let of = |code: i16, state: ShareSnapshot| match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) => Ok(state),
+            error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
+        };
+        let done = |code| of(code, ShareSnapshot::default());
+        match commands.first().map(|first| &first.command) {
+            None => Vec::new(),
+            Some(StateCommand::Initialize(_)) => {
+                let entry = |partition, command: &_| match command {
+                    StateCommand::Initialize(entry) => Some(InitializeState {
+                        partition,
+                        ..*entry
+                    }),
+                    _ => None,
+                };
+                self.call(broker, commands, entry, |result| done(result.error_code))
+                    .await
+            }
+            Some(StateCommand::Write(_)) => {
+                let entry = |partition, command: &_| match command {
+                    StateCommand::Write(entry) => Some(WriteState {
+                        partition,
+                        ..entry.clone()
+                    }),
+                    _ => None,
+                };
+                self.call(broker, commands, entry, |result| done(result.error_code))
+                    .await
+            }
+            Some(StateCommand::Delete) => {
+                let entry = |partition, _: &_| Some(DeleteState { partition });
+                self.call(broker, commands, entry, |result| done(result.error_code))
+                    .await
+            }
+            Some(StateCommand::Read { .. }) => {
+                let entry = |partition, command: &_| match *command {
+                    StateCommand::Read { leader_epoch } => Some(ReadState {
+                        partition,
+                        leader_epoch,
+                    }),
+                    _ => None,
+                };
+                let results = self.call(broker, commands, entry, |read| {
+                    let (state_epoch, start_offset, batches) =
+                        (read.state_epoch, read.start_offset, read.batches);
+                    of(
+                        read.error_code,
+                        ShareSnapshot {
+                            state_epoch,
+                            start_offset,
+                            batches,
+                            ..ShareSnapshot::default()
+                        },
+                    )
+                });
+                results.await
+            }
+            Some(StateCommand::Summary) => {
+                let entry = |partition, _: &_| {
+                    Some(ReadSummary {
+                        partition,
+                        leader_epoch: -1,
+                    })
+                };
+                let results = self.call(broker, commands, entry, |summary| {
+                    let state = ShareSnapshot {
+                        state_epoch: summary.state_epoch,
+                        leader_epoch: summary.leader_epoch,
+                        start_offset: summary.start_offset,
+                        delivery_complete_count: summary.delivery_complete_count,
+                        ..ShareSnapshot::default()
+                    };
+                    of(summary.error_code, state)
+                });
+                results.await
+            }
+        }
+    }
+
+    /// A Strandline broker responds in the order of the request.
+    async fn call<P, R>(
+        &self,
+        broker: BrokerId,
+        commands: &[Waiting],
+        entry: impl Fn(i32, &StateCommand) -> Option<P>,
+        result: impl Fn(R) -> StateResult,
+    ) -> Vec<StateResult>
+    where
+        StateRequest<P>: Request<Response = StateResponse<R>>,
+        StateResponse<R>: kafka_protocol::protocol::Decodable,
+    {
+        let entries = commands.iter().filter_map(|Waiting { key, command, .. }| {
+            Some((
+                key.partition.topic_id,
+                entry(key.partition.partition, command)?,
+            ))
+        });
+        let group_id = commands
+            .first()
+            .map(|first| first.key.group.clone())
+            .unwrap_or_default();
+        let request = StateRequest {
+            group_id,
+            topics: TopicData::group(entries),
+        };
+        let Ok(api) = ApiKey::try_from(<StateRequest<P> as Request>::KEY) else {
+            return Vec::new();
+        };
+        let version = <StateRequest<P> as kafka_protocol::protocol::Message>::VERSIONS.max;
+        match self
+            .connections
+            .call::<StateResponse<R>>(broker, (api, version), &request, self.timeout)
+            .await
+        {
+            Ok(response) => response
+                .results
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .map(result)
+                .collect(),
+            Err(error) => {
+                tracing::debug!(%broker, %error, "a request to a share coordinator failed");
+                Vec::new()
+            }
+        }
+    }
+}
+
+/// Takes the oldest command whose caller still waits, and those that may share its request.
+fn take_request(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
+    waiting.retain(|each| !each.result.is_closed());
+    let Some((group, kind)) = waiting
+        .first()
+        .map(|first| (first.key.group.clone(), discriminant(&first.command)))
+    else {
+        return Vec::new();
+    };
+    let mut batches = 0;
+    let fits = |each: &mut Waiting| {
+        let fits = each.key.group == group
+            && discriminant(&each.command) == kind
+            && batches < BATCHES_PER_REQUEST;
+        if let (true, StateCommand::Write(write)) = (fits, &each.command) {
+            batches += write.batches.len();
+        }
+        fits
+    };
+    waiting
+        .extract_if(.., fits)
+        .take(COMMANDS_PER_REQUEST)
+        .collect()
+}

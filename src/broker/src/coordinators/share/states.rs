@@ -1,0 +1,136 @@
+//! Runs a command on the share coordinator of a key, wherever that is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use strandline_coordinator::GroupMemory;
+use strandline_coordinator::share::{ShareCoordinator, ShareKey, StateCommand, StateResult};
+use strandline_node::Node;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::Partition;
+use strandline_types::{BrokerId, SHARE_GROUPS_TOPIC, SharedLogWindow};
+use strandline_wire::ErrorCode;
+
+use super::remote::RemoteCoordinators;
+use crate::cluster::TopicCreator;
+use crate::coordinators::{Coordinators, partition_for};
+
+const FIRST_BACK_OFF: Duration = Duration::from_millis(10);
+const LAST_BACK_OFF: Duration = Duration::from_millis(500);
+/// The runtime needs an interval, although this machine has no periodic work.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(3600);
+
+pub struct ShareStates {
+    pub running: Coordinators<ShareCoordinator>,
+    pub(super) node: Arc<Node>,
+    topics: Arc<TopicCreator>,
+    remote: RemoteCoordinators,
+    /// `share.coordinator.write.timeout.ms`
+    pub timeout: Duration,
+    failures: SharedLogWindow,
+}
+
+/// The key of FindCoordinator, whose hash chooses the partition of `__share_group_state`.
+fn coordinator_key(key: &ShareKey) -> String {
+    let topic_id = BASE64_URL_SAFE_NO_PAD.encode(key.partition.topic_id.0);
+    format!("{}:{topic_id}:{}", key.group, key.partition.partition)
+}
+
+impl ShareStates {
+    pub fn new(
+        node: Arc<Node>,
+        topics: Arc<TopicCreator>,
+        connections: Arc<BrokerConnections>,
+    ) -> Self {
+        let timeout_ms = node
+            .settings
+            .file()
+            .number("share.coordinator.write.timeout.ms");
+        let timeout = Duration::from_millis(timeout_ms.max(1) as u64);
+        Self {
+            running: Coordinators::default(),
+            node,
+            topics,
+            remote: RemoteCoordinators::new(connections, timeout),
+            timeout,
+            failures: SharedLogWindow::new(1, Duration::from_secs(60)),
+        }
+    }
+
+    /// Starts and ends coordinators for the partitions that this broker leads. Does not wait.
+    pub fn follow(&self, led: &[Arc<Partition>], memory: &Arc<GroupMemory>) {
+        let memory = memory.clone();
+        self.running.follow(led, UPKEEP_INTERVAL, move |_| {
+            ShareCoordinator::new(memory.clone())
+        });
+    }
+
+    /// Retries while the coordinator moves or loads. After the timeout the error is
+    /// `COORDINATOR_NOT_AVAILABLE`, and the command may or may not have taken effect.
+    pub async fn execute(&self, key: &ShareKey, command: StateCommand) -> StateResult {
+        let mut last = ErrorCode::RequestTimedOut;
+        let attempts = async {
+            let mut back_off = FIRST_BACK_OFF;
+            loop {
+                match self.attempt(key, command.clone()).await {
+                    Err(
+                        error @ (ErrorCode::NotCoordinator
+                        | ErrorCode::CoordinatorNotAvailable
+                        | ErrorCode::CoordinatorLoadInProgress),
+                    ) => {
+                        last = error;
+                    }
+                    result => return result,
+                }
+                tokio::time::sleep(back_off).await;
+                back_off = back_off.saturating_mul(2).min(LAST_BACK_OFF);
+            }
+        };
+        let result = tokio::time::timeout(self.timeout, attempts).await;
+        if matches!(
+            result,
+            Err(_) | Ok(Err(ErrorCode::ClusterAuthorizationFailed))
+        ) && self.failures.admit().is_some()
+        {
+            let error = result
+                .as_ref()
+                .map_or(last, |_| ErrorCode::ClusterAuthorizationFailed);
+            tracing::warn!(group = key.group, partition = %key.partition, %error, "a share coordinator is not available");
+        }
+        result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    }
+
+    /// Runs the command only if this broker is the key's coordinator.
+    pub async fn execute_locally(&self, key: ShareKey, command: StateCommand) -> StateResult {
+        let (partition, _) = self.home(&key).ok_or(ErrorCode::NotCoordinator)?;
+        let run = move |coordinator: &mut ShareCoordinator, token, now| {
+            coordinator.execute(token, key, command, now).into()
+        };
+        self.running.command(partition, run).await?
+    }
+
+    async fn attempt(&self, key: &ShareKey, command: StateCommand) -> StateResult {
+        match self.home(key) {
+            Some((_, Some(leader))) if leader.0 == self.node.id() => {
+                self.execute_locally(key.clone(), command).await
+            }
+            Some((_, Some(leader))) => self.remote.execute(leader, key.clone(), command).await,
+            Some((_, None)) => Err(ErrorCode::CoordinatorNotAvailable),
+            None => {
+                // The topic creator logs its own failure.
+                let _ = self.topics.ensure_share_state_topic().await;
+                Err(ErrorCode::CoordinatorNotAvailable)
+            }
+        }
+    }
+
+    /// The key's partition and its leader; `None` while the topic is missing.
+    fn home(&self, key: &ShareKey) -> Option<(i32, Option<BrokerId>)> {
+        let image = self.node.quorum.image();
+        let partitions = &image.topic(SHARE_GROUPS_TOPIC)?.partitions;
+        let number = partition_for(&coordinator_key(key), partitions.len() as i32);
+        Some((number, partitions.get(&number)?.leader))
+    }
+}

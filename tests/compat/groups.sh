@@ -1,0 +1,110 @@
+# Consumer groups of KIP-848, share groups, streams groups and client metrics, with Java's clients on one broker. Kafka's tools and the
+# built-in ones must print the same. Sourced by `run`.
+
+suite_groups() {
+    echo "--- group types and client metrics"
+    start_broker group.streams.initial.rebalance.delay.ms=0 || { tail "$WORK/broker.log"; return 1; }
+    "$STRANDLINE" tools install "$WORK/tools" >/dev/null
+    check "groups: a tiered topic" built_in topics --create --topic jobs --partitions 2 --config remote.storage.enable=true \
+        --config segment.bytes=1048576 --config local.retention.bytes=1
+    seq -f '%0999.0f' 6000 >"$WORK/jobs"
+    check "groups: records" kcat -b "$BOOTSTRAP" -P -t jobs -X batch.size=50000 -X sticky.partitioning.linger.ms=0 -l "$WORK/jobs"
+    check "groups: records leave the local disk" wait_for jobs_are_remote
+    check_client_metrics
+    check_consumer_group
+    check_share_group
+    check_streams_group
+    check "groups: all types are listed" same groups GroupsCommand --list
+    check "groups: the broker stops" stop_broker
+    rm -rf "$WORK/data"
+}
+
+built_in() {
+    "$WORK/tools/kafka-$1.sh" --bootstrap-server "$BOOTSTRAP" "${@:2}"
+}
+
+java_tool() {
+    kafka "org.apache.kafka.tools.$1" --bootstrap-server "$BOOTSTRAP" "${@:2}"
+}
+
+# same TOOL CLASS ARGUMENT…: both print the same lines, in any order.
+same() {
+    built_in "$1" "${@:3}" >"$WORK/built-in.out" && java_tool "${@:2}" >"$WORK/java.out" && grep -q . "$WORK/java.out" &&
+        diff <(sed 's/ *$//' "$WORK/built-in.out" | sort) <(sed 's/ *$//' "$WORK/java.out" | sort)
+}
+
+jobs_are_remote() {
+    [ "$(sum_of "$BOOTSTRAP" jobs earliest-local)" -gt 3000 ]
+}
+
+reads_all_jobs() {
+    "$@" --topic jobs --max-messages 6000 --timeout-ms 60000 | sort | cmp - "$WORK/jobs"
+}
+
+exports() {
+    curl -s "http://127.0.0.1:$HTTP_PORT/metrics" | grep -E "$1"
+}
+
+check_client_metrics() {
+    check "client metrics: a subscription" java_tool ClientMetricsCommand --alter --name readers --interval 1000 \
+        --metrics org.apache.kafka.consumer. --match client_software_name=apache-kafka-java
+    check "client metrics: list" same client-metrics ClientMetricsCommand --list
+    check "client metrics: describe" same client-metrics ClientMetricsCommand --describe --name readers
+}
+
+check_consumer_group() {
+    local tool=(consumer-groups consumer.group.ConsumerGroupCommand) view
+    local consumer=(consumer.ConsoleConsumer --group readers --from-beginning --command-property group.protocol=consumer)
+    check "consumer group: every record" reads_all_jobs java_tool "${consumer[@]}"
+    launch member jvm -cp "$CACHE/kafka/*" "org.apache.kafka.tools.${consumer[0]}" --bootstrap-server "$BOOTSTRAP" "${consumer[@]:1}" --include 'job.*'
+    check "consumer group: a member" wait_for expect 'uniform +Stable +1' built_in consumer-groups --describe --group readers --state
+    check "client metrics: the member's are exported" wait_for exports '^kafka_client_consumer_.*client_software_name="apache-kafka-java"'
+    for view in --offsets --members --state; do
+        check "consumer group: describe $view" same "${tool[@]}" --describe --group readers $view --verbose
+    done
+    check "consumer group: list" same "${tool[@]}" --list --type consumer --state
+    check "consumer group: a valid pattern" same "${tool[@]}" --validate-regex 'job.*'
+    check "consumer group: the member stops" finish member
+}
+
+check_share_group() {
+    local tool=(share-groups consumer.group.ShareGroupCommand) view
+    check "share group: from the start" built_in configs --alter --entity-type groups --entity-name workers --add-config share.auto.offset.reset=earliest
+    check "share group: every record, in Java" reads_all_jobs java_tool consumer.ConsoleShareConsumer --group workers
+    check "share group: no lag" wait_for not exports '^kafka_sharegroup_lag.* [1-9]'
+    check "share group: a dry run" same "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --dry-run
+    check "share group: a reset" same "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --execute
+    check "share group: lag" exports '^kafka_sharegroup_lag.* [1-9]'
+    check "share group: every record, with the built-in tool" reads_all_jobs built_in console-share-consumer --group workers
+    launch member jvm -cp "$CACHE/kafka/*" org.apache.kafka.tools.consumer.ConsoleShareConsumer --bootstrap-server "$BOOTSTRAP" --group workers --topic jobs
+    check "share group: a member" wait_for expect 'jobs:0,1' built_in share-groups --describe --group workers --members
+    for view in --offsets --members --state; do
+        check "share group: describe $view" same "${tool[@]}" --describe --group workers $view
+        check "share group: describe $view --verbose" same "${tool[@]}" --describe --group workers $view --verbose
+    done
+    check "share group: list" same "${tool[@]}" --list --state
+    check "share group: no deletion with a member" says 'not EMPTY' java_tool "${tool[1]}" --delete --group workers
+    check "share group: the member stops" finish member
+    check "share group: it has read nothing again" not grep -q '^000' "$WORK/member.log"
+    check "share group: its offsets are deleted" expect 'jobs +Successful' java_tool "${tool[1]}" --delete-offsets --group workers --topic jobs
+    check "share group: it is deleted" expect 'successful' java_tool "${tool[1]}" --delete --group workers
+}
+
+check_streams_group() {
+    local tool=(streams-groups streams.StreamsGroupCommand) view
+    check "streams group: the application is built" build_words
+    launch member jvm -Dgroup.protocol=streams -cp "$CACHE/streams/*:$WORK/classes" Words count "$BOOTSTRAP" "$WORK/counter.state" counter exactly_once_v2 jobs
+    check "streams group: every record is counted" wait_for reaches "$BOOTSTRAP" counter-totals 6000
+    check "streams group: it is idle" wait_for is_idle counter streams jobs 2
+    for view in --offsets --members --state; do
+        check "streams group: describe $view" same "${tool[@]}" --describe --group counter $view
+        check "streams group: describe $view --verbose" same "${tool[@]}" --describe --group counter $view --verbose
+    done
+    check "streams group: list" same "${tool[@]}" --list --state
+    check "streams group: lag" exports '^kafka_consumergroup_lag\{group="counter"'
+    check "streams group: the member stops" finish member
+    check "streams group: it is empty" wait_for expect Empty built_in streams-groups --list --state
+    check "streams group: a dry run" same "${tool[@]}" --reset-offsets --group counter --input-topic jobs --to-earliest --dry-run
+    check "streams group: it is deleted" built_in streams-groups --delete --group counter --delete-all-internal-topics
+    check "streams group: its internal topics are deleted" not expect 'changelog|repartition' built_in topics --list
+}
