@@ -14,7 +14,7 @@ suite_groups() {
     check_consumer_group
     check_share_group
     check_streams_group
-    check "groups: all types are listed" same groups GroupsCommand --list
+    check "groups: all types are listed" both_print groups GroupsCommand --list
     check "groups: the broker stops" stop_broker
     rm -rf "$WORK/data"
 }
@@ -27,8 +27,8 @@ java_tool() {
     kafka "org.apache.kafka.tools.$1" --bootstrap-server "$BOOTSTRAP" "${@:2}"
 }
 
-# same TOOL CLASS ARGUMENT…: both print the same lines, in any order.
-same() {
+# both_print TOOL CLASS ARGUMENT…: both print the same lines, in any order.
+both_print() {
     built_in "$1" "${@:3}" >"$WORK/built-in.out" && java_tool "${@:2}" >"$WORK/java.out" && grep -q . "$WORK/java.out" &&
         diff <(sed 's/ *$//' "$WORK/built-in.out" | sort) <(sed 's/ *$//' "$WORK/java.out" | sort)
 }
@@ -48,8 +48,8 @@ exports() {
 check_client_metrics() {
     check "client metrics: a subscription" java_tool ClientMetricsCommand --alter --name readers --interval 1000 \
         --metrics org.apache.kafka.consumer. --match client_software_name=apache-kafka-java
-    check "client metrics: list" same client-metrics ClientMetricsCommand --list
-    check "client metrics: describe" same client-metrics ClientMetricsCommand --describe --name readers
+    check "client metrics: list" both_print client-metrics ClientMetricsCommand --list
+    check "client metrics: describe" both_print client-metrics ClientMetricsCommand --describe --name readers
 }
 
 check_consumer_group() {
@@ -57,13 +57,13 @@ check_consumer_group() {
     local consumer=(consumer.ConsoleConsumer --group readers --from-beginning --command-property group.protocol=consumer)
     check "consumer group: every record" reads_all_jobs java_tool "${consumer[@]}"
     launch member jvm -cp "$CACHE/kafka/*" "org.apache.kafka.tools.${consumer[0]}" --bootstrap-server "$BOOTSTRAP" "${consumer[@]:1}" --include 'job.*'
-    check "consumer group: a member" wait_for expect 'uniform +Stable +1' built_in consumer-groups --describe --group readers --state
+    check "consumer group: a member" wait_for expect 'jobs:0,1 .* jobs:0,1' built_in consumer-groups --describe --group readers --members --verbose
     check "client metrics: the member's are exported" wait_for exports '^kafka_client_consumer_.*client_software_name="apache-kafka-java"'
     for view in --offsets --members --state; do
-        check "consumer group: describe $view" same "${tool[@]}" --describe --group readers $view --verbose
+        check "consumer group: describe $view" both_print "${tool[@]}" --describe --group readers $view --verbose
     done
-    check "consumer group: list" same "${tool[@]}" --list --type consumer --state
-    check "consumer group: a valid pattern" same "${tool[@]}" --validate-regex 'job.*'
+    check "consumer group: list" both_print "${tool[@]}" --list --type consumer --state
+    check "consumer group: a valid pattern" both_print "${tool[@]}" --validate-regex 'job.*'
     check "consumer group: the member stops" finish member
 }
 
@@ -72,17 +72,21 @@ check_share_group() {
     check "share group: from the start" built_in configs --alter --entity-type groups --entity-name workers --add-config share.auto.offset.reset=earliest
     check "share group: every record, in Java" reads_all_jobs java_tool consumer.ConsoleShareConsumer --group workers
     check "share group: no lag" wait_for not exports '^kafka_sharegroup_lag.* [1-9]'
-    check "share group: a dry run" same "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --dry-run
-    check "share group: a reset" same "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --execute
+    check "share group: a dry run" both_print "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --dry-run
+    check "share group: a reset" both_print "${tool[@]}" --reset-offsets --group workers --topic jobs --to-earliest --execute
+    check "share group: no reset of all groups" not built_in share-groups --reset-offsets --all-groups --all-topics --to-latest --execute
+    check "share group: a time before 1970" expect 'jobs +1 +0' built_in share-groups --reset-offsets --group workers --topic jobs \
+        --to-datetime 1960-01-01T00:00:00.000 --dry-run
+    check "share group: an invalid topic" not built_in console-share-consumer --topic 'a b' --timeout-ms 1000
     check "share group: lag" exports '^kafka_sharegroup_lag.* [1-9]'
     check "share group: every record, with the built-in tool" reads_all_jobs built_in console-share-consumer --group workers
     launch member jvm -cp "$CACHE/kafka/*" org.apache.kafka.tools.consumer.ConsoleShareConsumer --bootstrap-server "$BOOTSTRAP" --group workers --topic jobs
     check "share group: a member" wait_for expect 'jobs:0,1' built_in share-groups --describe --group workers --members
     for view in --offsets --members --state; do
-        check "share group: describe $view" same "${tool[@]}" --describe --group workers $view
-        check "share group: describe $view --verbose" same "${tool[@]}" --describe --group workers $view --verbose
+        check "share group: describe $view" both_print "${tool[@]}" --describe --group workers $view
+        check "share group: describe $view --verbose" both_print "${tool[@]}" --describe --group workers $view --verbose
     done
-    check "share group: list" same "${tool[@]}" --list --state
+    check "share group: list" both_print "${tool[@]}" --list --state
     check "share group: no deletion with a member" says 'not EMPTY' java_tool "${tool[1]}" --delete --group workers
     check "share group: the member stops" finish member
     check "share group: it has read nothing again" not grep -q '^000' "$WORK/member.log"
@@ -97,14 +101,16 @@ check_streams_group() {
     check "streams group: every record is counted" wait_for reaches "$BOOTSTRAP" counter-totals 6000
     check "streams group: it is idle" wait_for is_idle counter streams jobs 2
     for view in --offsets --members --state; do
-        check "streams group: describe $view" same "${tool[@]}" --describe --group counter $view
-        check "streams group: describe $view --verbose" same "${tool[@]}" --describe --group counter $view --verbose
+        check "streams group: describe $view" both_print "${tool[@]}" --describe --group counter $view
+        check "streams group: describe $view --verbose" both_print "${tool[@]}" --describe --group counter $view --verbose
     done
-    check "streams group: list" same "${tool[@]}" --list --state
+    check "streams group: list" both_print "${tool[@]}" --list --state
     check "streams group: lag" exports '^kafka_consumergroup_lag\{group="counter"'
     check "streams group: the member stops" finish member
     check "streams group: it is empty" wait_for expect Empty built_in streams-groups --list --state
-    check "streams group: a dry run" same "${tool[@]}" --reset-offsets --group counter --input-topic jobs --to-earliest --dry-run
+    check "streams group: a dry run" both_print "${tool[@]}" --reset-offsets --group counter --input-topic jobs --to-earliest --dry-run
+    check "streams group: a mistyped group is not created" says 'not part of the group' built_in streams-groups --reset-offsets --group typo \
+        --input-topic jobs --to-latest --execute
     check "streams group: it is deleted" built_in streams-groups --delete --group counter --delete-all-internal-topics
     check "streams group: its internal topics are deleted" not expect 'changelog|repartition' built_in topics --list
 }

@@ -58,8 +58,8 @@ midnight_is_far() {
     [ $((EPOCHSECONDS % 86400)) -lt $((86400 - 400)) ]
 }
 
-# positions GROUP PROTOCOL: topic, committed offset and lag of each partition.
-positions() {
+# progress_of GROUP PROTOCOL: topic, committed offset and lag of each partition.
+progress_of() {
     local tool=consumer
     [ "$2" = classic ] || tool=streams
     "$WORK/tools/kafka-$tool-groups.sh" --bootstrap-server "$BOOTSTRAP" --describe --group "$1" --offsets --verbose 2>/dev/null |
@@ -68,8 +68,8 @@ positions() {
 
 # is_idle GROUP PROTOCOL TOPIC PARTITIONS: the input is consumed, and no position moves for five seconds.
 is_idle() {
-    positions "$1" "$2" >"$WORK/positions" && [ "$(grep -c "^$3 .* 0$" "$WORK/positions")" = "$4" ] &&
-        sleep 5 && positions "$1" "$2" | cmp "$WORK/positions"
+    progress_of "$1" "$2" >"$WORK/positions" && [ "$(grep -c "^$3 .* 0$" "$WORK/positions")" = "$4" ] &&
+        sleep 5 && progress_of "$1" "$2" | cmp "$WORK/positions"
 }
 
 build_words() {
@@ -143,7 +143,7 @@ text_is_cold() {
 
 # Positions of the application in the text, added up.
 counted_lines() {
-    positions words "$PROTOCOL" | awk '$1 == "text" {n += $2} END {print n + 0}'
+    progress_of words "$PROTOCOL" | awk '$1 == "text" {n += $2} END {print n + 0}'
 }
 
 counts_more_than() {
@@ -159,7 +159,7 @@ changelog_is_short() {
 
 # The last entries of a partition of the repartition topic may be markers, which no position passes.
 all_is_counted() {
-    positions words "$PROTOCOL" | awk '{n++; if ($3 > ($1 == "text" ? 0 : 4)) late = 1} END {exit late || n != 8}'
+    progress_of words "$PROTOCOL" | awk '{n++; if ($3 > ($1 == "text" ? 0 : 4)) late = 1} END {exit late || n != 8}'
 }
 
 # The last count of each word is that of the file.

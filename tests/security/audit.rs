@@ -103,7 +103,9 @@ async fn every_administrative_api_leaves_a_line_without_an_authorizer_too() {
     let mut expected = BTreeSet::new();
     for row in rows() {
         ask(&mut connection, &row, "t").await;
-        if matches!(row.needs[0].1, Alter | AlterConfigs | Create | Delete) || row.key == ApiKey::AlterShareGroupOffsets {
+        if matches!(row.needs[0].1, Alter | AlterConfigs | Create | Delete)
+            || row.key == ApiKey::AlterShareGroupOffsets
+        {
             expected.insert(format!("\"{:?}\"", row.key));
         }
     }

@@ -229,8 +229,13 @@ async fn cve_2026_111073_telemetry_is_decompressed_only_up_to_its_limit() {
     .concat();
     let connection = &mut Connection::open(&broker.address()).await.unwrap();
     crate::cluster::three_brokers::set_configs(connection, 16, "all", &[("metrics", "*")]).await;
-    let pushed = crate::admin::client_telemetry::push(connection, |request| (request.compression_type, request.metrics) = (4, bomb.into()));
-    assert_eq!(pushed.await, strandline_wire::ErrorCode::TelemetryTooLarge.code());
+    let pushed = crate::admin::client_telemetry::push(connection, |request| {
+        (request.compression_type, request.metrics) = (4, bomb.into());
+    });
+    assert_eq!(
+        pushed.await,
+        strandline_wire::ErrorCode::TelemetryTooLarge.code()
+    );
 }
 
 /// Redpanda 29674: tiering that was switched on at run time let local retention delete records that were not uploaded.

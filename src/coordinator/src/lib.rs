@@ -24,6 +24,7 @@ mod memory;
 mod modern;
 mod offsets;
 mod outcome;
+pub mod pattern;
 mod pending;
 mod record;
 mod replay;

@@ -97,6 +97,8 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         properties.number("max.poll.records", 500)?,
         properties.millis("fetch.max.wait.ms", Duration::from_millis(500))?,
     );
+    strandline_types::validate_topic_name(&given.topic)
+        .map_err(|error| Failure::stderr(error.to_string()))?;
     let cluster = Cluster::new(&bootstrap, options(&properties, "console-share-consumer")?);
     let member_id = BASE64_URL_SAFE_NO_PAD.encode(uuid::Uuid::new_v4());
     let mut consumer = ShareConsumer::new(

@@ -269,8 +269,12 @@ pub async fn delete_group(cluster: &Cluster, group: &str) -> Result<(), ClientEr
     )
 }
 
-/// `host:port (id)`
-pub async fn coordinator_name(cluster: &Cluster, group: &str) -> Result<String, ClientError> {
+/// `host:port (id)`. Kafka's tools differ in the gap before the id.
+pub async fn coordinator_name(
+    cluster: &Cluster,
+    group: &str,
+    gap: &str,
+) -> Result<String, ClientError> {
     let id = cluster.coordinator(group).await?;
     cluster.metadata(Some(&[])).await?;
     let address = cluster
@@ -278,5 +282,5 @@ pub async fn coordinator_name(cluster: &Cluster, group: &str) -> Result<String, 
         .get(&id)
         .map(strandline_client::Node::address)
         .unwrap_or_default();
-    Ok(format!("{address} ({id})"))
+    Ok(format!("{address}{gap}({id})"))
 }

@@ -138,7 +138,7 @@ pub async fn run(
     if options.export {
         export(&plan).map_err(|error| Failure::stderr(format!("the export failed: {error}")))?;
     } else {
-        print(&plan);
+        print(&plan, if kind == GroupType::Streams { 30 } else { 15 });
     }
     Ok(if options.execute {
         inactive
@@ -203,7 +203,8 @@ async fn plan_group(
         Target::Time(ms) => {
             // Behind the last record, the end offset is the answer.
             let ends = at(LATEST).await?;
-            let found = at(*ms).await?;
+            // Negative timestamps have special meanings.
+            let found = at((*ms).max(0)).await?;
             let found = ends.into_iter().map(|(key, end)| {
                 let offset = found.get(&key).copied().filter(|o| *o >= 0);
                 (key, offset.unwrap_or(end))
@@ -306,11 +307,11 @@ fn export(plan: &Plan) -> csv::Result<()> {
     Ok(())
 }
 
-fn print(plan: &Plan) {
+fn print(plan: &Plan, least_width: usize) {
     let topics = plan.values().flat_map(BTreeMap::keys).map(|(t, _)| &**t);
     let widths = [
-        table::width(15, plan.keys().map(String::as_str)),
-        table::width(15, topics),
+        table::width(least_width, plan.keys().map(String::as_str)),
+        table::width(least_width, topics),
         10,
     ];
     let header = ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"];

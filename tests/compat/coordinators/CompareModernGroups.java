@@ -17,7 +17,7 @@ import java.util.TreeSet;
  */
 public class CompareModernGroups {
     static final int COMMANDS_OF_SEED = 500;
-    static final int SHOWN = 12;
+    static final int SHOWN = 6;
 
     private final BufferedWriter commandsOut;
     private final BufferedReader responses;
@@ -39,6 +39,9 @@ public class CompareModernGroups {
         }
         ours.destroy();
         compare.reached.forEach((reply, count) -> System.out.printf("%9d %s%n", count, reply));
+        double imbalance = (double) OurTargets.ourSquares / OurTargets.kafkasSquares;
+        System.out.printf("the squared loads of consumers are %.4f times those from Kafka's assignors%n", imbalance);
+        differences += imbalance > 1.01 ? 1 : 0;
         System.out.printf("%d commands for modern groups, %d differences%n", compared, differences);
         System.exit(differences);
     }
@@ -55,6 +58,7 @@ public class CompareModernGroups {
         ask(commands.now + " new " + intervalMs + " " + delayMs + " " + standbys, ours);
         Deque<String> last = new ArrayDeque<>();
         boolean mustAlign = false;
+        boolean mayAssignEarly = false;
         for (int number = 0; number < COMMANDS_OF_SEED; number++) {
             if (mustAlign) {
                 kafka.log.replaceWith(ours);
@@ -62,6 +66,7 @@ public class CompareModernGroups {
                 ask(commands.now + " load " + ours.encoded(), ours);
             }
             String command = commands.next(kafka.image);
+            mayAssignEarly |= mustAlign || command.equals("load");
             if (command.equals("load")) {
                 swapLogs(commands, kafka, ours);
                 command = "pass";
@@ -83,13 +88,18 @@ public class CompareModernGroups {
                 last.removeFirst();
             }
             ModernDifference difference = new ModernDifference(command, before, other, own);
-            List<String> reasons = difference.explain();
+            List<String> reasons = difference.explain(mayAssignEarly, kafka);
+            mayAssignEarly &= ModernDifference.target(before).equals(ModernDifference.target(ours.lines()));
             if (reasons == null || OurTargets.problem != null && reasons.isEmpty()) {
                 System.out.printf("seed %d, command %d: %s%n    %s%n%s", seed, number, OurTargets.problem, String.join("\n    ", last), difference);
                 return false;
             }
             reasons.forEach(reason -> reached.merge("allowed: " + reason, 1, Integer::sum));
             mustAlign = !ours.lines().equals(kafka.log.lines());
+            if (type.equals("share") && command.startsWith("topic")) {
+                // Kafka would raise the epoch with every heartbeat while the list has a deleted topic.
+                ours.replaceWith(kafka.log);
+            }
         }
         return true;
     }

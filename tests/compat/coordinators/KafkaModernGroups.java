@@ -1,3 +1,4 @@
+import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -9,7 +10,6 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
-import java.nio.ByteBuffer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.errors.ApiException;
@@ -46,6 +46,10 @@ class KafkaModernGroups {
     private SnapshotRegistry snapshots;
     private GroupCoordinatorShard shard;
     private long offset;
+    /** A timer has computed a target assignment before the last command. */
+    boolean assignedOnTimer;
+    /** Several members have expired within 10 ms, the interval of our scans, before the last command. */
+    boolean expiredTogether;
 
     record Topic(String name, Uuid id, int partitionCount) implements CoordinatorMetadataImage.TopicMetadata {
         public List<String> partitionRacks(int partition) { return new ArrayList<>(); }
@@ -79,9 +83,18 @@ class KafkaModernGroups {
     String run(String command) {
         String[] words = command.split(" ");
         long until = Long.parseLong(words[0]);
+        assignedOnTimer = false;
+        expiredTogether = false;
+        long expiredAt = 0;
         for (GroupFakes.Timer due = timers.next(until); due != null; due = timers.next(until)) {
             clock.now = Math.max(clock.now, due.at());
-            append(due.operation().generateRecords());
+            var result = due.operation().generateRecords();
+            assignedOnTimer |= due.key().startsWith("initial-rebalance") && !result.records().isEmpty();
+            if (!result.records().isEmpty()) {
+                expiredTogether |= due.at() - expiredAt <= 10;
+                expiredAt = due.at();
+            }
+            append(result);
         }
         clock.now = until;
         snapshots.idempotentCreateSnapshot(offset);

@@ -87,7 +87,9 @@ class ModernCommands {
 
     /** Subtopology `0` joins `t` and `u` and writes `r`; subtopology `1` reads `r` and has the changelog `c`. */
     private StreamsGroupHeartbeatRequestData streamsHeartbeat(String id, int epoch) {
-        var request = new StreamsGroupHeartbeatRequestData().setGroupId("g").setMemberId(id).setMemberEpoch(epoch).setShutdownApplication(oneIn(1000));
+        var request = new StreamsGroupHeartbeatRequestData().setGroupId("g").setMemberId(id).setMemberEpoch(epoch);
+        // Kafka forgets the request if it comes with the heartbeat that creates the group.
+        request.setShutdownApplication(epoch != 0 && oneIn(1000));
         var reported = epoch == 0 ? new StreamsGroupHeartbeatResponseData() : oneIn(5) ? sender.tasksBefore : sender.tasks;
         if (epoch == 0 || !oneIn(3)) {
             request.setActiveTasks(ids(reported.activeTasks())).setStandbyTasks(ids(reported.standbyTasks())).setWarmupTasks(List.of());

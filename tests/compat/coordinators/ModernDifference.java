@@ -13,6 +13,7 @@ class ModernDifference {
     private final TreeSet<String> common;
     private final TreeSet<String> kafkas;
     private final TreeSet<String> ours;
+    private final List<String> reasons = new ArrayList<>();
 
     ModernDifference(String command, TreeSet<String> before, TreeSet<String> kafkas, TreeSet<String> ours) {
         this.command = readable(command);
@@ -26,9 +27,53 @@ class ModernDifference {
     }
 
     /** The reasons; `null` if some difference has none. */
-    List<String> explain() {
-        List<String> reasons = new ArrayList<>();
+    List<String> explain(boolean mayAssignEarly, KafkaModernGroups kafka) {
+        if (kafka.assignedOnTimer) {
+            return List.of("after the initial rebalance delay, the next heartbeat computes the target, not a timer");
+        }
+        String[] words = command.split(" ");
+        String kafkaReply = line(kafkas, "reply ");
+        String ourReply = line(ours, "reply ");
+        if (kafkaReply.equals("reply 111") && line(before, "ConsumerGroupMemberMetadataKey{groupId=g;memberId=" + words[1]).contains("instanceId=" + words[3])) {
+            return List.of("a static member may repeat its join");
+        }
+        if (mayAssignEarly && before.contains(target(kafkas)) && !target(ours).isEmpty()) {
+            return List.of("the first assignment after a load or an initialization does not wait for the interval");
+        }
+        if (words[0].equals("consumer") && words[2].equals("0") && !words[3].equals("-")
+                && line(before, "ConsumerGroupMemberMetadataKey{groupId=g;memberId=" + words[1]).contains("instanceId=null")) {
+            allow("a dynamic member that takes over an instance is removed first; Kafka keeps its subscription", "");
+        }
+        if (kafka.expiredTogether && !line(before, "ConsumerGroup").isEmpty()) {
+            allow("members that expire together raise the group epoch once", "");
+        }
+        if (words[0].equals("topic")) {
+            allow("a deleted topic leaves the list of share partitions with its next change", "ShareGroupStatePartitionMetadataKey");
+        }
+        if (words[0].equals("share") && !line(common, "reply 0").endsWith(" -") && !line(common, "reply 0").isEmpty()) {
+            allow("an initialization raises the group epoch at once, not with the next heartbeat", "ShareGroupMetadataKey");
+        }
+        if (words[0].equals("streams") && kafkaReply.equals(ourReply.replaceFirst("^(reply 0 \\d+) \\S+", "$1 -")) && !words[3].equals("-")) {
+            allow("a member that reports other tasks gets its assignment again", "reply ");
+        }
         return kafkas.isEmpty() && ours.isEmpty() ? reasons : null;
+    }
+
+    /** The epoch and the time of the target assignment. */
+    static String target(TreeSet<String> lines) {
+        return lines.stream().filter(line -> line.contains("TargetAssignmentMetadataKey")).findAny().orElse("");
+    }
+
+    /** Excuses the lines that begin with `prefix`. */
+    private void allow(String reason, String prefix) {
+        if (kafkas.removeIf(line -> line.startsWith(prefix)) | ours.removeIf(line -> line.startsWith(prefix))) {
+            reasons.add(reason);
+        }
+    }
+
+    /** The first line that begins with `prefix`; empty if there is none. */
+    private static String line(TreeSet<String> lines, String prefix) {
+        return lines.stream().filter(line -> line.startsWith(prefix)).findFirst().orElse("");
     }
 
     static String readable(String command) {

@@ -13,6 +13,7 @@ import org.apache.kafka.coordinator.group.api.assignor.MemberAssignment;
 import org.apache.kafka.coordinator.group.api.assignor.PartitionAssignor;
 import org.apache.kafka.coordinator.group.api.assignor.ShareGroupPartitionAssignor;
 import org.apache.kafka.coordinator.group.api.assignor.SubscribedTopicDescriber;
+import org.apache.kafka.coordinator.group.api.assignor.SubscriptionType;
 import org.apache.kafka.coordinator.group.assignor.RangeAssignor;
 import org.apache.kafka.coordinator.group.assignor.UniformAssignor;
 import org.apache.kafka.coordinator.group.generated.ConsumerGroupTargetAssignmentMemberKey;
@@ -28,10 +29,13 @@ import org.apache.kafka.coordinator.group.streams.assignor.TopologyDescriber;
 
 /**
  * Assignors that give Kafka's coordinator our target assignment, because many assignments are equally good. Ours must cover the same
- * partitions as that of Kafka's assignor, and for consumers it must be as even.
+ * partitions as that of Kafka's assignor, and for consumers with one subscription it must be as even.
  */
 public class OurTargets {
     static GroupRecords ours;
+    /** With several subscriptions both assignors stop at a local optimum, so only these sums can be compared. */
+    static long ourSquares;
+    static long kafkasSquares;
 
     public static class Uniform implements ConsumerGroupPartitionAssignor {
         PartitionAssignor kafkas() { return new UniformAssignor(); }
@@ -46,7 +50,9 @@ public class OurTargets {
             }
             List<Map<Uuid, Set<Integer>>> own = members.values().stream().map(MemberAssignment::partitions).toList();
             List<Map<Uuid, Set<Integer>>> other = kafkas().assign(group, topics).members().values().stream().map(MemberAssignment::partitions).toList();
-            require(all(own).equals(all(other)) && (name().equals("range") || squares(own) <= squares(other)), own, other);
+            require(all(own).equals(all(other)) && (group.subscriptionType() == SubscriptionType.HETEROGENEOUS || squares(own) <= squares(other)), own, other);
+            ourSquares += squares(own);
+            kafkasSquares += squares(other);
             return new GroupAssignment(members);
         }
     }

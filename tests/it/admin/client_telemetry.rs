@@ -63,6 +63,25 @@ async fn subscribed_metrics_are_exported_up_to_the_limit_of_series() {
     assert_eq!(push(connection, |_| {}).await, 0);
     assert_eq!(exported().await, [""; 0]);
 
+    for (pattern, error) in [
+        ("client_id=(", ErrorCode::InvalidConfig),
+        ("client_id=(?!x).*", ErrorCode::InvalidConfig),
+        ("client_id=x", ErrorCode::None),
+    ] {
+        let config = m::incremental_alter_configs_request::AlterableConfig::default()
+            .with_name("match".into())
+            .with_value(Some(pattern.into()));
+        let resource = m::incremental_alter_configs_request::AlterConfigsResource::default()
+            .with_resource_type(CLIENT_METRICS_RESOURCE)
+            .with_resource_name("s".into())
+            .with_configs(vec![config]);
+        let request = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let response: m::IncrementalAlterConfigsResponse = connection
+            .call(ApiKey::IncrementalAlterConfigs, 1, &request)
+            .await
+            .unwrap();
+        assert_eq!(response.responses[0].error_code, error.code(), "{pattern}");
+    }
     set_configs(
         connection,
         CLIENT_METRICS_RESOURCE,

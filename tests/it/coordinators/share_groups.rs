@@ -140,6 +140,31 @@ async fn only_confirmed_acknowledgements_outlive_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_batches_are_delivered_whole_when_fetches_begin_and_end_inside_them() {
+    let (mut broker, mut client) = start_with_records(0).await;
+    let produced = produce(&mut client, "t", 200, 2000).await;
+    let mut member = member(&broker.address());
+    let first = poll(&mut member, 25).await;
+    assert_eq!(values(accept_until(&mut member, 199).await), produced[25..]);
+    first.iter().for_each(|each| {
+        member.acknowledge(
+            each,
+            if offset(each) < 12 {
+                AcknowledgeType::Accept
+            } else {
+                AcknowledgeType::Release
+            },
+        );
+    });
+    member.commit().await.unwrap();
+    assert_eq!(
+        values(accept_until(&mut member, 24).await),
+        produced[12..25]
+    );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_connection_releases_the_records_of_its_member() {
     let (mut broker, _) = start_with_records(10).await;
     let (mut first, mut second) = (member(&broker.address()), member(&broker.address()));

@@ -419,9 +419,21 @@ async fn connection_limits_follow() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_member_of_each_group_type_gets_a_new_epoch_without_a_wait() {
     use crate::coordinators::{consumer_groups, streams_groups};
-    let broker = start(&GROUPS, &[("group.streams.initial.rebalance.delay.ms", "0")]).await;
-    broker.client().await.create_topic("t", 2, &[]).await.unwrap();
-    let cluster = strandline_client::Cluster::new(&broker.address(), strandline_client::ClientOptions::default());
+    let broker = start(
+        &GROUPS,
+        &[("group.streams.initial.rebalance.delay.ms", "0")],
+    )
+    .await;
+    broker
+        .client()
+        .await
+        .create_topic("t", 2, &[])
+        .await
+        .unwrap();
+    let cluster = strandline_client::Cluster::new(
+        &broker.address(),
+        strandline_client::ClientOptions::default(),
+    );
     let mut epochs = Vec::new();
     for member in ["a", "b"] {
         let consumer = consumer_groups::join().with_member_id(member.into());
@@ -432,10 +444,25 @@ async fn a_second_member_of_each_group_type_gets_a_new_epoch_without_a_wait() {
         let mut streams = streams_groups::join(streams_groups::changelog("c", "compact"));
         streams.member_id = member.into();
         epochs.push([
-            cluster.call_coordinator("g", &consumer, |r| r.error_code).await.unwrap().member_epoch,
-            cluster.call_coordinator("s", &share, |r| r.error_code).await.unwrap().member_epoch,
-            cluster.call_coordinator("app", &streams, |r| r.error_code).await.unwrap().member_epoch,
+            cluster
+                .call_coordinator("g", &consumer, |r| r.error_code)
+                .await
+                .unwrap()
+                .member_epoch,
+            cluster
+                .call_coordinator("s", &share, |r| r.error_code)
+                .await
+                .unwrap()
+                .member_epoch,
+            cluster
+                .call_coordinator("app", &streams, |r| r.error_code)
+                .await
+                .unwrap()
+                .member_epoch,
         ]);
     }
-    assert!((0..3).all(|kind| epochs[0][kind] < epochs[1][kind]), "{epochs:?}");
+    assert!(
+        (0..3).all(|kind| epochs[0][kind] < epochs[1][kind]),
+        "{epochs:?}"
+    );
 }

@@ -61,10 +61,7 @@ async fn levels_are_those_of_the_metadata_and_rise_no_further_than_every_process
         "{reason}"
     );
     let (_, reason) = update(&mut connection, "share.version", 2).await;
-    assert!(
-        reason.ends_with("only supports versions 0-1"),
-        "{reason}"
-    );
+    assert!(reason.ends_with("only supports versions 0-1"), "{reason}");
     broker.stop().await;
 }
 

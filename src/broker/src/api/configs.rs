@@ -456,6 +456,23 @@ async fn commit(call: &Call, validate_only: bool, command: Command) -> Result<()
     {
         return super::broker_configs::commit(call, id, command, validate_only).await;
     }
+    let selectors = match &command {
+        Command::AlterConfigs {
+            resource: ConfigResource::ClientMetrics(_),
+            changes,
+        } => {
+            let added = changes.iter().find(|change| {
+                change.key == "match" && change.operation != ConfigOperation::Subtract
+            });
+            added.and_then(|change| change.value.as_deref())
+        }
+        Command::ReplaceConfigs {
+            resource: ConfigResource::ClientMetrics(_),
+            configs,
+        } => configs.get("match").map(String::as_str),
+        _ => None,
+    };
+    selectors.map_or(Ok(()), super::telemetry::check_patterns)?;
     let submitted = call.services.node.submit(command, validate_only).await;
     submitted.map(|_| ()).map_err(|e| submit_error(&e))
 }

@@ -163,7 +163,7 @@ codes! {
         note(answer.error_code);
         each!(note, answer.topics, partitions);
     };
-    share::ShareFetchResponse: |answer, note| {
+    super::share::ShareFetchReply: |answer, note| {
         note(answer.error_code);
         each!(note, answer.topics, partitions);
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);

@@ -24,7 +24,6 @@ mod message;
 mod metadata;
 mod moves;
 mod operations;
-mod pattern;
 mod produce;
 mod quorum;
 mod quotas;

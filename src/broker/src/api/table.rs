@@ -12,7 +12,6 @@ use strandline_wire::api::versions;
 use strandline_wire::by_topic_id::{self, BY_ID, CORDONED};
 use strandline_wire::frame::{finish_response, start_response};
 use strandline_wire::primitive::{DecodeError, Reader};
-use strandline_wire::share::ShareFetchResponse;
 use strandline_wire::txn_markers;
 use strandline_wire::{ApiId, ApiKey};
 
@@ -372,9 +371,9 @@ static TABLE: &[Api] = &[
     ),
 ];
 
-fn respond_with_records(call: &Call, response: &ShareFetchResponse) -> Answer {
+fn respond_with_records(call: &Call, reply: &share::ShareFetchReply) -> Answer {
     let mut writer = start_response(call.key, call.version, call.correlation_id);
-    let parts = response.clone().encode_parts(call.version, &mut writer);
+    let parts = reply.encode(call.version, &mut writer);
     Answer::Frame(finish_response(writer, parts))
 }
 

@@ -281,7 +281,7 @@ impl ShareGroup {
         } else {
             before.epoch
         };
-        let reassigned = topics != before.topics;
+        let reassigned = partitions_of(&topics) != partitions_of(&before.topics);
         let after = Current {
             epoch,
             previous_epoch,

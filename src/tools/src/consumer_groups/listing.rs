@@ -2,7 +2,7 @@
 
 use strandline_client::{ClientError, Cluster};
 
-use super::{GROUP_COLUMN, STATE_COLUMN};
+use super::{GROUP_PADDING, LEAST, STATE_COLUMN};
 use crate::group_options::Options;
 use crate::groups::{Listing, listings};
 use crate::table;
@@ -34,7 +34,7 @@ pub(super) async fn list(cluster: &Cluster, options: &Options) -> Result<(), Cli
         }
         return Ok(());
     }
-    let width = table::width(GROUP_COLUMN, shown.iter().map(|g| g.group.as_str()));
+    let width = table::width(LEAST, shown.iter().map(|g| g.group.as_str())) + GROUP_PADDING;
     let mut rows = vec![("GROUP", "TYPE", "STATE")];
     rows.extend(
         shown

@@ -8,7 +8,7 @@ mod members;
 
 use std::ffi::OsString;
 
-use strandline_coordinator::GroupType;
+use strandline_coordinator::{GroupType, pattern};
 
 use self::delete::{delete, delete_offsets};
 use self::describe::describe;
@@ -23,7 +23,7 @@ pub use self::listing::{all_groups, group_names};
 
 /// Columns are at least this wide.
 const LEAST: usize = 15;
-const GROUP_COLUMN: usize = 32;
+const GROUP_PADDING: usize = 10;
 const COORDINATOR_COLUMN: usize = 25;
 const STRATEGY_COLUMN: usize = 20;
 const STATE_COLUMN: usize = 20;
@@ -37,11 +37,22 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         options.delete,
         options.reset_offsets,
         options.delete_offsets,
+        options.validate_regex.is_some(),
     ];
     exactly_one(
         &actions,
-        "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets",
+        "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex",
     )?;
+    if let Some(expression) = &options.validate_regex {
+        match pattern::compile(expression) {
+            Ok(_) => println!("The regular expression `{expression}` is valid."),
+            Err(error) => println!(
+                "The regular expression `{expression}` is invalid: {}.",
+                pattern::reason(&error)
+            ),
+        }
+        return Ok(());
+    }
     if !options.list && options.group.is_empty() && !options.all_groups {
         let action = if options.describe {
             "describe"

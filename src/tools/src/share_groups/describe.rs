@@ -55,7 +55,7 @@ pub(super) async fn describe(
     let (columns, rows): (&[_], Vec<Vec<String>>) = if options.state.is_some() {
         let row = vec![
             group.to_owned(),
-            coordinator_name(cluster, group).await?,
+            coordinator_name(cluster, group, "  ").await?,
             found.group_state.to_string(),
             found.group_epoch.to_string(),
             found.assignment_epoch.to_string(),

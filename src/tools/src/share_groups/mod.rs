@@ -32,10 +32,10 @@ pub(crate) struct Options {
     #[arg(long)]
     delete: bool,
     /// Set the start offsets of a group that has no member.
-    #[arg(long, requires = "group")]
+    #[arg(long, requires = "group", conflicts_with = "all_groups")]
     reset_offsets: bool,
     /// Delete the state of topics from a group that has no member.
-    #[arg(long, requires_all = ["group", "topic"])]
+    #[arg(long, requires_all = ["group", "topic"], conflicts_with = "all_groups")]
     delete_offsets: bool,
     /// The group; may be given several times.
     #[arg(long)]
@@ -113,6 +113,10 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             to_datetime,
             ..
         } = options;
+        exactly_one(
+            &[to_earliest, to_latest, to_datetime.is_some()],
+            "Option \"reset-offsets\" needs exactly one of --to-datetime, --to-earliest, --to-latest",
+        )?;
         let reset = group_options::Options {
             group,
             topic,

@@ -77,7 +77,7 @@ pub(super) async fn describe(
         .map(|number| number.to_string());
         let names = [
             group.to_owned(),
-            coordinator_name(cluster, group).await?,
+            coordinator_name(cluster, group, " ").await?,
             found.group_state,
         ];
         let epochs = [
@@ -96,7 +96,7 @@ pub(super) async fn describe(
     } else if options.members {
         let epochs = [
             (verbose("TARGET-ASSIGNMENT-EPOCH"), 25),
-            (verbose("TOPOLOGY-EPOCH"), LEAST),
+            (verbose("TOPOLOGY-EPOCH"), LEAST - 1),
         ];
         let member = [
             ("MEMBER", LEAST),

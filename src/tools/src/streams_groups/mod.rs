@@ -209,10 +209,17 @@ async fn reset(cluster: &Cluster, group: String, options: &Options) -> Outcome {
         }
         doomed = if doomed.is_empty() { own } else { doomed };
     }
+    let topic = input_topics(cluster, &group, options)
+        .await
+        .map_err(failed)?;
+    let named = named_partitions(cluster, &topic).await.map_err(failed)?;
+    let known = committed(cluster, &group, None).await.map_err(failed)?;
+    if !named.iter().all(|partition| known.contains_key(partition)) {
+        println!("\nError: One or more topics are not part of the group '{group}'.");
+        return Err(Failure::default());
+    }
     let reset = group_options::Options {
-        topic: input_topics(cluster, &group, options)
-            .await
-            .map_err(failed)?,
+        topic,
         group: vec![group],
         export: options.export,
         dry_run: options.dry_run,

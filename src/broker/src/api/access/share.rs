@@ -11,6 +11,7 @@ use strandline_wire::share_state::{self as state, StateRequest, StateResponse};
 
 use super::{CLUSTER, GROUP, Guarded, Rights, TOPIC, Verdict, take_refused};
 use crate::api::operations;
+use crate::api::share::ShareFetchReply;
 
 impl Guarded for m::ShareGroupHeartbeatRequest {
     type Response = m::ShareGroupHeartbeatResponse;
@@ -67,21 +68,21 @@ impl Guarded for DescribeShareGroupOffsetsRequest {
 }
 
 macro_rules! of_members {
-    ($($request:ident => $response:ident;)*) => {$(
+    ($($request:ident => $response:ident as $reply:ident;)*) => {$(
         impl Guarded for $request {
-            type Response = $response;
+            type Response = $reply;
 
-            fn guard(&mut self, rights: &Rights) -> Verdict<$response> {
+            fn guard(&mut self, rights: &Rights) -> Verdict<$reply> {
                 let is_allowed = self.group_id.as_ref().is_none_or(|group| rights.group(Read, group));
-                Verdict::of(is_allowed, || $response { error_code: GROUP, ..$response::default() })
+                Verdict::of(is_allowed, || $response { error_code: GROUP, ..$response::default() }.into())
             }
         }
     )*};
 }
 
 of_members! {
-    ShareFetchRequest => ShareFetchResponse;
-    ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    ShareFetchRequest => ShareFetchResponse as ShareFetchReply;
+    ShareAcknowledgeRequest => ShareAcknowledgeResponse as ShareAcknowledgeResponse;
 }
 
 macro_rules! of_brokers {

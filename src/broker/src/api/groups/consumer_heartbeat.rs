@@ -5,13 +5,14 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use strandline_coordinator::consumer::{
     HeartbeatRequest, HeartbeatResponse, ResolvedPattern, by_topic,
 };
+use strandline_coordinator::pattern;
 use strandline_coordinator::{ClusterView, GroupCoordinator, GroupError, GroupType, Response};
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
-use super::super::{Call, pattern, text};
+use super::super::{Call, text};
 use super::{home, optional, string};
 
 /// From this version on, the client makes its member id (KIP-1082).
@@ -132,12 +133,7 @@ async fn resolve(call: &Call, group: String, pattern: String) -> Result<(), Grou
 
 fn compile(expression: &str) -> Result<regex::Regex, GroupError> {
     pattern::compile(expression).map_err(|error| {
-        let error = error.to_string();
-        let reason = error
-            .lines()
-            .last()
-            .unwrap_or_default()
-            .trim_start_matches("error: ");
+        let reason = pattern::reason(&error);
         let shown: String = expression.chars().take(200).collect();
         let message =
             format!("SubscribedTopicRegex `{shown}` is not a valid regular expression: {reason}");

@@ -18,13 +18,13 @@ use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::runtime::stop::patience;
 use strandline_replica::partition::{Interest, Partition, Watch};
 use strandline_replica::{Freshness, LeaderClaim};
-use strandline_types::{Offset, TopicIdPartition};
+use strandline_types::{Offset, Piece, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::share::{FetchedPartition, RECORD_LIMIT, ShareFetchRequest};
 use tokio::time::Instant;
 
 use super::acknowledge::readable;
-use super::reading::{Read, ReadRequest, read};
+use super::reading::{ReadRequest, read};
 use crate::api::Call;
 use crate::api::by_timestamp::find_timestamp;
 use crate::coordinators::ShareFetchConfig;
@@ -46,6 +46,7 @@ struct Delivery<'a> {
     /// One for each partition with acquired records.
     claims: Vec<LeaderClaim>,
     results: BTreeMap<TopicIdPartition, FetchedPartition>,
+    records: BTreeMap<TopicIdPartition, Piece>,
     /// The client cannot react to an error, so the response waits and the client does not spin.
     has_state_error: bool,
 }
@@ -57,7 +58,7 @@ enum Look {
     Wait,
 }
 
-/// The partitions that have records or an error.
+/// The partitions that have records or an error, and the records.
 pub(super) async fn deliver(
     call: &Call,
     member: &SessionKey,
@@ -65,7 +66,10 @@ pub(super) async fn deliver(
     config: &ShareFetchConfig,
     partitions: Vec<TopicIdPartition>,
     deadline: Instant,
-) -> BTreeMap<TopicIdPartition, FetchedPartition> {
+) -> (
+    BTreeMap<TopicIdPartition, FetchedPartition>,
+    BTreeMap<TopicIdPartition, Piece>,
+) {
     let services = &call.services;
     let allowance = services
         .quotas
@@ -81,7 +85,7 @@ pub(super) async fn deliver(
         .debt(QuotaKind::Fetch, call.spender())
         .is_zero();
     if request.max_records <= 0 || request.max_bytes <= 0 || is_in_debt {
-        return BTreeMap::new();
+        return Default::default();
     }
     let mut delivery = Delivery {
         call,
@@ -92,6 +96,7 @@ pub(super) async fn deliver(
         bytes_left: (request.max_bytes as usize).min(most).min(allowance).max(1),
         claims: Vec::new(),
         results: BTreeMap::new(),
+        records: BTreeMap::new(),
         has_state_error: false,
     };
     let sources = partitions.into_iter().filter_map(|id| {
@@ -108,7 +113,7 @@ pub(super) async fn deliver(
     {
         delivery.fail(id, ErrorCode::NotLeaderOrFollower);
     }
-    delivery.results
+    (delivery.results, delivery.records)
 }
 
 impl Delivery<'_> {
@@ -216,12 +221,7 @@ impl Delivery<'_> {
                 Instant::now()
             },
         };
-        let Some(Read {
-            bytes,
-            batches,
-            ends,
-        }) = read(self.call, partition, &view, request).await?
-        else {
+        let Some(read) = read(self.call, partition, &view, request).await? else {
             return Ok(Look::Again);
         };
         let most = if self.request.acquire_mode == RECORD_LIMIT {
@@ -232,7 +232,7 @@ impl Delivery<'_> {
         let (acquired, next) = led.change(delivery, |share| {
             let acquired = share.acquire(
                 &self.member.member_id,
-                &batches,
+                &read.batches,
                 most(self.records_left),
                 delivery,
                 monotonic(),
@@ -246,16 +246,7 @@ impl Delivery<'_> {
                 Look::Again
             });
         };
-        // Only the batches with acquired records are sent.
-        let spans = || batches.batches.iter().zip(&ends);
-        let start = spans()
-            .take_while(|(batch, _)| batch.offsets.end <= first.first_offset)
-            .last()
-            .map_or(0, |(_, end)| *end);
-        let end = spans()
-            .find(|(batch, _)| batch.offsets.end > last.last_offset)
-            .map_or(bytes.len(), |(_, end)| *end);
-        let records = bytes.slice(start..end);
+        let records = read.into_batches_of(first.first_offset..=last.last_offset);
         self.records_left -= acquired
             .iter()
             .map(|run| run.last_offset - run.first_offset + 1)
@@ -266,11 +257,11 @@ impl Delivery<'_> {
             leader_epoch: led.leader_epoch,
         });
         let id = partition.id();
+        self.records.insert(id, records);
         self.results.insert(
             id,
             FetchedPartition {
                 partition: id.partition,
-                records: Some(records),
                 acquired,
                 ..FetchedPartition::default()
             },
@@ -343,35 +334,36 @@ impl Delivery<'_> {
 
     /// Java's share consumer stops at an error that a fetch is not known to have, so those are renamed.
     fn fail(&mut self, id: TopicIdPartition, error: ErrorCode) {
-        let message = match error {
+        let (code, message) = match error {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::UnknownTopicId
             | ErrorCode::UnknownTopicOrPartition
             | ErrorCode::TopicAuthorizationFailed
             | ErrorCode::KafkaStorageError
-            | ErrorCode::CorruptMessage => None,
-            ErrorCode::InvalidRequest => {
-                Some("The share group has no state for the partition.".to_owned())
-            }
-            ErrorCode::GroupMaxSizeReached => {
-                Some("The broker has no memory for the share partition.".to_owned())
-            }
-            other => Some(format!(
-                "The state of the share partition cannot be read: {other}"
-            )),
+            | ErrorCode::CorruptMessage => (error, None),
+            ErrorCode::InvalidRequest => (
+                ErrorCode::OffsetNotAvailable,
+                Some("The share group has no state for the partition yet.".to_owned()),
+            ),
+            ErrorCode::GroupMaxSizeReached => (
+                ErrorCode::UnknownServerError,
+                Some("The broker has no memory for the share partition.".to_owned()),
+            ),
+            other => (
+                ErrorCode::OffsetNotAvailable,
+                Some(format!(
+                    "The state of the share partition cannot be read: {other}"
+                )),
+            ),
         };
         self.has_state_error |= message.is_some();
         let result = FetchedPartition {
             partition: id.partition,
-            error_code: if message.is_some() {
-                ErrorCode::UnknownServerError
-            } else {
-                error
-            }
-            .code(),
+            error_code: code.code(),
             error_message: message,
             ..FetchedPartition::default()
         };
         self.results.insert(id, result);
+        self.records.remove(&id);
     }
 }

@@ -7,7 +7,7 @@ use strandline_coordinator::GroupError;
 use strandline_coordinator::share::{SessionKey, SessionPartitions};
 use strandline_node::limits::quotas::QuotaKind;
 use strandline_node::runtime::stop::patience;
-use strandline_types::TopicIdPartition;
+use strandline_types::{Piece, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 use strandline_wire::share::{
@@ -18,11 +18,12 @@ use tokio::time::Instant;
 
 use super::acknowledge::{Leaders, apply, close_session, confirm, session_key};
 use super::delivery::deliver;
+use super::reply::ShareFetchReply;
 use crate::api::Call;
 
 type Named = Vec<(TopicIdPartition, PartitionAcknowledgements)>;
 
-pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFetchResponse {
+pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFetchReply {
     let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
     let named: Named =
         TopicData::flatten(std::mem::take(&mut request.topics), |entry| entry.partition).collect();
@@ -40,7 +41,8 @@ pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFe
                 error_code: code.code(),
                 error_message: message,
                 ..ShareFetchResponse::default()
-            };
+            }
+            .into();
         }
     };
     let config = call
@@ -68,7 +70,7 @@ pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFe
         .filter_map(|partition| call.services.share.find(&member.group, *partition));
     added.for_each(|led| led.close_if_idle());
     let delivering = deliver(call, &member, &request, &config, partitions.all, deadline);
-    let (acknowledged, mut fetched) = tokio::join!(confirm(call, applied), delivering);
+    let (acknowledged, (mut fetched, records)) = tokio::join!(confirm(call, applied), delivering);
 
     let blank = |partition: TopicIdPartition| FetchedPartition {
         partition: partition.partition,
@@ -87,7 +89,8 @@ pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFe
             ) = (error.code.code(), error.message);
         }
     }
-    respond(call, fetched, config.delivery.lock_duration_ms)
+    let response = respond(call, fetched, &records, config.delivery.lock_duration_ms);
+    ShareFetchReply { response, records }
 }
 
 /// Opens or advances the session. A request that closes it fetches no partition.
@@ -138,11 +141,12 @@ fn session(
 fn respond(
     call: &Call,
     fetched: BTreeMap<TopicIdPartition, FetchedPartition>,
+    records: &BTreeMap<TopicIdPartition, Piece>,
     lock_duration_ms: i32,
 ) -> ShareFetchResponse {
     let (mut leaders, mut bytes) = (Leaders::default(), 0);
     let partitions = fetched.into_iter().map(|(partition, mut entry)| {
-        let length = entry.records.as_ref().map_or(0, bytes::Bytes::len);
+        let length = records.get(&partition).map_or(0, Piece::len);
         if length > 0 {
             call.services
                 .node

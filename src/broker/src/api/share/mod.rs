@@ -3,7 +3,7 @@
 //! | module | APIs |
 //! |---|---|
 //! | `membership` | ShareGroupHeartbeat, ShareGroupDescribe |
-//! | `fetch`, `delivery`, `reading` | ShareFetch: its session, its wait for records, its reads of both tiers |
+//! | `fetch`, `delivery`, `reading`, `reply` | ShareFetch: its session, its wait for records, its reads of both tiers, its frame |
 //! | `acknowledge` | ShareAcknowledge, and the acknowledgements of a ShareFetch |
 //! | `offsets` | the administration of start offsets |
 //! | `state` | the requests of other brokers to a share coordinator |
@@ -14,6 +14,7 @@ mod fetch;
 mod membership;
 mod offsets;
 mod reading;
+mod reply;
 mod state;
 
 use std::time::Duration;
@@ -32,6 +33,7 @@ pub use offsets::{
     alter_share_group_offsets, delete_share_group, delete_share_group_offsets,
     describe_share_group_offsets,
 };
+pub use reply::ShareFetchReply;
 pub use state::{delete_state, initialize_state, read_state, read_state_summary, write_state};
 
 use super::Call;

@@ -1,6 +1,7 @@
 //! Reads batches for a share group from either tier, and tells which of them can be delivered.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use strandline_coordinator::share::{BatchSpan, ReadBatches};
 use strandline_log::{AbortedTransaction, LogError, LogView, ReadError, decode_transaction_index};
 use strandline_node::limits::memory::Held;
 use strandline_replica::partition::{Partition, read_batches};
-use strandline_types::Offset;
+use strandline_types::{FileRange, Offset, Piece};
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::{BatchHeader, split_batches};
+use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches};
 use tokio::time::Instant;
 
 use crate::api::Call;
@@ -20,6 +21,8 @@ use crate::remote::Tier;
 
 /// The size of a remote read. The number of records in it is not known beforehand.
 const REMOTE_BYTES: usize = 1 << 20;
+/// With smaller batches, a copy of the records costs less than a read of each header.
+const MIN_BYTES_PER_HEADER: usize = 4 << 10;
 /// The first records of a response wait this long for memory before the fetch looks again.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
 
@@ -34,11 +37,38 @@ pub(super) struct ReadRequest {
     pub remote_until: Instant,
 }
 
+impl ReadRequest {
+    /// The first batch is wanted even behind a gap.
+    fn wants(&self, position: usize, header: &BatchHeader) -> bool {
+        let wanted_end = self.offsets.start.saturating_add(self.max_records);
+        header.base_offset < self.offsets.end && (position == 0 || header.base_offset < wanted_end)
+    }
+}
+
 pub(super) struct Read {
-    pub bytes: Bytes,
+    records: Piece,
     pub batches: ReadBatches,
-    /// The position in `bytes` at which each batch ends.
-    pub ends: Vec<usize>,
+    /// The position in `records` at which each batch ends.
+    ends: Vec<usize>,
+}
+
+impl Read {
+    /// The batches that have any of these offsets.
+    pub fn into_batches_of(self, offsets: RangeInclusive<Offset>) -> Piece {
+        let spans = || self.batches.batches.iter().zip(&self.ends);
+        let before = spans().take_while(|(batch, _)| batch.offsets.end <= *offsets.start());
+        let start = before.last().map_or(0, |(_, end)| *end);
+        let last = spans().find(|(batch, _)| batch.offsets.end > *offsets.end());
+        let end = last.map_or(self.records.len(), |(_, end)| *end);
+        match self.records {
+            Piece::Bytes(bytes) => bytes.slice(start..end).into(),
+            Piece::File(range) => Piece::File(FileRange {
+                position: range.position + start as u64,
+                length: end - start,
+                ..range
+            }),
+        }
+    }
 }
 
 /// `None` means that this attempt has nothing, and another one may.
@@ -92,12 +122,20 @@ async fn read_local(
     if slice.length == 0 {
         return Ok(Some(without_batches(start..start)));
     }
-    let Some(held) = take_memory(call, request, slice.length).await else {
-        return Ok(None);
-    };
     let path = slice.segment.log_path.clone();
-    let bytes = held.until_dropped(read_batches(slice).await?);
-    let headers = headers(&bytes, request);
+    let fits = request.is_first || slice.length <= request.max_bytes;
+    let cached = slice.checked_in_cache()?.filter(|_| fits);
+    let (records, headers) =
+        if let Some(found) = cached.and_then(|range| cached_batches(range, request)) {
+            found
+        } else {
+            let Some(held) = take_memory(call, request, slice.length).await else {
+                return Ok(None);
+            };
+            let bytes = held.until_dropped(read_batches(slice).await?);
+            let headers = headers(&bytes, request);
+            (bytes.into(), headers)
+        };
     let mut aborted = Vec::new();
     if request.is_read_committed && view.has_aborted_transactions() {
         let (view, until) = (
@@ -113,7 +151,32 @@ async fn read_local(
             source: std::io::Error::other(error),
         })??;
     }
-    Ok(Some(classify(bytes, &headers, start, &aborted)))
+    Ok(Some(classify(records, &headers, start, &aborted)))
+}
+
+/// Reads only the headers of batches that are in the page cache. `None` if the records should be copied.
+fn cached_batches(
+    range: FileRange,
+    request: &ReadRequest,
+) -> Option<(Piece, Vec<(usize, BatchHeader)>)> {
+    let (mut headers, mut at, mut bytes) = (Vec::new(), 0, [0; BATCH_HEADER_BYTES]);
+    while at < range.length {
+        range
+            .file
+            .read_exact_at(&mut bytes, range.position + at as u64)
+            .ok()?;
+        let header = BatchHeader::decode(&bytes).ok()?;
+        if !request.wants(at, &header) {
+            break;
+        }
+        headers.push((at, header));
+        at += header.size();
+        // A few small batches, such as transaction markers, may come first.
+        if at > range.length || headers.len() > 4 + at / MIN_BYTES_PER_HEADER {
+            return None;
+        }
+    }
+    Some((Piece::File(range), headers))
 }
 
 async fn read_remote(
@@ -171,7 +234,7 @@ async fn read_remote(
         .unwrap_or(Some(Vec::new()))
         .ok_or(ErrorCode::CorruptMessage)?;
     let headers = headers(&bytes, request);
-    Ok(Some(classify(bytes, &headers, start, &aborted)))
+    Ok(Some(classify(bytes.into(), &headers, start, &aborted)))
 }
 
 async fn take_memory(call: &Call, request: &ReadRequest, bytes: usize) -> Option<Held> {
@@ -187,7 +250,7 @@ async fn take_memory(call: &Call, request: &ReadRequest, bytes: usize) -> Option
 
 fn without_batches(offsets: Range<Offset>) -> Read {
     Read {
-        bytes: Bytes::new(),
+        records: Bytes::new().into(),
         batches: ReadBatches {
             offsets,
             batches: Vec::new(),
@@ -196,18 +259,15 @@ fn without_batches(offsets: Range<Offset>) -> Read {
     }
 }
 
-/// The first batch and those with wanted offsets, each with its position.
+/// The wanted batches, each with its position.
 fn headers(bytes: &[u8], request: &ReadRequest) -> Vec<(usize, BatchHeader)> {
-    let wanted_end = request.offsets.start.saturating_add(request.max_records);
     let all = split_batches(bytes).map_while(Result::ok);
-    all.take_while(|(at, header)| {
-        header.base_offset < request.offsets.end && (*at == 0 || header.base_offset < wanted_end)
-    })
-    .collect()
+    all.take_while(|(at, header)| request.wants(*at, header))
+        .collect()
 }
 
 fn classify(
-    bytes: Bytes,
+    records: Piece,
     headers: &[(usize, BatchHeader)],
     start: Offset,
     aborted: &[AbortedTransaction],
@@ -231,7 +291,7 @@ fn classify(
         is_deliverable: !header.is_control() && header.record_count > 0 && !is_aborted(header),
     });
     Read {
-        bytes,
+        records,
         batches: ReadBatches {
             offsets: start..end,
             batches: batches.collect(),

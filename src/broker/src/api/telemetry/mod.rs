@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 pub use instances::ClientTelemetry;
 use instances::Push;
+pub use subscriptions::check_patterns;
 
 use super::{Call, text};
 

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use regex::Regex;
+use strandline_coordinator::pattern;
 use strandline_metadata::{ClusterImage, ConfigResource};
+use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
-use crate::api::{Call, pattern};
+use crate::api::Call;
 
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
 const ALL_METRICS: &str = "*";
@@ -51,6 +53,24 @@ fn list<'a>(configs: &'a Configs, key: &str) -> impl Iterator<Item = &'a str> {
         .into_iter()
         .flat_map(|list| list.split(','));
     items.map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// Rejects a value of `match` with a pattern that does not compile.
+pub fn check_patterns(selectors: &str) -> Result<(), (ErrorCode, String)> {
+    for selector in selectors.split(',').map(str::trim) {
+        if let Some(Err(error)) = selector
+            .split_once('=')
+            .map(|(_, expression)| pattern::compile(expression.trim()))
+        {
+            let shown: String = selector.chars().take(200).collect();
+            let message = format!(
+                "Illegal client matching pattern: {shown} ({})",
+                pattern::reason(&error)
+            );
+            return Err((ErrorCode::InvalidConfig, message));
+        }
+    }
+    Ok(())
 }
 
 impl Subscriptions {

@@ -22,7 +22,7 @@ pub async fn list_transactions(
     let answer = m::ListTransactionsResponse::default();
     let pattern = request.transactional_id_pattern.as_deref();
     let pattern = pattern.filter(|pattern| !pattern.is_empty());
-    let pattern = pattern.map(crate::api::pattern::compile);
+    let pattern = pattern.map(strandline_coordinator::pattern::compile);
     let Ok(pattern) = pattern.transpose() else {
         return answer.with_error_code(ErrorCode::InvalidRegularExpression.code());
     };

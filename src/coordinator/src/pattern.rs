@@ -5,7 +5,7 @@ use regex::{Regex, RegexBuilder};
 /// The size of a compiled expression. The time to compile and to match grows with it.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 
-pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+pub fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     let build = |pattern: &str| {
         RegexBuilder::new(pattern)
             .size_limit(MAX_COMPILED_BYTES)
@@ -15,6 +15,15 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     // On its own first: `a)|(b` would be valid between parentheses.
     build(&pattern)?;
     build(&format!("^(?:{pattern})$"))
+}
+
+/// The reason of an error, on one line.
+pub fn reason(error: &regex::Error) -> String {
+    let text = error.to_string();
+    let last = text.lines().last().unwrap_or_default();
+    last.trim_start_matches("error: ")
+        .trim_end_matches('.')
+        .to_owned()
 }
 
 /// Rewrites what the `regex` crate reads differently: RE2 has `\Q…\E`, ASCII-only Perl classes, and
