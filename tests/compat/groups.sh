@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Consumer groups of KIP-848, share groups, streams groups and client metrics, with Java's clients on one broker. Kafka's tools and the
 # built-in ones must print the same. Sourced by `run`.
 
