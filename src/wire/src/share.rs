@@ -2,12 +2,11 @@
 //! KIP-1222), and DescribeShareGroupOffsets.
 
 use bytes::Bytes;
-use strandline_types::{Piece, TopicId, TopicIdPartition};
+use strandline_types::{TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::flexible;
-use crate::flexible::{Field, apis};
-use crate::primitive::Writer;
+use crate::flexible::apis;
 
 /// `ShareSessionEpoch` of the request that opens a session.
 pub const OPENING_EPOCH: i32 = 0;
@@ -223,47 +222,5 @@ impl<P> TopicData<P> {
                 )
             })
         })
-    }
-}
-
-impl ShareFetchResponse {
-    /// Appends the body to `writer` without copying records, and returns the parts behind it.
-    pub fn encode_parts(self, version: i16, writer: &mut Writer) -> Vec<Piece> {
-        self.throttle_time_ms.write(writer, version);
-        self.error_code.write(writer, version);
-        self.error_message.write(writer, version);
-        self.acquisition_lock_timeout_ms.write(writer, version);
-        writer.array_length(self.topics.len(), true);
-        let (mut parts, mut behind) = (Vec::new(), Writer::default());
-        let mut out = writer;
-        for topic in self.topics {
-            out.uuid(topic.topic_id);
-            out.array_length(topic.partitions.len(), true);
-            for partition in topic.partitions {
-                partition.partition.write(out, version);
-                partition.error_code.write(out, version);
-                partition.error_message.write(out, version);
-                partition.acknowledge_error_code.write(out, version);
-                partition.acknowledge_error_message.write(out, version);
-                partition.current_leader.write(out, version);
-                let records = partition.records.unwrap_or_default();
-                out.array_length(records.len(), true);
-                if !records.is_empty() {
-                    parts.extend([behind.split(), records]);
-                    out = &mut behind;
-                }
-                partition.acquired.write(out, version);
-                out.empty_tagged_fields(true);
-            }
-            out.empty_tagged_fields(true);
-        }
-        self.node_endpoints.write(out, version);
-        out.empty_tagged_fields(true);
-        parts.push(behind.split());
-        parts
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .map(Piece::Bytes)
-            .collect()
     }
 }

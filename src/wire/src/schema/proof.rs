@@ -311,24 +311,3 @@ fn flexible_messages_have_kafkas_shapes_in_every_served_version() {
     let served: Vec<_> = served.map(|(id, versions)| (id.code(), versions)).collect();
     assert_eq!(served, proved);
 }
-
-#[test]
-fn the_parts_of_a_share_fetch_response_make_up_its_encoding() {
-    for seed in 0..200 {
-        let mut body = random_message(78, Direction::Response, 2, seed);
-        let mut response = share::ShareFetchResponse::decode(&mut body, 2).unwrap();
-        for partition in response.topics.iter_mut().flat_map(|t| &mut t.partitions) {
-            partition.records.get_or_insert_default();
-        }
-        let mut whole = BytesMut::new();
-        response.encode(&mut whole, 2).unwrap();
-        let mut joined = Writer::default();
-        for part in response.encode_parts(2, &mut joined) {
-            let strandline_types::Piece::Bytes(bytes) = part else {
-                panic!("a file")
-            };
-            joined.buffer.extend_from_slice(&bytes);
-        }
-        assert_eq!(joined.buffer, whole, "seed {seed}");
-    }
-}
