@@ -138,6 +138,8 @@ impl Shared {
             .set("isolation.level", "read_committed")
             .set("auto.offset.reset", "earliest")
             .set("auto.commit.interval.ms", "500")
+            // A consumer that is dropped polls further records, and would commit them unseen.
+            .set("enable.auto.offset.store", "false")
             .create()
             .expect("a consumer can be made");
         consumer
@@ -146,6 +148,8 @@ impl Shared {
         while self.runs() && Instant::now() < until {
             if let Some(Ok(message)) = consumer.poll(PAUSE) {
                 self.seen().consumed.extend([entry(&message)]);
+                // This fails for a partition that is revoked, whose record is then read again.
+                let _ = consumer.store_offset_from_message(&message);
             }
         }
     }
@@ -233,13 +237,10 @@ fn difference(group: &str, read: &Records, log: &Records) -> Option<String> {
     let extra = read
         .iter()
         .filter(|(position, _)| position.0 != compacted::TOPIC && !log.contains_key(*position));
+    let counts = (missed.clone().count(), extra.clone().count());
     let (missed, extra) = (
         missed.map(|(at, _)| at).min(),
         extra.map(|(at, _)| at).min(),
     );
-    missed.or(extra).map(|_| {
-        format!(
-            "the {group} group has missed {missed:?}, and has read {extra:?}, which the log lacks"
-        )
-    })
+    (counts != (0, 0)).then(|| format!("the {group} group has missed {} records from {missed:?} on, and has read {} that the log lacks from {extra:?} on", counts.0, counts.1))
 }
