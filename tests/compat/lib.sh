@@ -166,6 +166,7 @@ stop_broker() {
 }
 
 # Starts node $1 of the cluster whose ports are in CLIENT_PORTS and CONTROLLER_PORTS, with what NODE_PROPERTIES says beside.
+# NODE_RACKS is the prefix of its rack. With NODE_PROGRAM=kafka, the node is Apache Kafka's.
 start_node() {
     local id=$1 voters="" other
     for other in 1 2 3; do
@@ -183,8 +184,13 @@ default.replication.factor=3
 offsets.topic.replication.factor=3
 offsets.topic.num.partitions=10
 group.initial.rebalance.delay.ms=0
+${NODE_RACKS:+broker.rack=$NODE_RACKS$id}
 ${NODE_PROPERTIES:-}
 CONFIG
+    if [ "${NODE_PROGRAM:-}" = kafka ]; then
+        start_kafka "$WORK/node$id" && CLUSTER_PIDS[$id]=$KAFKA_PID
+        return
+    fi
     "$STRANDLINE" server "$WORK/node$id.properties" >>"$WORK/node$id.log" 2>&1 &
     CLUSTER_PIDS[$id]=$!
 }
@@ -202,7 +208,11 @@ start_cluster() {
         start_node $id
     done
     for id in 1 2 3; do
-        wait_for "$STRANDLINE" health --http "127.0.0.1:${HTTP_PORTS[$id]}" || return 1
+        if [ "${NODE_PROGRAM:-}" = kafka ]; then
+            WAIT_SECONDS=180 wait_for expect ' 3 brokers' kcat -L -b "127.0.0.1:${CLIENT_PORTS[$id]}" || return 1
+        else
+            wait_for "$STRANDLINE" health --http "127.0.0.1:${HTTP_PORTS[$id]}" || return 1
+        fi
     done
 }
 
