@@ -139,10 +139,10 @@ impl GroupCoordinator {
             out.reply(token, Reply::Delete(ErrorCode::GroupIdNotFound));
             return out;
         };
-        if !group.is_unused() {
+        if !group.is_unused() && !group.is_emptying() {
             out.reply(token, Reply::Delete(ErrorCode::NonEmptyGroup));
         } else if group.is_appending() {
-            // Another deletion is under way.
+            // The empty group, or another deletion, is being committed.
             if let Err(error) = group.defer(Deferred::Delete(token)) {
                 out.reply(token, Reply::Delete(error));
             }

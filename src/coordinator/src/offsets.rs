@@ -214,7 +214,7 @@ impl GroupCoordinator {
             out.reply(token, refuse(ErrorCode::GroupIdNotFound));
             return out;
         };
-        let busy = group.state != GroupState::Empty;
+        let busy = group.state != GroupState::Empty && !group.is_emptying();
         if busy && !group.uses_consumer_protocol() {
             out.reply(token, refuse(ErrorCode::NonEmptyGroup));
             return out;

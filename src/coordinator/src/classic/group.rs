@@ -241,6 +241,11 @@ impl Group {
         self.appending
     }
 
+    /// The last member has expired, and the record of the empty group is being committed.
+    pub fn is_emptying(&self) -> bool {
+        self.appending && self.members.is_empty() && self.pending.is_empty()
+    }
+
     pub fn defer(&mut self, request: Deferred) -> Result<(), ErrorCode> {
         if self.deferred.len() >= MAX_DEFERRED {
             return Err(ErrorCode::CoordinatorLoadInProgress);

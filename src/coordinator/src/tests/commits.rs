@@ -199,6 +199,28 @@ fn replacements_that_overlap_are_one_after_the_other_in_the_log() {
 }
 
 #[test]
+fn a_group_can_be_deleted_as_soon_as_its_last_session_has_expired() {
+    let mut h = Harness::new(CONFIG);
+    h.stable();
+    h.now = at(1000);
+    let outcome = h.coordinator.tick(h.now);
+    let emptying = h.hold(outcome);
+    let outcome =
+        h.coordinator
+            .delete_offsets(7, "g", &[strandline_types::TopicPartition::new("t", 0)]);
+    h.run(outcome);
+    assert_eq!(
+        h.reply(7),
+        Some(Reply::OffsetDelete(ErrorCode::None, vec![ErrorCode::None]))
+    );
+    let outcome = h.coordinator.delete_group(8, "g");
+    h.run(outcome);
+    assert_eq!(h.reply(8), None);
+    h.commit_all(emptying);
+    assert_eq!(h.reply(8), Some(Reply::Delete(ErrorCode::None)));
+}
+
+#[test]
 fn the_last_member_leaves_by_the_commit() {
     for refused in [false, true] {
         let mut h = Harness::new(CONFIG);
