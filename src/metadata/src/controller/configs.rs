@@ -280,6 +280,7 @@ fn validate_group_times(
         let Some((kind, what)) = key.split_once('.') else {
             continue;
         };
+        let what = what.trim_start_matches("num.");
         let bound = |which: &str| {
             let bound = format!("group.{kind}.{which}.{what}");
             let known = broker_def(&bound).is_some();

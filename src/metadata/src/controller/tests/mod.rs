@@ -1,6 +1,7 @@
 //! Decisions against an image that checks itself after each.
 
 mod elections;
+mod group_configs;
 mod remote_segments;
 mod replicas;
 mod topics;
