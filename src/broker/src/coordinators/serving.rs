@@ -1,6 +1,7 @@
 //! A coordinator that answers requests: one loop over its mailbox, its appends, its deadlines and its notices.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,18 +85,25 @@ impl<M: Machine> Serving<M> {
         let mut upkeep = tokio::time::interval(inputs.upkeep_interval);
         upkeep.tick().await;
         let mut closing: Option<Instant> = None;
+        // These outlive a turn, because registering them costs more than a heartbeat.
+        let mut stopped = pin!(inputs.stop.cancelled());
+        let (mut timer, mut armed_for) = (pin!(tokio::time::sleep(Duration::ZERO)), None);
         loop {
             if closing.is_some() && self.pipeline.is_idle() {
                 return End::Over;
             }
             let deadline = self.machine.next_deadline();
-            let wake = deadline
-                .map(|at| Instant::now() + Duration::from_millis(at.ms_since(monotonic()) as u64));
+            if let Some(at) = deadline.filter(|_| deadline != armed_for) {
+                timer
+                    .as_mut()
+                    .reset(Instant::now() + Duration::from_millis(at.ms_since(monotonic()) as u64));
+            }
+            armed_for = deadline;
             let takes_requests = closing.is_none() && !self.pipeline.is_full();
             let turn = tokio::select! {
                 // Commits that wait for followers must not delay the end; their clients ask the next coordinator.
                 () = sleep_until(closing) => return End::Over,
-                () = inputs.stop.cancelled(), if closing.is_none() => {
+                () = &mut stopped, if closing.is_none() => {
                     closing = Some(Instant::now() + stop::COMMITS);
                     continue;
                 }
@@ -107,7 +115,10 @@ impl<M: Machine> Serving<M> {
                     }
                     Some(message) => self.take(message, &mut inputs.mailbox),
                 },
-                () = sleep_until(wake) => self.machine.tick(now()),
+                () = &mut timer, if armed_for.is_some() => {
+                    armed_for = None;
+                    self.machine.tick(now())
+                }
                 _ = upkeep.tick() => self.machine.upkeep(now()),
                 () = inputs.notices.left() => self.forget(&inputs.notices),
             };

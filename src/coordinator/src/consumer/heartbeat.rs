@@ -211,6 +211,15 @@ impl ConsumerGroup {
     ) -> Result<HeartbeatResponse, GroupError> {
         let id = request.member_id.as_str();
         self.check_assignor(request.assignor.as_deref())?;
+        if self.changes_nothing(request) {
+            self.sessions.renew(id, self.config.session_timeout_ms, now);
+            self.sessions.clear_rebalance(id);
+            return Ok(HeartbeatResponse {
+                member_epoch: request.member_epoch,
+                heartbeat_interval_ms: self.config.heartbeat_interval_ms,
+                ..HeartbeatResponse::default()
+            });
+        }
         let replaced = self.admit(request)?;
         let before = self.member(replaced.as_deref().unwrap_or(id));
         let changed = request.changed(before);
@@ -237,6 +246,25 @@ impl ConsumerGroup {
             assignment: tells.then(|| current.assigned.keys().copied().collect()),
             resolve,
         })
+    }
+
+    /// Recognises the usual heartbeat, of a stable member in a group at rest, with one look-up in each map.
+    fn changes_nothing(&self, request: &HeartbeatRequest) -> bool {
+        let (id, epoch) = (request.member_id.as_str(), request.member_epoch);
+        if request.is_full()
+            || [self.epoch(), self.target_epoch()] != [epoch; 2]
+            || self.hashed_version != Some(self.cluster.version())
+        {
+            return false;
+        }
+        let (member, current) = (
+            self.identify(id, request.instance_id.as_deref()),
+            self.current(id),
+        );
+        (current.state, current.epoch) == (MemberState::Stable, epoch)
+            && member.is_ok_and(|member| {
+                member.pattern.is_empty() && request.changed(Some(member)).is_none()
+            })
     }
 
     fn check_assignor(&self, name: Option<&str>) -> Result<(), GroupError> {

@@ -1,6 +1,6 @@
 //! The deadlines of a group's members. Deadlines are in no record: a load restarts them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use strandline_types::{MonotonicMs, Now};
 
@@ -15,7 +15,7 @@ const BLOCKED_INTERVAL_MS: i64 = 1000;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sessions {
-    deadlines: BTreeMap<String, Deadlines>,
+    deadlines: HashMap<String, Deadlines>,
     /// No member has an earlier deadline.
     pub next_check: Option<MonotonicMs>,
 }

@@ -76,6 +76,8 @@ pub async fn serve(
     peer.principal = principal;
     let (mut reader, writer) = accepted.stream.into_split();
     let (queue, answers) = mpsc::channel(PIPELINE);
+    // Each poll locks the token, so connections must not share one.
+    let stop = stop.child_token();
     let closed = stop.child_token();
     let writing = Box::pin(async {
         let written = tokio::select! {

@@ -145,15 +145,9 @@ async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut) -> io::Result<usize>
             if buffer.is_empty() {
                 socket.readable().await?;
             }
-            loop {
-                buffer.reserve(READ_BYTES);
-                match socket.try_read_buf(buffer) {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                        socket.readable().await?;
-                    }
-                    read => return read,
-                }
-            }
+            buffer.reserve(READ_BYTES);
+            // Unlike `try_read_buf`, this clears the readiness after a short read, which saves a system call.
+            socket.read_buf(buffer).await
         }
         ReadHalf::Tls(socket) => {
             let mut first = [0; 4];
