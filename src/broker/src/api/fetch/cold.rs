@@ -6,8 +6,9 @@ use strandline_metadata::ClusterImage;
 use strandline_node::limits::memory::Held;
 use strandline_replica::partition::read_batches;
 use strandline_tiering::cache::FetchError;
-use strandline_types::Piece;
+use strandline_types::{EpochStart, NO_TIMESTAMP, Offset, Piece};
 use strandline_wire::ErrorCode;
+use strandline_wire::batch::{BatchHeader, emptied};
 
 use super::aborted::{Aborted, aborted_locally, aborted_remotely};
 use super::reader::Reader;
@@ -140,9 +141,32 @@ async fn behind_gap(
             let aborted = aborted_locally(&view, slice, bytes.len(), at).await.ok()?;
             Some((bytes, aborted))
         }
+        Ok(None) if at <= reader.limit(&view) => Some((end_of_gap(at, lineage), Vec::new())),
         Ok(None) => Some((Bytes::new(), Vec::new())),
         Err(_) => None,
     }
+}
+
+/// An empty batch at the last offset of a gap, as compaction leaves one. Without it, a consumer
+/// would never reach the end of a log that has no record behind the gap.
+fn end_of_gap(end_offset: Offset, lineage: &[EpochStart]) -> Bytes {
+    let base_offset = end_offset.saturating_sub(1);
+    let header = BatchHeader {
+        base_offset,
+        batch_length: 0,
+        partition_leader_epoch: EpochStart::epoch_at(lineage, base_offset)
+            .map_or(-1, |epoch| epoch.0),
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: 0,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        record_count: 0,
+    };
+    emptied(&header).into()
 }
 
 /// Damaged bytes are reported as such. An error of the store makes the client try again.
