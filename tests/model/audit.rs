@@ -64,7 +64,7 @@ impl Worker<'_> {
     }
 
     /// Waits until all of `replicas` are in sync and the first one leads.
-    fn make_leader(&mut self, topic: TopicId, replicas: &[NodeId]) -> Result<()> {
+    pub fn make_leader(&mut self, topic: TopicId, replicas: &[NodeId]) -> Result<()> {
         self.event(format!("reassign t{topic} to {replicas:?} and elect"));
         self.client.reassign(topic, replicas)?;
         let what = format!("election of node {} for t{topic}", replicas[0]);
@@ -111,6 +111,18 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Repeats a fetch until it makes progress.
+    pub fn fetch_some(&mut self, plan: FetchPlan, end_offset: i64) -> Result<Fetched> {
+        self.client
+            .retry(&format!("scan to {end_offset}"), |client| {
+                let fetched = client.fetch(plan)?;
+                if fetched.next_offset > plan.offset {
+                    return Ok(fetched);
+                }
+                Err(Unavailable(format!("{plan:?} returns nothing")).into())
+            })
+    }
+
     /// Reads from the log start to `end_offset`.
     fn scan(
         &mut self,
@@ -130,15 +142,7 @@ impl Worker<'_> {
                 known_leader_epoch: self.run.partition_state(topic).leader_epoch,
             };
             let before = self.run.model().before(topic);
-            let fetched = self
-                .client
-                .retry(&format!("scan to {end_offset}"), |client| {
-                    let fetched = client.fetch(plan)?;
-                    if fetched.next_offset > offset {
-                        return Ok(fetched);
-                    }
-                    Err(Unavailable(format!("{plan:?} returns nothing")).into())
-                });
+            let fetched = self.fetch_some(plan, end_offset);
             if let Some(fetched) = self.unless_out_of_range(before, plan, fetched)? {
                 check(&mut self.run.model(), before, &fetched, now_ms())?;
                 offset = fetched.next_offset;

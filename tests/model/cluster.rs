@@ -167,11 +167,11 @@ impl Cluster {
         *self.disturbed_at.lock().unwrap()
     }
 
-    /// Starts the process and does not wait for it.
-    pub fn start(&self, node: NodeId) -> Result<()> {
+    /// A command with the properties and the log of a node.
+    fn command(&self, node: NodeId, words: &[&str]) -> Result<Command> {
         let log = File::options().append(true).open(self.path(node, ".log"))?;
         let mut command = Command::new(&self.binary);
-        command.arg("server").arg(self.path(node, ".properties"));
+        command.args(words).arg(self.path(node, ".properties"));
         command.env_clear().env("NO_COLOR", "1");
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.envs(std::env::var_os("RUST_LOG").map(|filter| ("RUST_LOG", filter)));
@@ -180,7 +180,34 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        let child = command.spawn();
+        Ok(command)
+    }
+
+    /// Empties the disks of all nodes, which are down, and runs `tier restore` on one.
+    pub fn restore_on_empty_disks(&self, node: NodeId) -> Result<()> {
+        for id in self.nodes() {
+            let cache = self.path(id, "").join("cache");
+            self.log_dirs(id)
+                .iter()
+                .chain([&cache])
+                .try_for_each(fs::remove_dir_all)?;
+        }
+        let factor = format!("--replication-factor={}", self.nodes.len());
+        let status = self
+            .command(node, &["tier", "restore", &factor])?
+            .status()?;
+        if !status.success() {
+            bail!(
+                Rule::BrokerFailure
+                    .broken(format!("the restore on node {node} ended with {status}"))
+            );
+        }
+        Ok(())
+    }
+
+    /// Starts the process and does not wait for it.
+    pub fn start(&self, node: NodeId) -> Result<()> {
+        let child = self.command(node, &["server"])?.spawn();
         let child = child.with_context(|| format!("cannot run {}", self.binary.display()))?;
         *self.disturb(node) = Some(child);
         Ok(())

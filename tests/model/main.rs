@@ -12,6 +12,7 @@ mod model;
 mod operations;
 mod options;
 mod random;
+mod restore;
 mod run;
 #[allow(dead_code, reason = "the integration tests use the rest")]
 #[path = "../harness/s3/mod.rs"]

@@ -44,6 +44,9 @@ pub struct Options {
     /// Leave these operations out.
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(OPERATIONS.iter().map(|o| o.name)))]
     pub without: Vec<String>,
+    /// Do not end a seed with a restore from the bucket.
+    #[arg(long)]
+    pub without_restore: bool,
     /// The parent of the seeds' directories. The directory of a failed seed stays.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     pub directory: PathBuf,

@@ -219,6 +219,10 @@ impl Run {
         if self.has_failed() {
             return Ok(());
         }
-        audit(self, rng)
+        audit(self, rng)?;
+        if self.has_failed() || options.without_restore {
+            return Ok(());
+        }
+        Worker::new(self, "restore".into(), rng.random()).lose_and_restore_cluster()
     }
 }

@@ -22,6 +22,7 @@ pub mod ownership;
 pub mod planner;
 pub mod reader;
 pub mod reconciliation;
+pub mod restore;
 pub mod side;
 pub mod store;
 pub mod throttle;

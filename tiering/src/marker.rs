@@ -187,7 +187,7 @@ pub async fn look_around(
     Ok(list_prefix(store, is_known).await?.contents)
 }
 
-async fn read_json<T: DeserializeOwned>(
+pub(crate) async fn read_json<T: DeserializeOwned>(
     store: &RemoteStore,
     key: &Path,
 ) -> Result<Option<T>, MarkerError> {
@@ -204,7 +204,7 @@ async fn read_json<T: DeserializeOwned>(
     parsed.map(Some).map_err(|e| damaged(key, e.to_string()))
 }
 
-async fn write_json(
+pub(crate) async fn write_json(
     store: &RemoteStore,
     key: &Path,
     value: &impl Serialize,
@@ -214,7 +214,7 @@ async fn write_json(
     put.map(|_| ()).map_err(|e| failed(key, e))
 }
 
-fn failed(key: &Path, source: object_store::Error) -> MarkerError {
+pub(crate) fn failed(key: &Path, source: object_store::Error) -> MarkerError {
     let key = key.to_string();
     MarkerError::Store { key, source }
 }

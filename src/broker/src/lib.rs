@@ -28,6 +28,15 @@ pub mod settings {
     };
 }
 
+/// Restores a cluster from its bucket.
+pub mod restore {
+    pub use crate::remote::salvage::{NameSource, SalvageError, UnusableObject};
+    pub use crate::server::restore::{
+        OffsetRange, RestoreError, RestoreOptions, RestoreReport, RestoredPartition, RestoredTopic,
+        restore,
+    };
+}
+
 pub use admin::{MemberRelease, UpgradeStatus};
 pub use remote::status::PartitionTierStatus;
 pub use remote::{PartitionVerification, cluster_of};

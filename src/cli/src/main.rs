@@ -91,7 +91,7 @@ enum Command {
         #[arg(long, default_value_t = 64 << 20)]
         bytes: u64,
     },
-    /// Tiered storage: status, orphans, speed of the store.
+    /// Tiered storage: status, orphans, restore, speed of the store.
     Tier {
         #[command(subcommand)]
         command: TierCommand,
@@ -187,6 +187,8 @@ enum TierCommand {
         #[command(flatten)]
         pages: Pages,
     },
+    /// Rebuilds a lost cluster's tiered topics from the bucket, in the empty directories of one controller.
+    Restore(commands::tier_restore::TierRestore),
     /// Measures how fast the bucket of a properties file responds: parallel ranged GETs of the segments that are in it.
     Measure {
         /// The properties file.
@@ -384,6 +386,7 @@ async fn tier(command: TierCommand) -> Result<(), String> {
             };
             run(&pages, action, json).await
         }
+        TierCommand::Restore(arguments) => commands::tier_restore::run(arguments).await,
         TierCommand::Measure {
             config,
             overrides,

@@ -17,7 +17,7 @@ const VERSION: &str = "0";
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, Offset>;
 
 /// Replaces `path` with `contents` so that a crash leaves one or the other.
-pub(crate) fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub fn write_atomically(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let mut file = File::create(&temporary)?;

@@ -55,7 +55,8 @@ mod transaction_repair;
 mod view;
 
 pub use checkpoint::{
-    OffsetCheckpoint, decode_leader_epochs, read_offset_checkpoint, write_offset_checkpoint,
+    OffsetCheckpoint, decode_leader_epochs, read_offset_checkpoint, write_atomically,
+    write_offset_checkpoint,
 };
 pub use compaction::{
     CleanableSegment, Cleaned, CleanedGroup, Cleaner, CleaningPlan, CleaningRound, CompactionRules,

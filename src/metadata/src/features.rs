@@ -92,7 +92,7 @@ pub fn supported() -> SupportedFeatures {
 }
 
 /// The levels of a new cluster: the highest that its first controller supports.
-pub(crate) fn founding_levels() -> impl Iterator<Item = MetadataRecord> {
+pub fn founding_levels() -> impl Iterator<Item = MetadataRecord> {
     let on = FEATURES.into_iter().filter(|(_, _, max)| *max > 0);
     on.map(|(name, _, level)| MetadataRecord::FeatureLevel {
         name: name.to_owned(),

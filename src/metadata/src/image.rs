@@ -15,6 +15,7 @@ use crate::prefix_image::PrefixImage;
 use crate::quota::{QuotaRate, Quotas};
 use crate::record::{ConfigResource, Listener, MetadataRecord};
 pub use crate::remote_log_image::{RemoteLogImage, TieringState};
+use crate::restored::UnplacedTopics;
 use crate::security::SecurityImage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -165,6 +166,7 @@ pub struct ClusterImage {
     remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
     shared_objects: Arc<SharedObjects>,
     pub(crate) prefixes: PrefixImage,
+    unplaced: Option<Arc<UnplacedTopics>>,
     /// Deleted topics whose remote data is still to be purged.
     purging: Arc<BTreeMap<TopicId, Arc<str>>>,
     /// The voters of the quorum and the other members, once `controller.quorum.voters` is no longer the last word.
@@ -294,6 +296,11 @@ impl ClusterImage {
         self.purging.iter()
     }
 
+    /// The topics of a restore that wait for their brokers.
+    pub fn unplaced_topics(&self) -> Option<&UnplacedTopics> {
+        self.unplaced.as_deref()
+    }
+
     pub fn partition_count(&self) -> usize {
         self.topics.values().map(|t| t.partitions.len()).sum()
     }
@@ -359,6 +366,7 @@ impl ClusterImage {
             id: *id,
             name: name.to_string(),
         });
+        let unplaced = self.unplaced_topics().cloned().map(Some);
         let next_producer_id = MetadataRecord::NextProducerId(self.next_producer_id);
         (cluster_id.into_iter())
             .chain(features)
@@ -375,6 +383,7 @@ impl ClusterImage {
             .chain(lost)
             .chain(self.prefixes.records())
             .chain(deleted)
+            .chain(unplaced.map(MetadataRecord::UnplacedTopics))
             .chain([next_producer_id])
     }
 
@@ -488,6 +497,7 @@ impl ClusterImage {
             MetadataRecord::PrefixHistory { store, history } => {
                 self.prefixes.set_history(store, history);
             }
+            MetadataRecord::UnplacedTopics(topics) => self.unplaced = topics.map(Arc::new),
             MetadataRecord::NewestUpload(number) => self.prefixes.raise_newest_upload(number),
             MetadataRecord::RemoteSegment(segment) => {
                 self.prefixes.note_upload(segment.id);

@@ -12,6 +12,7 @@ mod prefix_image;
 pub mod quota;
 mod record;
 mod remote_log_image;
+mod restored;
 mod security;
 mod snapshot;
 
@@ -25,5 +26,6 @@ pub use image::{
 pub use record::{
     ConfigResource, Listener, MetadataRecord, RecordBatchError, decode_records, encode_records,
 };
+pub use restored::{UnplacedTopic, UnplacedTopics};
 pub use security::SecurityImage;
 pub use snapshot::{decode_image, encode_image};

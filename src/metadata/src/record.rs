@@ -16,6 +16,7 @@ use thiserror::Error;
 use crate::features::LEVEL_3;
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
+use crate::restored::UnplacedTopics;
 
 /// A change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -182,6 +183,9 @@ pub enum MetadataRecord {
     /// Upload numbers up to this one are taken.
     #[n(33)]
     NewestUpload(#[n(0)] u64),
+    /// The topics of a restore that wait for their brokers; `None` once they are created.
+    #[n(34)]
+    UnplacedTopics(#[n(0)] Option<UnplacedTopics>),
 }
 
 impl MetadataRecord {
@@ -220,7 +224,8 @@ impl MetadataRecord {
             | Self::Tiering { .. }
             | Self::ReleaseRemoteSegments { .. }
             | Self::PrefixHistory { .. }
-            | Self::NewestUpload(_) => LEVEL_3,
+            | Self::NewestUpload(_)
+            | Self::UnplacedTopics(_) => LEVEL_3,
         }
     }
 }

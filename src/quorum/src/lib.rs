@@ -10,10 +10,11 @@
 //! `dialling` opens connections, `guard` and `admission` authenticate and authorize peers, and `identity` checks their ids.
 //! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
 //! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
-//! `migration` converts the files of release 9169f6b.
+//! `migration` converts the files of release 9169f6b, and `bootstrap` writes those of a restored cluster.
 
 mod admission;
 mod alive;
+mod bootstrap;
 #[cfg(test)]
 mod damage_tests;
 mod dialling;
@@ -43,6 +44,7 @@ mod timers;
 mod types;
 mod voters;
 
+pub use bootstrap::bootstrap;
 pub use guard::{CurrentImage, LinkAccess, LinkGuard, LinkPeer, SecuredLink};
 pub use link::PREFACE;
 pub use migration::Migration;

@@ -99,6 +99,10 @@ pub(crate) fn head_frame(purged: Option<LogId>) -> Vec<u8> {
     }))
 }
 
+pub(crate) fn vote_frame(vote: Vote) -> Vec<u8> {
+    frame(&head(&VoteForm::from(vote)))
+}
+
 pub(crate) fn entry_frame(entry: &Entry) -> Vec<u8> {
     frame(&encode(&EntryForm::from(entry)))
 }
@@ -366,7 +370,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if is_mutant(Mutant::ForgetVote) {
             return Ok(());
         }
-        let bytes = frame(&head(&VoteForm::from(*vote)));
+        let bytes = vote_frame(*vote);
         let result = self
             .send_and_wait(|done| WriteRequest::Vote { bytes, done })
             .await;

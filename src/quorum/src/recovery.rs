@@ -87,7 +87,7 @@ pub(crate) fn missing(directory: &Path, name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn make_durable(directory: &Path) -> io::Result<()> {
+pub(crate) fn make_durable(directory: &Path) -> io::Result<()> {
     let path = directory.join(LOG);
     let log = OpenOptions::new().write(true).open(&path)?;
     log.write_all_at(&read(&path)?, 0)?;
@@ -103,7 +103,7 @@ fn make_durable(directory: &Path) -> io::Result<()> {
 }
 
 /// This directory's id in the quorum, made at random at its first use.
-fn member_id(directory: &Path) -> io::Result<NodeId> {
+pub(crate) fn member_id(directory: &Path) -> io::Result<NodeId> {
     let path = directory.join(MEMBER_ID);
     let bytes = read(&path)?;
     if bytes.is_empty() {

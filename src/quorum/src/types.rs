@@ -3,8 +3,9 @@
 use std::io::Cursor;
 
 use minicbor::{Decode, Encode};
-use strandline_metadata::features::SupportedFeatures;
+use strandline_metadata::features::{SupportedFeatures, supported};
 use strandline_metadata::{MetadataRecord, RecordBatchError, decode_records, encode_records};
+use strandline_types::BrokerId;
 use uuid::Uuid;
 
 use crate::runtime::RaftRuntime;
@@ -30,6 +31,18 @@ pub struct Member {
     pub release: String,
     #[n(4)]
     pub features: SupportedFeatures,
+}
+
+impl Member {
+    pub(crate) fn of_this_release(node_id: BrokerId, directory_id: Uuid, address: String) -> Self {
+        Self {
+            node_id: node_id.0,
+            directory_id,
+            address,
+            release: env!("CARGO_PKG_VERSION").into(),
+            features: supported(),
+        }
+    }
 }
 
 /// One entry's payload: encoded metadata records, all applied or none.

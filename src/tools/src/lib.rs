@@ -51,6 +51,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub use command::{Failure, Outcome, client_options};
+pub use scram::first_user;
 
 /// Every tool, by the name that Kafka's script has without its `.sh`.
 pub const TOOLS: [&str; 27] = [

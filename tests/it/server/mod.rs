@@ -6,4 +6,5 @@ pub(crate) mod frozen_formats;
 pub(crate) mod kills;
 pub(crate) mod levels;
 pub(crate) mod migration;
+pub(crate) mod restore;
 pub(crate) mod stops;

@@ -15,6 +15,7 @@ use super::Record;
 pub enum Object {
     /// The log object and the side object.
     Segment {
+        entry: Box<RemoteLogSegmentMetadata>,
         records: Vec<Record>,
         lineage: LeaderEpochs,
     },

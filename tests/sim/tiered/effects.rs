@@ -195,6 +195,7 @@ impl Cluster {
         disk.bases.windows(2).find(|pair| **pair == offsets)?;
         let records = (entry.base_offset..entry.end_offset).filter_map(|offset| disk.get(offset));
         Some(Object::Segment {
+            entry: Box::new(entry.clone()),
             records: records.collect(),
             lineage: LeaderEpochs::from_entries(disk.epochs.range(0, entry.end_offset)),
         })

@@ -9,6 +9,7 @@ mod effects;
 mod operations;
 mod oracle;
 mod replication;
+mod salvage;
 
 use cluster::{Cluster, Counts};
 

@@ -102,6 +102,7 @@ impl Cluster {
             return Err(violation);
         }
         self.check_objects()?;
+        self.check_salvage()?;
         let Some(at) = self.leader() else {
             return Ok(());
         };

@@ -54,7 +54,7 @@ impl fmt::Display for PrefixRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = match self.conflict {
             Conflict::OtherCluster { .. } | Conflict::OtherQuorum | Conflict::UnknownSegments => {
-                "Configure another prefix"
+                "If that cluster is lost, `strandline tier restore` recovers its topics. Configure another prefix for a new cluster"
             }
             Conflict::OtherStore { .. } | Conflict::NoMarker { .. } => {
                 "Configure the cluster's prefix"

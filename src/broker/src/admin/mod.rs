@@ -12,6 +12,7 @@ mod releases;
 use std::sync::Arc;
 
 pub(crate) use audit::{AuditWriter, flush_audit, write_audit};
+pub(crate) use readiness::restore_warning;
 pub use releases::{MemberRelease, UpgradeStatus};
 
 use strandline_node::Node;

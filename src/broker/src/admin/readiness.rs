@@ -3,6 +3,7 @@
 //! The object store does not count: appends and hot reads work without it. Partitions whose other replicas are missing do not
 //! count either: a machine that starts one broker after the other would wait for ever.
 
+use strandline_metadata::ClusterImage;
 use strandline_types::BrokerId;
 
 use crate::admin::Observed;
@@ -78,6 +79,17 @@ pub(crate) fn no_leader(missing_voters: &[String]) -> String {
     }
     let missing = missing_voters.join(", ");
     format!("{no_leader}; not connected: {missing} (controller.quorum.voters)")
+}
+
+/// The broker is ready all the same, because the next one may start only then.
+pub(crate) fn restore_warning(image: &ClusterImage) -> Option<String> {
+    let (wanted, up) = (
+        image.unplaced_topics()?.brokers,
+        image.live_brokers().count(),
+    );
+    Some(format!(
+        "the restored topics are created when {wanted} brokers are up; now: {up}"
+    ))
 }
 
 fn some_of(partitions: &[String]) -> String {

@@ -13,6 +13,7 @@ mod pages;
 mod passes;
 mod prefix_keeper;
 mod replica;
+pub mod salvage;
 mod sections;
 mod segment_check;
 mod state;
@@ -95,6 +96,19 @@ fn rate(config: &BrokerConfig, key: &str) -> u64 {
     }
 }
 
+pub fn uploader(store: RemoteStore, config: &BrokerConfig, throttle: Arc<Throttle>) -> Uploader {
+    Uploader {
+        store,
+        store_id: config
+            .get("strandline.remote.copy.store")
+            .filter(|id| !id.is_empty()),
+        throttle,
+        chunk_bytes: config.number("strandline.remote.chunk.bytes") as u32,
+        memory: CopyMemory::new(config.number("strandline.remote.copy.memory.bytes").max(0) as u64),
+        stop: CancellationToken::new(),
+    }
+}
+
 impl Tier {
     pub fn new(
         store: RemoteStore,
@@ -126,18 +140,7 @@ impl Tier {
                 cache,
                 decode: outline,
             },
-            uploader: Uploader {
-                store: store.clone(),
-                store_id: config
-                    .get("strandline.remote.copy.store")
-                    .filter(|id| !id.is_empty()),
-                throttle: copies,
-                chunk_bytes: config.number("strandline.remote.chunk.bytes") as u32,
-                memory: CopyMemory::new(
-                    config.number("strandline.remote.copy.memory.bytes").max(0) as u64,
-                ),
-                stop: CancellationToken::new(),
-            },
+            uploader: uploader(store.clone(), config, copies),
             store,
             status: TierStatus::default(),
             threads,

@@ -227,10 +227,13 @@ fn reaches(lineage: &[EpochStart], batches: &[EpochStart]) -> bool {
 
 /// The claimed lineage below the segment, and that of the batches from there on.
 fn corrected_lineage(claimed: &Claimed, batches: &[EpochStart]) -> Vec<EpochStart> {
-    tracing::warn!(
-        base_offset = claimed.base_offset,
-        "the leader epochs of a segment are taken from its batches: the leader epoch cache does not have them"
-    );
+    // A salvage claims nothing, not even an end.
+    if claimed.end_offset > 0 {
+        tracing::warn!(
+            base_offset = claimed.base_offset,
+            "the leader epochs of a segment are taken from its batches: the leader epoch cache does not have them"
+        );
+    }
     let first = batches.first();
     let first = first.map_or(claimed.end_offset, |first| first.start_offset);
     let below = claimed.lineage.iter().filter(|e| e.start_offset < first);

@@ -10,6 +10,7 @@ use super::sections::{Claimed, Sections};
 pub struct BatchCheck {
     next_offset: i64,
     position: u64,
+    has_transactions: bool,
     /// The front of a batch whose end has not been read yet.
     open: Vec<u8>,
     sections: Sections,
@@ -20,9 +21,19 @@ impl BatchCheck {
         Self {
             next_offset: claimed.base_offset,
             position: 0,
+            has_transactions: false,
             open: Vec::new(),
             sections: Sections::new(claimed),
         }
+    }
+
+    /// The end of the batches so far.
+    pub fn end_offset(&self) -> i64 {
+        self.next_offset
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        self.has_transactions
     }
 
     /// Checks the batch at the front of `bytes`, if all of it is there; returns its length.
@@ -43,6 +54,7 @@ impl BatchCheck {
         self.sections.note(&header, marker.as_ref(), self.position);
         self.sections.note_keys(&header, batch);
         self.next_offset = header.end_offset();
+        self.has_transactions |= header.is_transactional();
         self.position += header.size() as u64;
         Ok(Some(header.size()))
     }

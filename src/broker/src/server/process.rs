@@ -23,6 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use crate::admin::http::{self, Pages};
+use crate::admin::restore_warning;
 use crate::cluster::controller;
 use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http};
 use crate::remote::cluster_of;
@@ -239,6 +240,9 @@ impl Start<'_> {
             return Ok(None);
         };
         forget_first_start(&metadata_directory);
+        if let Some(warning) = restore_warning(&quorum.image()) {
+            tracing::warn!("{warning}");
+        }
         Ok(Some((quorum, Some(broker), metadata_dir)))
     }
 }

@@ -10,6 +10,7 @@ use strandline_node::config::{Settings, invalid};
 use strandline_node::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
 use strandline_tiering::cache::DiskCache;
 
+use super::restore::check_no_restore;
 use crate::network::BindError;
 use crate::network::endpoints::{bind_blocking, bind_http};
 use crate::remote::{OpenTierError, cluster_of};
@@ -33,6 +34,7 @@ impl Prepared {
             token_secret(&file)?;
             Audit::of(&file)?;
         }
+        check_no_restore(settings)?;
         let founding = founding(settings)??;
         Ok(Self {
             plan,

@@ -10,6 +10,7 @@ pub mod help_files;
 pub mod server;
 pub mod tier_measure;
 pub mod tier_orphans;
+pub mod tier_restore;
 pub mod tier_status;
 pub mod tier_verify;
 pub mod tools;

@@ -11,6 +11,7 @@ mod inputs;
 mod logging;
 mod mistakes;
 mod node;
+mod restore;
 mod secured;
 mod storage;
 mod store_environment;

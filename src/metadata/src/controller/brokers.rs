@@ -5,6 +5,7 @@
 use strandline_types::{BrokerEpoch, BrokerId};
 
 use super::partitions::{change_partitions, check_broker_epoch};
+use super::restore::place_restored;
 use super::{ControllerContext, Refusal};
 use crate::image::{BrokerImage, ClusterImage, PartitionImage};
 use crate::record::{Listener, MetadataRecord};
@@ -82,6 +83,7 @@ pub(super) fn unfence(
         &|other| other == id || image.is_active(other),
         |_, _| {},
     ));
+    records.extend(place_restored(image, &records));
     Ok(records)
 }
 

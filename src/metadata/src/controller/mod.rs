@@ -15,6 +15,7 @@ mod registration;
 mod remote;
 mod remote_pages;
 mod remote_store;
+mod restore;
 mod security;
 mod shared_objects;
 mod standing;
@@ -416,7 +417,10 @@ fn decide_at_any_level(
             epoch,
             partitions,
         } => replicas_are(image, context, (id, epoch), &partitions, Standing::Usable)?,
-        Command::CreateTopic(new) => topics::create_topic(image, context, &new)?,
+        Command::CreateTopic(new) => {
+            restore::check_placed(image)?;
+            topics::create_topic(image, context, &new)?
+        }
         Command::CreatePartitions {
             topic,
             count,

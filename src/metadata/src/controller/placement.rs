@@ -56,6 +56,35 @@ pub(super) fn place(
         .collect())
 }
 
+/// Places many new topics in one decision.
+pub(super) struct Placer<'a> {
+    image: &'a ClusterImage,
+    loads: BTreeMap<BrokerId, Load>,
+}
+
+impl<'a> Placer<'a> {
+    pub fn new(image: &'a ClusterImage) -> Self {
+        Self {
+            image,
+            loads: loads(image, None),
+        }
+    }
+
+    /// Places the partitions of the next topic.
+    pub fn place(
+        &mut self,
+        partitions: std::ops::Range<PartitionId>,
+        replicas: usize,
+    ) -> Vec<(PartitionId, Vec<BrokerId>)> {
+        self.loads
+            .values_mut()
+            .for_each(|load| load.of_topic = Share::default());
+        partitions
+            .map(|p| (p, place_one(self.image, &mut self.loads, replicas)))
+            .collect()
+    }
+}
+
 fn loads(image: &ClusterImage, topic: Option<&TopicImage>) -> BTreeMap<BrokerId, Load> {
     let mut loads: BTreeMap<BrokerId, Load> = image
         .brokers

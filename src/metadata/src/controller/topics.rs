@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
-use strandline_types::{BrokerId, PartitionId, TopicId, validate_topic_name};
+use strandline_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, validate_topic_name};
 
 use super::placement::{manual, place};
 use super::{ControllerContext, Refusal};
@@ -64,7 +64,7 @@ pub(super) fn create_topic(
     records.extend(
         assignments
             .into_iter()
-            .map(|(p, replicas)| new_partition(image, new.id, p, replicas)),
+            .map(|(p, replicas)| new_partition(image, new.id, p, replicas, LeaderEpoch(0))),
     );
     records.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
         resource: ConfigResource::Topic(new.name.clone()),
@@ -108,11 +108,12 @@ pub(super) fn without_default_tier(configs: &BTreeMap<String, String>) -> BTreeM
 }
 
 /// A new partition. The replicas whose brokers are up are in sync from the start.
-fn new_partition(
+pub(super) fn new_partition(
     image: &ClusterImage,
     topic_id: TopicId,
     partition: PartitionId,
     replicas: Vec<BrokerId>,
+    leader_epoch: LeaderEpoch,
 ) -> MetadataRecord {
     let isr: Vec<_> = replicas
         .iter()
@@ -126,6 +127,7 @@ fn new_partition(
             leader: isr.first().copied(),
             isr,
             replicas,
+            leader_epoch,
             ..PartitionImage::default()
         },
     }
@@ -218,7 +220,7 @@ pub(super) fn create_partitions(
     };
     Ok(placed
         .into_iter()
-        .map(|(p, replicas)| new_partition(image, topic.id, p, replicas))
+        .map(|(p, replicas)| new_partition(image, topic.id, p, replicas, LeaderEpoch(0)))
         .collect())
 }
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use openraft::{Config, SnapshotPolicy};
-use strandline_metadata::{ClusterImage, features};
+use strandline_metadata::ClusterImage;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -78,13 +78,7 @@ pub(super) async fn start(
         Some(controller) => (Some(controller.listener), controller.address),
         None => (None, String::new()),
     };
-    let member = Member {
-        node_id: options.node_id.0,
-        directory_id: options.directory_id,
-        address,
-        release: env!("CARGO_PKG_VERSION").into(),
-        features: features::supported(),
-    };
+    let member = Member::of_this_release(options.node_id, options.directory_id, address);
     let own = options.node_id.0;
     let others = options.voters.iter().filter(|(id, _)| **id != own);
     let voters = others.map(|(id, address)| (address.clone(), Some(*id)));

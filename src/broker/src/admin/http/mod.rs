@@ -31,7 +31,7 @@ use self::listener::HttpListener;
 use crate::admin::Observed;
 use crate::admin::home::{self, Home};
 use crate::admin::metrics;
-use crate::admin::readiness::{facts, no_leader, reasons};
+use crate::admin::readiness::{facts, no_leader, reasons, restore_warning};
 use crate::admin::releases::upgrade_status;
 use crate::remote::status::PartitionTierStatus;
 use crate::remote::{OrphanError, OrphanRequest, look_for_orphans, verify_tier};
@@ -82,9 +82,12 @@ impl Pages {
             .get()
             .into_iter()
             .flat_map(|quorum| quorum.missing_voters());
-        missing
-            .map(|voter| format!("a voter is unreachable: {voter}"))
-            .collect()
+        let missing = missing.map(|voter| format!("a voter is unreachable: {voter}"));
+        let restore = self
+            .quorum
+            .get()
+            .and_then(|quorum| restore_warning(&quorum.image()));
+        missing.chain(restore).collect()
     }
 
     /// Everything that keeps clients from being served.

@@ -1,0 +1,60 @@
+//! The signs that a restore would take the prefix from a cluster that still needs it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use strandline_node::config::Settings;
+use strandline_tiering::restore::RestoreClaim;
+use tokio::net::TcpStream;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// `last` is the claim of the previous restore.
+pub(super) async fn objections(
+    settings: &Settings,
+    claim: &RestoreClaim,
+    last: Option<&RestoreClaim>,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    if let Some(last) = last.filter(|last| last.is_unused(&claim.stores)) {
+        all.push(format!(
+            "node {} has begun or finished a restore, and its cluster has not started yet. One node is restored, and the others start empty",
+            last.node_id
+        ));
+    }
+    let markers = claim
+        .stores
+        .iter()
+        .filter_map(|handover| handover.previous_marker.as_ref());
+    let owners: BTreeSet<&str> = markers.map(|marker| marker.cluster_id.as_str()).collect();
+    if owners.contains(claim.cluster_id.as_str()) {
+        all.push(
+            "strandline.cluster.id is that of the old cluster. A node that has kept its disks would join, and lose the records that are \
+             not in the bucket. Remove the setting or change it, on all nodes"
+                .to_owned(),
+        );
+    }
+    if owners.len() > 1 {
+        all.push(format!(
+            "the stores belong to different clusters: {}",
+            Vec::from_iter(owners).join(", ")
+        ));
+    }
+    let addresses: BTreeSet<_> = settings
+        .voters
+        .values()
+        .chain(&settings.controller_contacts)
+        .collect();
+    let probes = addresses.into_iter().map(|address| async move {
+        tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+            .await
+            .ok()?
+            .ok()?;
+        Some(format!(
+            "the controller address {address} accepts connections. Stop all nodes before a restore"
+        ))
+    });
+    all.extend(join_all(probes).await.into_iter().flatten());
+    all
+}

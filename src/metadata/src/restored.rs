@@ -1,0 +1,30 @@
+//! Restored topics that have no replicas yet. A restore runs before any broker has registered, so
+//! the controller places them later, when it knows the brokers and their racks. Level 3.
+
+use minicbor::{Decode, Encode};
+use strandline_types::{LeaderEpoch, TopicId};
+
+/// The image already has the settings and the remote segments of these topics.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct UnplacedTopics {
+    /// The topics are created when so many brokers are active.
+    #[n(0)]
+    pub brokers: u16,
+    #[n(1)]
+    pub replication_factor: u16,
+    /// The first epoch of every partition; above all epochs of the lost cluster.
+    #[n(2)]
+    pub leader_epoch: LeaderEpoch,
+    #[n(3)]
+    pub topics: Vec<UnplacedTopic>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct UnplacedTopic {
+    #[n(0)]
+    pub id: TopicId,
+    #[n(1)]
+    pub name: String,
+    #[n(2)]
+    pub partitions: i32,
+}

@@ -1,0 +1,112 @@
+//! The claim of a restore: `<prefix>/restores/<id>.json` in the store without an id.
+//!
+//! A restore writes its claim and then reads all claims. Of two restores at once, at least one finds
+//! the other and stops, so no conditional PUT is needed. Claims are never deleted. They count the
+//! restores, and keep the markers that were replaced.
+
+use futures::TryStreamExt;
+use serde::{Deserialize, Serialize};
+use strandline_types::Generation;
+use uuid::Uuid;
+
+use crate::marker::{
+    MarkerError, Marks, StoreMarker, failed, read_json, write_generation, write_json, write_marker,
+};
+use crate::store::RemoteStore;
+
+const CLAIMS: &str = "restores";
+/// The new cluster takes any generation that the old one may still write for a delayed write.
+const GENERATION_SKIP: u64 = 1 << 32;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreClaim {
+    pub id: Uuid,
+    /// Above that of every earlier claim; the first is 1.
+    pub number: u32,
+    pub cluster_id: String,
+    /// The node whose directories the restore prepares, for messages.
+    pub node_id: i32,
+    pub stores: Vec<StoreHandover>,
+}
+
+/// The marks of one store before and after a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreHandover {
+    pub store: Option<String>,
+    pub store_id: Uuid,
+    pub previous_marker: Option<StoreMarker>,
+    pub previous_generation: u64,
+    pub previous_generation_id: Uuid,
+}
+
+impl StoreHandover {
+    pub fn new(store: Option<&str>, previous: Marks) -> Self {
+        Self {
+            store: store.map(str::to_owned),
+            store_id: Uuid::new_v4(),
+            previous_marker: previous.marker,
+            previous_generation: previous.generation.number,
+            previous_generation_id: previous.generation.id,
+        }
+    }
+
+    /// The first generation of the new cluster.
+    pub fn generation(&self) -> Generation {
+        Generation {
+            number: self.previous_generation.saturating_add(GENERATION_SKIP),
+            id: self.store_id,
+        }
+    }
+}
+
+impl RestoreClaim {
+    /// Returns the claim of a restore that began at the same time or later, if there is one.
+    pub async fn find_rival(&self, store: &RemoteStore) -> Result<Option<Self>, MarkerError> {
+        let mut all = read_claims(store).await?.into_iter();
+        Ok(all.find(|other| other.id != self.id && other.number >= self.number))
+    }
+
+    pub async fn write(&self, store: &RemoteStore) -> Result<(), MarkerError> {
+        write_json(
+            store,
+            &store.keys.named(CLAIMS).join(format!("{}.json", self.id)),
+            self,
+        )
+        .await
+    }
+
+    /// Gives the prefixes to the new cluster. The generation comes first, because a cluster repairs
+    /// a marker beside its own generation.
+    pub async fn take_prefixes(&self, stores: &RemoteStore) -> Result<(), MarkerError> {
+        for ((_, store), handover) in stores.all().zip(&self.stores) {
+            write_generation(store, handover.generation()).await?;
+            write_marker(
+                store,
+                &StoreMarker::new(self.cluster_id.clone(), handover.store_id),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Whether no broker has started since this restore, judged by the marks that a later one has found.
+    pub fn is_unused(&self, found: &[StoreHandover]) -> bool {
+        let first = self.stores.first().zip(found.first());
+        first.is_some_and(|(own, found)| found.previous_generation <= own.generation().number)
+    }
+}
+
+pub async fn read_claims(store: &RemoteStore) -> Result<Vec<RestoreClaim>, MarkerError> {
+    let (prefix, mut claims) = (store.keys.named(CLAIMS), Vec::new());
+    let mut objects = store.reads.list(Some(&prefix));
+    while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
+        let id = object
+            .location
+            .filename()
+            .and_then(|name| name.strip_suffix(".json"));
+        if id.is_some_and(|id| Uuid::try_parse(id).is_ok()) {
+            claims.extend(read_json(store, &object.location).await?);
+        }
+    }
+    Ok(claims)
+}
