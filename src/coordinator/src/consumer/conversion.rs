@@ -50,8 +50,9 @@ impl GroupCoordinator {
             epoch,
             timestamp_ms: 0,
         })));
-        // The assignments of an unfinished rebalance are no target.
-        if classic.state != GroupState::Stable {
+        // The assignments of an unfinished rebalance are no target. A cooperative group is stable
+        // between its two rounds, while no member has the partitions that move.
+        if classic.state != GroupState::Stable || !group.is_target_complete() {
             group.bump_epoch();
         }
         group.start_sessions(now);

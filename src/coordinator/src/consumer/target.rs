@@ -47,6 +47,22 @@ impl ConsumerGroup {
         self.assigned_at = Some(now.monotonic);
     }
 
+    /// Whether each partition of the subscribed topics is in the target of a subscriber.
+    pub(super) fn is_target_complete(&self) -> bool {
+        let (mut topics, mut covered) = (Subscription::new(), super::Partitions::new());
+        for (id, member) in &self.durable.members {
+            let subscription = self.subscription(member);
+            let target = self.target(id).iter();
+            covered.extend(target.filter(|p| {
+                subscription
+                    .get(&p.topic_id)
+                    .is_some_and(|count| (0..*count).contains(&p.partition))
+            }));
+            topics.extend(subscription);
+        }
+        covered.len() == topics.values().map(|count| *count as usize).sum::<usize>()
+    }
+
     /// The assignor that most members name. The order of `group.consumer.assignors` breaks ties.
     pub(super) fn assignor(&self) -> Assignor {
         let votes = |assignor: &&Assignor| {

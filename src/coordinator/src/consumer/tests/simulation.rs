@@ -2,7 +2,7 @@
 //! confirmation for a session timeout, so the coordinator may then give its partitions to another.
 
 use super::*;
-use crate::modern::tests::simulation::{Member, Random, World, seeds, simulate};
+use crate::modern::tests::simulation::{Member, Random, World, run_seed, seeds, simulate};
 
 const PATTERN: &str = "[tu]";
 /// Longer than a history: a client cannot know when this time has started, so the protocol lets a
@@ -239,12 +239,14 @@ impl Member for Client {
     }
 
     fn check(world: &World<Self>) -> Result<(), String> {
-        let mut all = Partitions::new();
-        let mut each = world.clients.iter().flat_map(|client| &client.owned);
-        each.find(|partition| !all.insert(**partition))
-            .map_or(Ok(()), |partition| {
-                Err(format!("{partition} has two owners"))
-            })
+        let mut all: Vec<_> = world
+            .clients
+            .iter()
+            .flat_map(|client| &client.owned)
+            .collect();
+        all.sort_unstable();
+        let twice = all.windows(2).find(|pair| pair[0] == pair[1]);
+        twice.map_or(Ok(()), |pair| Err(format!("{} has two owners", pair[0])))
     }
 
     fn check_end(world: &World<Self>) -> Result<(), String> {
@@ -394,4 +396,10 @@ fn no_partition_has_two_owners_and_each_gets_one() {
         conversions > seeds().count() as u64,
         "{conversions} conversions"
     );
+}
+
+/// A static member changes its protocol, which by itself needs no new target.
+#[test]
+fn an_upgrade_between_the_rounds_of_a_cooperative_rebalance_assigns_every_partition() {
+    assert!(run_seed::<Client>(15_617) > 0);
 }

@@ -313,17 +313,18 @@ pub fn seeds() -> Range<u64> {
 
 /// Runs all seeds. Returns how often the group has changed its type.
 pub fn simulate<C: Member>() -> u64 {
-    let run = |seed| {
-        let mut world = World::<C>::new(seed);
-        if let Err(error) = world.run() {
-            let _ = World {
-                prints: true,
-                ..World::<C>::new(seed)
-            }
-            .run();
-            panic!("seed {seed}: {error}: {:?}", world.clients);
+    seeds().map(run_seed::<C>).sum()
+}
+
+pub fn run_seed<C: Member>(seed: u64) -> u64 {
+    let mut world = World::<C>::new(seed);
+    if let Err(error) = world.run() {
+        let _ = World {
+            prints: true,
+            ..World::<C>::new(seed)
         }
-        world.conversions
-    };
-    seeds().map(run).sum()
+        .run();
+        panic!("seed {seed}: {error}: {:?}", world.clients);
+    }
+    world.conversions
 }
