@@ -63,6 +63,8 @@ group.share.min.record.lock.duration.ms=1000
 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 allow.everyone.if.no.acl.found=true"
+    # Kafka's nodes form a quorum only as super users. The tests that expect a denial then fail.
+    [ "$NODE_PROGRAM" != kafka ] || NODE_PROPERTIES+=$'\nsuper.users=User:ANONYMOUS'
     if ! names=$(librdkafka_tests "$@" | grep -E "^($(tr ' ' '|' <<<"${TESTS:-0}"))"); then
         echo "--- librdkafka has no chosen test for $1, $2"
         [ -n "${TESTS:-}" ]
