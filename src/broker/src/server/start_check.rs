@@ -49,7 +49,9 @@ impl Prepared {
 pub fn check_start(settings: &Settings) -> Result<Vec<String>, StartError> {
     let mut lines = check_directories(settings)?;
     Prepared::new(settings)?;
-    lines.extend(check_sockets(settings)?);
+    // Another process, such as a second check, may take a port between the two binds of one attempt.
+    let again = |_| check_sockets(settings);
+    lines.extend(check_sockets(settings).or_else(again).or_else(again)?);
     Ok(lines)
 }
 
