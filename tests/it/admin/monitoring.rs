@@ -10,6 +10,7 @@ use strandline_client::{
 };
 use strandline_tests::{SharedTier, TestBroker, TestCluster, eventually};
 
+use crate::coordinators::share_groups;
 use crate::*;
 
 /// Names of metrics in a text: words that begin as ours do.
@@ -80,12 +81,14 @@ async fn every_metric_of_the_dashboards_and_alerts_is_in_a_scrape() {
     offloaded(&mut client, "t").await;
     let cluster = Cluster::new(&broker.address(), ClientOptions::default());
     let at = [((Arc::from("t"), 0), 400)].into_iter().collect();
-    commit_offsets(&cluster, "g", ("", -1), &at).await.unwrap();
+    commit_offsets(&cluster, "c", ("", -1), &at).await.unwrap();
+    share_groups::configure(&broker.address(), &[share_groups::EARLIEST_FIRST]).await;
+    share_groups::poll(&mut share_groups::member(&broker.address()), 1).await;
     let refused = client.list_offset("t", 7, LATEST).await;
     assert!(refused.is_err(), "there is no such partition");
 
     let page = broker.http_get("/metrics").await;
-    let lag = r#"kafka_consumergroup_lag{group="g",topic="t",partition="0"} 600"#;
+    let lag = r#"kafka_consumergroup_lag{group="c",topic="t",partition="0"} 600"#;
     assert!(page.contains(lag), "the group is in the cold tier: {page}");
     let samples = page.lines().filter(|l| !l.starts_with('#'));
     let served: BTreeSet<&str> = samples.filter_map(|l| l.split(['{', ' ']).next()).collect();

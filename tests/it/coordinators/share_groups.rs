@@ -14,14 +14,14 @@ use crate::replica::compaction::{EAGER, OFTEN, read_keys};
 use crate::*;
 
 const GROUP_RESOURCE: i8 = 32;
-const EARLIEST_FIRST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+pub(crate) const EARLIEST_FIRST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 
-async fn configure(address: &str, configs: &[(&str, &str)]) {
+pub(crate) async fn configure(address: &str, configs: &[(&str, &str)]) {
     let mut connection = Connection::open(address).await.unwrap();
     set_configs(&mut connection, GROUP_RESOURCE, "g", configs).await;
 }
 
-fn member(bootstrap: &str) -> ShareConsumer {
+pub(crate) fn member(bootstrap: &str) -> ShareConsumer {
     let cluster = Cluster::new(bootstrap, ClientOptions::default());
     ShareConsumer::new(
         cluster,
@@ -31,7 +31,7 @@ fn member(bootstrap: &str) -> ShareConsumer {
     )
 }
 
-async fn poll(member: &mut ShareConsumer, max_records: i32) -> Vec<Acquired> {
+pub(crate) async fn poll(member: &mut ShareConsumer, max_records: i32) -> Vec<Acquired> {
     let began = Instant::now();
     loop {
         let records = member

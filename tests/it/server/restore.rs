@@ -354,7 +354,8 @@ async fn one_cluster_owns_the_prefix_after_any_number_of_restores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_serve_the_bucket_of_one_and_outlive_the_restored_node() {
     let tier = SharedTier::default();
-    let mut old = TestCluster::start(1, &tier.properties(&[])).await;
+    let mut old =
+        TestCluster::start(1, &tier.properties(&[("default.replication.factor", "1")])).await;
     let id = old.any();
     old.client(id)
         .await
