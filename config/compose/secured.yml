@@ -13,6 +13,7 @@ x-secured: &secured
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:SSL,EXTERNAL:SASL_SSL,CONTROLLER:SSL
     KAFKA_LISTENER_NAME_INTERNAL_SSL_CLIENT_AUTH: required
     KAFKA_STRANDLINE_AUTHORITY_SECRET: $${file:/run/secrets/authority}
+    KAFKA_STRANDLINE_REMOTE_RESTORE_POINT_KEY: $${file:/run/secrets/authority}
     KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512,PLAIN
     KAFKA_LISTENER_NAME_EXTERNAL_PLAIN_SASL_JAAS_CONFIG: PlainLoginModule required user_admin="$${file:/run/secrets/admin}";
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer

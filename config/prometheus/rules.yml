@@ -112,3 +112,24 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the bucket's {{ $labels.op }} requests fail."
           runbook: The object store is down
+      - alert: StrandlineRestorePointOld
+        expr: >
+          min(strandline_restore_point_age_seconds) > 3 * max(strandline_restore_point_interval_seconds > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No complete restore point has been taken for {{ $value | humanizeDuration }}. A restore would lose the newer records."
+          runbook: Restore points are late
+      - alert: StrandlineRetentionPaused
+        expr: max(strandline_restore_retention_paused) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster was restored, and retention is paused until `strandline tier restore --finish`."
+          runbook: Retention is paused
+      - alert: StrandlineFaultyObjects
+        expr: max(strandline_remote_scrub_faults) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} objects in the bucket are missing or corrupt. Repair them while replicas still have their records."
+          runbook: Objects are missing or corrupt

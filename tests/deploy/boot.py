@@ -128,6 +128,43 @@ def client(service):
     return boto3.client(service, "eu-west-1", endpoint_url=S3, config=options, **keys)
 
 
+def serve_until(cleanup, condition):
+    """Runs the broker as its unit would."""
+    command = ["/usr/sbin/chroot", "--userspec=strandline:strandline", ROOT, "strandline", "server", "/etc/strandline/server.properties"]
+    broker = cleanup.enter_context(subprocess.Popen(command, env=ENVIRONMENT))
+    cleanup.callback(broker.kill)
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert broker.poll() is None and time.monotonic() < deadline
+        time.sleep(0.2)
+    return broker
+
+
+def restore(cleanup, bucket):
+    """New instances with restore_from_bucket."""
+    original, data = inside("/etc/strandline/boot.env").read_text(), inside("/var/lib/strandline/data")
+
+    def boot_with(variable, failure=None):
+        inside("/etc/strandline/boot.env").write_text(f"{original}{variable}\n")
+        inside("/var/lib/strandline-boot/broker.done").unlink(missing_ok=True)
+        boot("broker", failure)
+
+    def points():
+        return {entry["Key"] for entry in client("s3").list_objects_v2(Bucket=bucket)["Contents"] if entry["Key"].endswith(".complete")}
+
+    boot_with("RESTORE_BROKERS=1", "has no restore point")
+    broker = serve_until(cleanup, points)
+    broker.kill()
+    broker.wait()
+    data.rename(data.with_name("lost"))
+    boot_with("RESTORE_WAIT_FOR=127.0.0.1", "waiting until broker 1")
+    boot_with("RESTORE_BROKERS=1")
+    identity, before = (data / "meta.properties").read_text(), points()
+    boot_with("RESTORE_BROKERS=1")
+    assert (data / "meta.properties").read_text() == identity
+    serve_until(cleanup, lambda: points() > before)
+
+
 def main(cleanup):
     variables = write_user_data()
     prepare_root()
@@ -170,6 +207,7 @@ def main(cleanup):
     assert inside("/var/log/strandline-check.log").read_text().endswith("\nok\n")
     calls = inside("/calls").read_text()
     assert "enable --now --no-block strandline.service" in calls and "enable --now amazon-ssm-agent.service" in calls
+    restore(cleanup, bucket)
 
 
 with contextlib.ExitStack() as stack:

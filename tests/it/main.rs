@@ -7,6 +7,7 @@ mod cluster;
 mod coordinators;
 mod limits;
 mod network;
+mod recovery;
 mod remote;
 mod replica;
 #[path = "../security/mod.rs"]

@@ -43,7 +43,7 @@ pub fn audit(run: &Run, rng: &mut StdRng) -> Result<()> {
 }
 
 impl Worker<'_> {
-    fn audit_topic(&mut self, topic: TopicId) -> Result<()> {
+    pub fn audit_topic(&mut self, topic: TopicId) -> Result<()> {
         let mut nodes = self.run.cluster.nodes();
         nodes.shuffle(&mut self.rng);
         // The first leader leads again at the end: a leader can damage the remote segments that the others rely on.
@@ -79,7 +79,7 @@ impl Worker<'_> {
     }
 
     /// Waits until the last stable offset reaches the high watermark, and returns it.
-    fn await_stable_end(&mut self, topic: TopicId) -> Result<i64> {
+    pub fn await_stable_end(&mut self, topic: TopicId) -> Result<i64> {
         let end_offset = self.end_offset(topic)?;
         let what = format!("last stable offset of t{topic}");
         self.client.retry(&what, |client| {
@@ -91,7 +91,7 @@ impl Worker<'_> {
         })
     }
 
-    fn audit_leader(&mut self, topic: TopicId, end_offset: i64) -> Result<()> {
+    pub fn audit_leader(&mut self, topic: TopicId, end_offset: i64) -> Result<()> {
         let leader_epoch = self.run.partition_state(topic).leader_epoch;
         let earlier = self.scan(topic, end_offset, ReadCommitted, Model::check_fetch)?;
         let lookups = (0..LOOKUPS).map(|_| self.look_up(topic));

@@ -57,6 +57,8 @@ remote.log.manager.task.retry.backoff.ms=50
 remote.log.manager.task.retry.backoff.max.ms=500
 strandline.remote.store.secret.access.key=secret
 strandline.remote.store.create.bucket=true
+strandline.remote.restore.point.retention.ms=500
+strandline.remote.restore.point.key=key
 strandline.log.dir.reserved.bytes=1048576
 ";
 
@@ -184,7 +186,7 @@ impl Cluster {
     }
 
     /// Empties the disks of all nodes, which are down, and runs `tier restore` on one.
-    pub fn restore_on_empty_disks(&self, node: NodeId) -> Result<()> {
+    pub fn restore_on_empty_disks(&self, node: NodeId, options: &[&str]) -> Result<()> {
         for id in self.nodes() {
             let cache = self.path(id, "").join("cache");
             self.log_dirs(id)
@@ -195,6 +197,7 @@ impl Cluster {
         let factor = format!("--replication-factor={}", self.nodes.len());
         let status = self
             .command(node, &["tier", "restore", &factor])?
+            .args(options)
             .status()?;
         if !status.success() {
             bail!(
@@ -268,7 +271,10 @@ impl Cluster {
             while reader.read_until(b'\n', line)? > 0 && line.ends_with(b"\n") {
                 let text = String::from_utf8_lossy(line).into_owned();
                 line.clear();
-                let is_expected = text.contains(&format!(" failed at {STORE_URL} "));
+                let is_expected = text.contains(&format!(" failed at {STORE_URL} "))
+                    || text.contains("not restored from the restore point")
+                        && !text.contains("corrupt")
+                        && !text.contains("is missing");
                 if text.contains(" ERROR ") && !is_expected || text.contains("panicked at") {
                     bail!(Rule::BrokerFailure.broken(format!("node {id}: {}", text.trim())));
                 }

@@ -1,9 +1,11 @@
-//! After the audit, every node loses its disks, and one is restored from the bucket. The new cluster
-//! must serve all records of the remote segments, from every replica.
+//! After the audit, every node loses its disks twice. The cluster from a restore point must pass the
+//! audit again, also for a topic that is deleted and undeleted. The salvaged one must serve all records
+//! of the remote segments, from every replica.
 
 use std::ops::Range;
 
 use anyhow::{Result, bail};
+use rand::RngExt;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST_TIERED};
 
 use crate::client::FetchPlan;
@@ -17,11 +19,60 @@ use crate::violation::Rule;
 
 impl Worker<'_> {
     pub fn lose_and_restore_cluster(&mut self) -> Result<()> {
+        let (run, nodes) = (self.run, self.run.cluster.nodes());
+        for key in ["interval.ms", "retention.ms"] {
+            self.client
+                .configure_brokers(&format!("strandline.remote.restore.point.{key}"), "600000")?;
+        }
+        self.client.take_restore_point()?;
+        self.event("destroy all disks, and restore the restore point");
+        run.cluster.kill(&nodes)?;
+        run.cluster
+            .restore_on_empty_disks(pick(&mut self.rng, &nodes), &[])?;
+        run.model().note_restore();
+        self.start_nodes(&nodes)?;
+        let auditors = (0..run.topics.len()).map(|topic| {
+            (
+                Worker::new(run, format!("restored{topic}"), self.rng.random()),
+                topic,
+            )
+        });
+        run.in_parallel(auditors.collect(), |(mut auditor, topic)| {
+            auditor.audit_topic(topic)
+        });
+        let committed = run.model().groups_and_topics();
+        for (group, topic) in committed {
+            self.check_committed_offset(&group, topic)?;
+        }
+        self.client.retry("the end of the restore", |client| {
+            client.call_route("POST", "/tier/restore/finish")
+        })?;
+        run.count("(clusters restored from a restore point)");
+        let undeleted = self.rng.random_range(0..run.topics.len());
+        self.delete_and_undelete(undeleted)?;
+        self.salvage(undeleted)
+    }
+
+    fn delete_and_undelete(&mut self, topic: TopicId) -> Result<()> {
+        self.client.take_restore_point()?;
+        self.event(format!("delete and undelete t{topic}"));
+        self.client.delete_topic(topic)?;
+        self.client
+            .create_from_restore_point(&format!("/tier/undelete?topic=t{topic}"))?;
+        self.run.model().note_restore();
+        self.make_leader(topic, &self.run.cluster.nodes())?;
+        let end_offset = self.await_stable_end(topic)?;
+        self.run.count("(topics undeleted)");
+        self.audit_leader(topic, end_offset)
+    }
+
+    /// The segments of the `undeleted` topic lie under two topic ids, which a salvage does not join.
+    fn salvage(&mut self, undeleted: TopicId) -> Result<()> {
         let (cluster, mut nodes) = (&self.run.cluster, self.run.cluster.nodes());
         // Retention continues until the kill.
         cluster.store.disturb_deletions(Some(Fault::SlowDown));
         let mut remote = Vec::new();
-        for topic in 0..self.run.topics.len() {
+        for topic in (0..self.run.topics.len()).filter(|topic| *topic != undeleted) {
             let start = self.position(topic, EARLIEST)?;
             let (last, _) = self.client.retry("the last remote offset", |client| {
                 client.list_offset(topic, LATEST_TIERED, ReadUncommitted)
@@ -34,7 +85,7 @@ impl Worker<'_> {
         self.event(format!("destroy all disks, and restore {remote:?}"));
         cluster.kill(&nodes)?;
         cluster.store.disturb_deletions(None);
-        cluster.restore_on_empty_disks(pick(&mut self.rng, &nodes))?;
+        cluster.restore_on_empty_disks(pick(&mut self.rng, &nodes), &["--salvage"])?;
         self.start_nodes(&nodes)?;
         if cluster.security.is_some() {
             self.client.create_acls()?;

@@ -15,7 +15,7 @@ use crate::audit::audit;
 use crate::client::PartitionState;
 use crate::cluster::Cluster;
 use crate::history::History;
-use crate::model::{Model, TopicId};
+use crate::model::{ClonedTopic, Model, TopicId};
 use crate::operations::{self, Role, Worker};
 use crate::options::Options;
 use crate::settings::{TopicProfile, TopicSettings};
@@ -28,7 +28,6 @@ pub struct Topic {
     pub profile: TopicProfile,
     /// The settings that were sent last.
     pub settings: Mutex<TopicSettings>,
-    state: Mutex<PartitionState>,
 }
 
 /// The state that the workers of a seed share.
@@ -38,6 +37,11 @@ pub struct Run {
     pub history: History,
     pub cuts: AtomicUsize,
     pub has_share_group: bool,
+    /// During the workload. All seeds have them after the audit.
+    pub has_restore_points: bool,
+    pub clones: Mutex<Vec<ClonedTopic>>,
+    /// Of topics and clones.
+    states: Mutex<BTreeMap<TopicId, PartitionState>>,
     /// The start and the planned length of the workload.
     began: OnceLock<Instant>,
     duration: Duration,
@@ -77,7 +81,6 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
         Topic {
             profile,
             settings: Mutex::new(TopicSettings::random(&profile, nodes, &mut rng)),
-            state: Mutex::default(),
         }
     });
     let run = Run {
@@ -89,6 +92,9 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
             .without
             .iter()
             .any(|name| name == "consume_as_share_member"),
+        has_restore_points: !seed.is_multiple_of(3) && !options.without_restore,
+        clones: Mutex::default(),
+        states: Mutex::default(),
         began: OnceLock::new(),
         duration: Duration::from_secs(options.seconds),
         model: Mutex::new(Model::new(TOPICS)),
@@ -137,11 +143,17 @@ impl Run {
 
     /// The state with the highest leader epoch that any client has seen.
     pub fn partition_state(&self, topic: TopicId) -> PartitionState {
-        self.topics[topic].state.lock().unwrap().clone()
+        self.states
+            .lock()
+            .unwrap()
+            .entry(topic)
+            .or_default()
+            .clone()
     }
 
     pub fn learn(&self, topic: TopicId, state: &PartitionState) {
-        let mut known = self.topics[topic].state.lock().unwrap();
+        let mut states = self.states.lock().unwrap();
+        let known = states.entry(topic).or_default();
         if state.leader_epoch < known.leader_epoch {
             return;
         }
@@ -206,6 +218,11 @@ impl Run {
         if self.has_share_group {
             setup.client.configure_share_group()?;
         }
+        if self.has_restore_points {
+            setup
+                .client
+                .configure_brokers("strandline.remote.restore.point.interval.ms", "400")?;
+        }
         self.began.get_or_init(Instant::now);
         let weights = operations::choose_weights(options, rng);
         let mut workers = Vec::new();
@@ -219,6 +236,7 @@ impl Run {
         if self.has_failed() {
             return Ok(());
         }
+        setup.retire_clones(0)?;
         audit(self, rng)?;
         if self.has_failed() || options.without_restore {
             return Ok(());

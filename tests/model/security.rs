@@ -29,6 +29,7 @@ impl User {
             Ok(ApiKey::CreateAcls | ApiKey::DescribeAcls) => Self::Root,
             Ok(
                 ApiKey::CreateTopics
+                | ApiKey::DeleteTopics
                 | ApiKey::DeleteRecords
                 | ApiKey::DescribeConfigs
                 | ApiKey::IncrementalAlterConfigs
@@ -64,7 +65,9 @@ const CLUSTER_ACTION: i8 = 9;
 const ALTER_CONFIGS: i8 = 11;
 
 /// User, resource type and operation. An ACL is about all resources of its type.
-pub const ACLS: [(&str, i8, i8); 11] = [
+pub const ACLS: [(&str, i8, i8); 12] = [
+    // The HTTP listener has no authentication.
+    ("ANONYMOUS", CLUSTER, ALTER),
     ("Broker", CLUSTER, CLUSTER_ACTION),
     ("Application", TOPIC, READ),
     ("Application", TOPIC, WRITE),

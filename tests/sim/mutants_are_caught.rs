@@ -64,12 +64,39 @@ fn mutants_are_caught() {
 #[test]
 #[ignore = "needs a build with --features strandline-types/mutants"]
 fn mutants_of_transactions_are_caught() {
+    are_caught(
+        "transactions_are_whole::transactions_are_whole",
+        &OF_TRANSACTIONS,
+    );
+}
+
+#[test]
+#[ignore = "needs a build with --features strandline-types/mutants"]
+fn mutants_of_restore_points_are_caught() {
+    let of_the_instant = [
+        "abort-decided-transactions",
+        "capture-without-pause",
+        "capture-high-watermark",
+        "capture-last-stable-offset",
+        "accept-lost-producers",
+    ];
+    are_caught(
+        "transactions_are_whole::transactions_are_whole_after_a_restore",
+        &of_the_instant,
+    );
+    are_caught(
+        "restore_points_and_clones_stay_readable::restore_points_and_clones_stay_readable",
+        &["ignore-restore-points", "expire-without-owner-check"],
+    );
+}
+
+fn are_caught(test: &str, mutants: &[&str]) {
     let program = std::env::current_exe().expect("the test has a program");
     let most = seeds() * 10;
     let mut missed = Vec::new();
-    for mutant in OF_TRANSACTIONS {
+    for mutant in mutants {
         let output = Command::new(&program)
-            .args(["--exact", "transactions_are_whole::transactions_are_whole"])
+            .args(["--exact", test])
             .env("STRANDLINE_MUTANT", mutant)
             .env("STRANDLINE_SIM_SEEDS", most.to_string())
             .output()

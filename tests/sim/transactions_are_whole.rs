@@ -8,6 +8,7 @@ mod home;
 mod markers;
 mod partition;
 mod requests;
+mod restore;
 mod world;
 
 use std::collections::BTreeMap;
@@ -51,4 +52,26 @@ fn transactions_are_whole() {
         let times = seen.get(event).copied().unwrap_or(0);
         assert!(times > seeds() / 50, "{event}: {times}");
     }
+}
+
+/// The cluster takes restore points, is lost, and continues from the last complete one with the same clients.
+#[test]
+fn transactions_are_whole_after_a_restore() {
+    let mut restored = 0;
+    for seed in 0..seeds() {
+        let run = catch(seed, || {
+            let (mut world, mut points) = (World::new(seed), restore::RestorePoints::new(seed));
+            for _ in 0..STEPS {
+                world.step();
+                points.step(&mut world);
+            }
+            restored += u64::from(points.restore(&mut world));
+            (0..STEPS / 3).for_each(|_| world.step());
+            world.settle();
+            world.check();
+        });
+        run.unwrap_or_else(|error| panic!("{error}"));
+    }
+    println!("{} seeds: {restored} restores", seeds());
+    assert!(restored > seeds() / 2);
 }

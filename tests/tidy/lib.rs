@@ -6,6 +6,7 @@
 //! * [`callers`]: a public function has a caller in production.
 //! * [`arrows`]: crates depend on each other as `docs/ARCHITECTURE.md` draws, and pure crates cannot do I/O.
 //! * [`layers`]: a layer of the server uses only the layers below it.
+//! * [`borrows`]: the lock of a watch channel is not held while other expressions run.
 //! * [`comparisons`]: secrets are compared in constant time.
 //! * [`fields`]: a number of a field in CBOR keeps its meaning.
 //! * [`formats`]: a name that is part of a format stands in one file.
@@ -21,6 +22,8 @@
 
 #[cfg(test)]
 mod arrows;
+#[cfg(test)]
+mod borrows;
 #[cfg(test)]
 mod callers;
 #[cfg(test)]

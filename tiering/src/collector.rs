@@ -44,7 +44,7 @@ pub async fn purge_topic(
 ) -> Result<u64, PurgeError> {
     let mut purged = 0;
     let mut by_store: BTreeMap<Option<&str>, (&RemoteStore, Vec<Path>)> = BTreeMap::new();
-    for object in &left {
+    for object in left.iter().filter(|object| !is_shared(object)) {
         let id = object.store.as_deref();
         let of = store.named(id);
         let of = of.ok_or_else(|| PurgeError::UnknownStore(RemoteStore::unknown(object)))?;

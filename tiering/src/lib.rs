@@ -23,6 +23,7 @@ pub mod planner;
 pub mod reader;
 pub mod reconciliation;
 pub mod restore;
+pub mod restore_point;
 pub mod side;
 pub mod store;
 pub mod throttle;

@@ -15,6 +15,7 @@ use strandline_types::{Generation, ObjectKey};
 use thiserror::Error;
 use uuid::Uuid;
 
+use crate::restore_point::list_points;
 use crate::store::{RemoteStore, describe, is_transient, one_line};
 use futures::TryStreamExt;
 
@@ -176,6 +177,8 @@ pub async fn list_prefix(
             listing.add(&key, &is_known);
         }
     }
+    let newest_point = list_points(store).await?.last().map_or(0, |point| point.id);
+    listing.newest_upload = listing.newest_upload.max(newest_point);
     Ok(listing)
 }
 

@@ -11,6 +11,7 @@
 //! quorum's metadata; the one of each section names what is damaged.
 
 mod keys;
+mod replacement;
 mod transactions;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -20,6 +21,7 @@ use thiserror::Error;
 use crate::crc32c;
 use crate::upload::PART_BYTES;
 pub use keys::SegmentKeys;
+pub use replacement::{is_replacement, replaced_by};
 pub use transactions::SegmentTransactions;
 
 const MAGIC: &[u8; 8] = b"STRSIDE1";
@@ -51,6 +53,8 @@ pub enum SectionKind {
     Transactions = 10,
     /// The topic's name in UTF-8, because object keys hold only the topic id. Absent in objects of earlier releases.
     TopicName = 11,
+    /// The first section of a side object that a scrub has rebuilt: see [`replaced_by`].
+    Replaces = 12,
 }
 
 /// Bytes that are not this segment's side object.

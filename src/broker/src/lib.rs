@@ -7,6 +7,7 @@
 //! | `network` | listeners and connections |
 //! | [`api`] | decodes and authorizes a request, calls a component, encodes the response |
 //! | `coordinators` | group and transaction coordinators |
+//! | `recovery` | restore points, clones and scrubs |
 //! | `remote` | tiered storage |
 //! | `cluster` | registration, the active controller's duties, producer ids, topic creation |
 //!
@@ -17,6 +18,7 @@ pub mod api;
 mod cluster;
 mod coordinators;
 mod network;
+mod recovery;
 mod remote;
 mod server;
 
@@ -28,12 +30,13 @@ pub mod settings {
     };
 }
 
-/// Restores a cluster from its bucket.
+/// Restores a cluster from its bucket, and reports on restore points, clones and scrubs.
 pub mod restore {
+    pub use crate::recovery::{CloneReport, Fault, FaultKind, ListedPoint, PointList, ScrubReport};
     pub use crate::remote::salvage::{NameSource, SalvageError, UnusableObject};
     pub use crate::server::restore::{
-        OffsetRange, RestoreError, RestoreOptions, RestoreReport, RestoredPartition, RestoredTopic,
-        restore,
+        OffsetRange, PointChoice, RestoreError, RestoreOptions, RestoreReport, RestoredPartition,
+        RestoredTopic, list_restore_points, restore,
     };
 }
 

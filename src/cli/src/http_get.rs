@@ -16,12 +16,14 @@ const CONNECT: Duration = Duration::from_secs(15);
 /// For a page that the broker makes from its memory, the connection included.
 const RESPONSE: Duration = Duration::from_secs(20);
 
+pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9644";
+
 /// How a command reaches the pages of brokers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Pages {
     /// Address of a process's HTTP listener, with https:// in front where it has TLS. For the tiered storage of a whole cluster, the
     /// addresses of all brokers, separated by commas; a command that needs one process uses the first.
-    #[arg(long, default_value = "127.0.0.1:9644")]
+    #[arg(long, default_value = DEFAULT_ADDRESS)]
     pub http: String,
     /// A properties file with client settings.
     #[arg(long, value_name = "FILE")]
@@ -51,6 +53,39 @@ impl Pages {
             response = self.send(method, address, path) => body_of_success(address, path, response?),
             error = self.probe_until_silent(RESPONSE, address) => Err(error),
         }
+    }
+
+    /// As [`Self::scan`], for a JSON route of the first broker. Parameters without a value are left out.
+    pub async fn call<T: serde::de::DeserializeOwned>(
+        &self,
+        method: &str,
+        route: &str,
+        parameters: &[(&str, Option<&str>)],
+    ) -> Result<T, String> {
+        let address = self.first_address();
+        let mut whole =
+            reqwest::Url::parse(&url(address, route)?).map_err(|e| format!("--http: {e}"))?;
+        whole.query_pairs_mut().extend_pairs(
+            parameters
+                .iter()
+                .filter_map(|(name, value)| Some((name, (*value)?))),
+        );
+        let path = whole
+            .query()
+            .filter(|query| !query.is_empty())
+            .map_or(route.to_owned(), |query| format!("{route}?{query}"));
+        let (status, body) = tokio::select! {
+            response = self.send(method, address, &path) => response?,
+            error = self.probe_until_silent(RESPONSE, address) => return Err(error),
+        };
+        if status != 200
+            && let Ok(error) = serde_json::from_str::<serde_json::Value>(&body)
+            && let Some(reason) = error.get("reason").and_then(|reason| reason.as_str())
+        {
+            return Err(format!("{reason} (HTTP status {status})"));
+        }
+        serde_json::from_str(&body_of_success(address, route, (status, body))?)
+            .map_err(|e| format!("{address}{route}: {e}"))
     }
 
     async fn probe_until_silent(&self, limit: Duration, address: &str) -> String {

@@ -91,7 +91,7 @@ enum Command {
         #[arg(long, default_value_t = 64 << 20)]
         bytes: u64,
     },
-    /// Tiered storage: status, orphans, restore, speed of the store.
+    /// Tiered storage: status, orphans, disaster recovery, speed of the store.
     Tier {
         #[command(subcommand)]
         command: TierCommand,
@@ -187,8 +187,17 @@ enum TierCommand {
         #[command(flatten)]
         pages: Pages,
     },
-    /// Rebuilds a lost cluster's tiered topics from the bucket, in the empty directories of one controller.
+    /// Rebuilds a lost cluster from the bucket, in the empty directories of one controller.
     Restore(commands::tier_restore::TierRestore),
+    /// Lists the restore points of a running cluster, or those in the bucket of a properties file.
+    RestorePoints(commands::tier_restore_points::RestorePoints),
+    /// Brings a deleted topic back, from the last restore point that has it.
+    Undelete(commands::tier_clone::TierClone),
+    /// Makes a new topic with the records and settings of another, without copying remote segments.
+    #[command(mut_arg("to", |to| to.required(true)))]
+    Clone(commands::tier_clone::TierClone),
+    /// Reads every remote segment and restore point, and checks it. Exits with 1 if a fault remains.
+    Scrub(commands::tier_scrub::TierScrub),
     /// Measures how fast the bucket of a properties file responds: parallel ranged GETs of the segments that are in it.
     Measure {
         /// The properties file.
@@ -387,6 +396,14 @@ async fn tier(command: TierCommand) -> Result<(), String> {
             run(&pages, action, json).await
         }
         TierCommand::Restore(arguments) => commands::tier_restore::run(arguments).await,
+        TierCommand::RestorePoints(arguments) => {
+            commands::tier_restore_points::run(arguments).await
+        }
+        TierCommand::Undelete(arguments) => {
+            commands::tier_clone::run("/tier/undelete", arguments).await
+        }
+        TierCommand::Clone(arguments) => commands::tier_clone::run("/tier/clone", arguments).await,
+        TierCommand::Scrub(arguments) => commands::tier_scrub::run(arguments).await,
         TierCommand::Measure {
             config,
             overrides,

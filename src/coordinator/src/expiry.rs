@@ -66,6 +66,9 @@ impl GroupCoordinator {
         let retention_ms = self.config.offsets_retention_ms;
         let mut out = Outcome::default();
         self.forget_nothing();
+        if self.cluster.pauses_retention() {
+            return out;
+        }
         // An empty consumer or streams group without offsets is deleted as well. A share group stays.
         let may_go =
             |group: &dyn ModernGroup| group.is_empty() && group.group_type() != GroupType::Share;

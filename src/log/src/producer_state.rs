@@ -366,6 +366,18 @@ impl ProducerState {
         self.has_expired |= self.producers.len() < before;
     }
 
+    /// Forgets the batches below `offset`, and the producers that have no later one.
+    pub(crate) fn forget_below(&mut self, offset: Offset) {
+        self.has_expired = true;
+        self.producers.retain(|_, producer| {
+            let had_batches = !producer.batches.is_empty();
+            producer.batches.retain(|batch| batch.last_offset >= offset);
+            !had_batches
+                || !producer.batches.is_empty()
+                || producer.current_transaction_first_offset.is_some()
+        });
+    }
+
     /// Forgets all producers, as if they had been silent for long.
     pub fn forget_all(&mut self) {
         self.has_expired |= !self.producers.is_empty();

@@ -151,6 +151,23 @@ impl LogView {
         }
     }
 
+    /// The size of the local batches that hold these offsets. Reads files.
+    pub fn bytes_of(&self, offsets: std::ops::Range<Offset>) -> Result<u64, ReadError> {
+        let mut bytes = 0_u64;
+        for (index, segment) in self.segments.iter().enumerate() {
+            let (from, end) = (
+                offsets.start.max(segment.base_offset),
+                offsets.end.min(self.segment_end_offset(index)),
+            );
+            if from < end
+                && let Some(slice) = self.slice(from, usize::MAX, end)?
+            {
+                bytes = bytes.saturating_add(slice.length as u64);
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Where the batches below `limit_offset` end in the segment at `index`.
     fn limit_position(
         &self,

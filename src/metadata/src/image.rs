@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentMetadata,
+    BrokerEpoch, BrokerId, ObjectName, PartitionId, RemoteLogSegmentMetadata,
     RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
 use crate::config::TIER_KEY;
+pub use crate::partition_image::PartitionImage;
 use crate::prefix_image::PrefixImage;
 use crate::quota::{QuotaRate, Quotas};
 use crate::record::{ConfigResource, Listener, MetadataRecord};
+use crate::recovery::RecoveryImage;
 pub use crate::remote_log_image::{RemoteLogImage, TieringState};
 use crate::restored::UnplacedTopics;
 use crate::security::SecurityImage;
@@ -54,62 +56,6 @@ impl BrokerImage {
     }
 }
 
-/// The replicas of a partition, and which of them may lead it (KIP-966 names the two sets behind the ISR).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct PartitionImage {
-    /// The replicas in order of preference.
-    #[n(0)]
-    pub replicas: Vec<BrokerId>,
-    #[n(1)]
-    pub isr: Vec<BrokerId>,
-    #[n(2)]
-    pub leader: Option<BrokerId>,
-    #[n(3)]
-    pub leader_epoch: LeaderEpoch,
-    /// Counts every change.
-    #[n(4)]
-    pub partition_epoch: i32,
-    /// Replicas that a running reassignment adds, and those that it removes; both are in `replicas`.
-    #[n(5)]
-    pub adding_replicas: Vec<BrokerId>,
-    #[n(6)]
-    pub removing_replicas: Vec<BrokerId>,
-    /// Left the ISR while it was below `min.insync.replicas`: they have every committed record and may lead.
-    #[n(7)]
-    pub eligible_leader_replicas: Vec<BrokerId>,
-    /// The last leader, when neither set has a member left.
-    #[n(8)]
-    pub last_known_leader: Option<BrokerId>,
-    /// The leader was elected uncleanly and has not reported its recovery yet.
-    #[n(9)]
-    pub leader_recovering: bool,
-    /// Replicas whose log directory has failed, until their broker starts again.
-    #[n(10)]
-    pub offline_replicas: Vec<BrokerId>,
-    /// The partition epoch at which each of `adding_replicas` was added. Level 3; never empty.
-    #[n(11)]
-    pub assignment_epochs: Option<Vec<(BrokerId, i32)>>,
-}
-
-impl PartitionImage {
-    /// Whether replicas are being added or removed.
-    pub fn is_reassigning(&self) -> bool {
-        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
-    }
-
-    /// The partition epoch at which the running reassignment added a replica; `None` if it was added below level 3.
-    pub fn assignment_epoch(&self, replica: BrokerId) -> Option<i32> {
-        let mut all = self.assignment_epochs.iter().flatten();
-        all.find(|(id, _)| *id == replica).map(|(_, epoch)| *epoch)
-    }
-
-    /// The replicas that a reassignment under way ends with.
-    pub fn target_replicas(&self) -> Vec<BrokerId> {
-        let stays = |r: &&BrokerId| !self.removing_replicas.contains(r);
-        self.replicas.iter().filter(stays).copied().collect()
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
     pub id: TopicId,
@@ -118,6 +64,15 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// The most replicas that a partition has once its reassignment has ended.
+    pub fn replication_factor(&self) -> usize {
+        self.partitions
+            .values()
+            .map(|state| state.target_replicas().len())
+            .max()
+            .unwrap_or(1)
+    }
+
     fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         let partitions = self.partitions.iter();
         let partitions = partitions.map(|(number, state)| MetadataRecord::Partition {
@@ -163,7 +118,8 @@ pub struct ClusterImage {
     topics: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
     topic_names: Arc<BTreeMap<TopicId, Arc<str>>>,
     configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
-    remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
+    pub(crate) remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
+    pub(crate) recovery: Arc<RecoveryImage>,
     shared_objects: Arc<SharedObjects>,
     pub(crate) prefixes: PrefixImage,
     unplaced: Option<Arc<UnplacedTopics>>,
@@ -384,6 +340,7 @@ impl ClusterImage {
             .chain(self.prefixes.records())
             .chain(deleted)
             .chain(unplaced.map(MetadataRecord::UnplacedTopics))
+            .chain(self.recovery_records())
             .chain([next_producer_id])
     }
 
@@ -427,6 +384,7 @@ impl ClusterImage {
             MetadataRecord::RemoveTopic { id } => self.remove_topic(id),
             MetadataRecord::TopicPurged { id } => {
                 Arc::make_mut(&mut self.purging).remove(&id);
+                Arc::make_mut(&mut self.recovery).note_purge(id);
                 Arc::make_mut(&mut self.remote).retain(|tp, _| tp.topic_id != id);
                 if !self.shared_objects.is_empty() {
                     Arc::make_mut(&mut self.shared_objects).retain(|_, topics| {
@@ -498,13 +456,14 @@ impl ClusterImage {
                 self.prefixes.set_history(store, history);
             }
             MetadataRecord::UnplacedTopics(topics) => self.unplaced = topics.map(Arc::new),
+            MetadataRecord::Recovery(record) => self.apply_recovery(*record),
             MetadataRecord::NewestUpload(number) => self.prefixes.raise_newest_upload(number),
             MetadataRecord::RemoteSegment(segment) => {
                 self.prefixes.note_upload(segment.id);
                 let remote = Arc::make_mut(&mut self.remote)
                     .entry(segment.partition)
                     .or_default();
-                Arc::make_mut(remote).insert(segment);
+                Arc::make_mut(remote).insert(segment, self.recovery.newest_id());
             }
             MetadataRecord::UncleanElection {
                 partition,
@@ -520,7 +479,7 @@ impl ClusterImage {
             }
             MetadataRecord::ReleaseRemoteSegments { partition } => {
                 if let Some(log) = Arc::make_mut(&mut self.remote).get_mut(&partition) {
-                    Arc::make_mut(log).release_all();
+                    Arc::make_mut(log).release_all(self.recovery.newest_id());
                 }
             }
             MetadataRecord::RemoveRemoteSegment { partition, id } => {
@@ -545,7 +504,9 @@ impl ClusterImage {
         }
         Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(name.to_string()));
         // Its segments stay known, unreadable through any topic, until their objects are gone.
-        if self.remote_logs().any(|(tp, _)| tp.topic_id == id) {
+        let has_objects = self.remote_logs().any(|(tp, _)| tp.topic_id == id);
+        Arc::make_mut(&mut self.recovery).note_deletion(has_objects.then_some(id));
+        if has_objects {
             Arc::make_mut(&mut self.purging).insert(id, name);
         } else if self.remote.keys().any(|tp| tp.topic_id == id) {
             Arc::make_mut(&mut self.remote).retain(|tp, _| tp.topic_id != id);

@@ -55,6 +55,11 @@ impl ClusterImage {
         RemoteLogSegmentId::numbered(self.prefixes.newest_upload.saturating_add(1), random)
     }
 
+    /// The highest number that an upload or a restore point has taken.
+    pub fn newest_upload(&self) -> u64 {
+        self.prefixes.newest_upload
+    }
+
     /// The quorum's record of a store's prefix; `None` until its first generation.
     pub fn prefix_history(&self, store: Option<&str>) -> Option<&PrefixHistory> {
         let mut histories = self.prefixes.histories.iter();

@@ -16,6 +16,7 @@ use thiserror::Error;
 use crate::features::LEVEL_3;
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
+use crate::recovery::RecoveryRecord;
 use crate::restored::UnplacedTopics;
 
 /// A change of the cluster's metadata.
@@ -186,6 +187,9 @@ pub enum MetadataRecord {
     /// The topics of a restore that wait for their brokers; `None` once they are created.
     #[n(34)]
     UnplacedTopics(#[n(0)] Option<UnplacedTopics>),
+    /// Restore points, restores and clones.
+    #[n(35)]
+    Recovery(#[n(0)] Box<RecoveryRecord>),
 }
 
 impl MetadataRecord {
@@ -225,7 +229,8 @@ impl MetadataRecord {
             | Self::ReleaseRemoteSegments { .. }
             | Self::PrefixHistory { .. }
             | Self::NewestUpload(_)
-            | Self::UnplacedTopics(_) => LEVEL_3,
+            | Self::UnplacedTopics(_)
+            | Self::Recovery(_) => LEVEL_3,
         }
     }
 }

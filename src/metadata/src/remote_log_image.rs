@@ -9,6 +9,8 @@ use strandline_types::{
 };
 use uuid::Uuid;
 
+use crate::recovery::PartitionOrigin;
+
 /// The committed state of a partition's tiering, which outlives the remote segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct TieringState {
@@ -30,6 +32,9 @@ pub struct RemoteLogImage {
     segments: BTreeMap<(Offset, RemoteLogSegmentId), RemoteLogSegmentMetadata>,
     unclean_election: Option<LeaderEpoch>,
     tiering: Option<TieringState>,
+    /// For each released entry, the newest restore point at that time. No later one needs the entry.
+    pub(crate) released_after: BTreeMap<RemoteLogSegmentId, u64>,
+    pub(crate) origin: PartitionOrigin,
 }
 
 impl RemoteLogImage {
@@ -121,8 +126,15 @@ impl RemoteLogImage {
         self.tiering = Some(state);
     }
 
-    pub(crate) fn release_all(&mut self) {
+    pub fn origin(&self) -> &PartitionOrigin {
+        &self.origin
+    }
+
+    pub(crate) fn release_all(&mut self, newest_point: Option<u64>) {
         for segment in self.segments.values_mut() {
+            if let Some(point) = newest_point {
+                self.released_after.entry(segment.id).or_insert(point);
+            }
             segment.state = RemoteLogSegmentState::DeleteSegmentStarted;
         }
     }
@@ -148,7 +160,12 @@ impl RemoteLogImage {
     }
 
     /// Adds a segment, or moves it to its next state.
-    pub(crate) fn insert(&mut self, segment: RemoteLogSegmentMetadata) {
+    pub(crate) fn insert(&mut self, segment: RemoteLogSegmentMetadata, newest_point: Option<u64>) {
+        if let Some(point) = newest_point
+            && segment.state == RemoteLogSegmentState::DeleteSegmentStarted
+        {
+            self.released_after.entry(segment.id).or_insert(point);
+        }
         self.unclean_election
             .take_if(|elected| segment.is_readable() && segment.leader_epoch >= *elected);
         self.segments
@@ -157,6 +174,7 @@ impl RemoteLogImage {
 
     pub(crate) fn remove(&mut self, id: RemoteLogSegmentId) {
         self.segments.retain(|(_, segment), _| *segment != id);
+        self.released_after.remove(&id);
         self.unclean_election.take_if(|_| self.segments.is_empty());
     }
 }

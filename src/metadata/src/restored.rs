@@ -27,4 +27,7 @@ pub struct UnplacedTopic {
     pub name: String,
     #[n(2)]
     pub partitions: i32,
+    /// Overrides that of all topics.
+    #[n(3)]
+    pub replication_factor: Option<u16>,
 }

@@ -341,10 +341,11 @@ impl Node {
     }
 
     pub async fn say_alive(&self, peer: NodeId, link: &Link) {
+        let applied_index = self.image.borrow().applied_index;
         let alive = Alive {
             node_id: self.member.node_id,
             incarnation: self.incarnation,
-            applied_index: self.image.borrow().applied_index,
+            applied_index,
             suspects: self.suspects().iter().take(MAX_SUSPECTS).copied().collect(),
             every_ms: u32::try_from(self.speaks_every.as_millis()).unwrap_or(u32::MAX),
         };

@@ -88,7 +88,7 @@ pub async fn retention(
             let tiered = !partition.is_leader()
                 || partition.config().remote_storage_enable
                 || remote.is_some_and(|log| log.readable().next().is_some());
-            if tiered {
+            if tiered || image.recovery().pauses_retention() {
                 continue;
             }
             // A reassignment may have removed the replica meanwhile.

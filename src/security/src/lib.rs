@@ -12,6 +12,7 @@ mod principal;
 mod protocol;
 pub mod references;
 pub mod sasl;
+pub mod sealed;
 mod stream;
 pub mod tls;
 pub mod token;

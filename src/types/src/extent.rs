@@ -244,6 +244,23 @@ impl RemoteLogSegmentMetadata {
         objects
     }
 
+    /// The entry that a clone with this topic id has for the same objects. The new id keeps the upload number.
+    pub fn borrowed_by(&self, topic_id: TopicId) -> Self {
+        let mut entry = self.clone();
+        if let Contents::Segment { log, side } = &mut entry.contents {
+            for (extents, kind) in [(log, ObjectKind::Log), (side, ObjectKind::Side)] {
+                for extent in extents {
+                    extent.key.get_or_insert_with(|| self.key(kind));
+                }
+            }
+        }
+        let (high, low) = self.id.0.as_u64_pair();
+        let difference = self.partition.topic_id.0.as_u64_pair().1 ^ topic_id.0.as_u64_pair().1;
+        entry.id = RemoteLogSegmentId(Uuid::from_u64_pair(high, low ^ difference));
+        entry.partition.topic_id = topic_id;
+        entry
+    }
+
     /// Names an object no longer.
     pub fn forget_object(&mut self, object: &ObjectName) {
         let entry = self.clone();

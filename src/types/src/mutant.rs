@@ -30,6 +30,20 @@ pub enum Mutant {
     TrustClusterId,
     /// A rolled-back quorum overlooks segments that were uploaded after its snapshot.
     IgnoreNewerUploads,
+    /// A restore aborts transactions whose commit is decided.
+    AbortDecidedTransactions,
+    /// A restore point takes logs whose pauses did not overlap.
+    CaptureWithoutPause,
+    /// A restore point ends at the high watermarks.
+    CaptureHighWatermark,
+    /// A restore point ends at the last stable offsets, as remote segments do.
+    CaptureLastStableOffset,
+    /// The garbage collector deletes objects that a restore point names.
+    IgnoreRestorePoints,
+    /// A cluster expires restore points without checking that the prefix is still its own.
+    ExpireWithoutOwnerCheck,
+    /// A restored cluster accepts the transactional producers of the lost one.
+    AcceptLostProducers,
 }
 
 /// Whether this process has the defect.
@@ -52,6 +66,14 @@ pub fn is_mutant(mutant: Mutant) -> bool {
             "forget-markers" => Mutant::ForgetMarkers,
             "trust-cluster-id" => Mutant::TrustClusterId,
             "ignore-newer-uploads" => Mutant::IgnoreNewerUploads,
+            "abort-decided-transactions" => Mutant::AbortDecidedTransactions,
+            "capture-without-pause" => Mutant::CaptureWithoutPause,
+            "capture-high-watermark" => Mutant::CaptureHighWatermark,
+            "capture-last-stable-offset" => Mutant::CaptureLastStableOffset,
+            "ignore-restore-points" => Mutant::IgnoreRestorePoints,
+            "expire-without-owner-check" => Mutant::ExpireWithoutOwnerCheck,
+            "accept-lost-producers" => Mutant::AcceptLostProducers,
+
             other => panic!("STRANDLINE_MUTANT: no defect is called {other}"),
         })
     });

@@ -15,6 +15,10 @@ locals {
       REGION         = var.region
       S3_ENDPOINT    = local.s3_endpoint
       SSM_AGENT_URL  = "${local.s3_endpoint}/amazon-ssm-${var.region}/latest/debian_${var.architecture}/amazon-ssm-agent.deb"
+
+      # Broker 1 restores, and the others wait for it.
+      RESTORE_BROKERS  = var.restore_from_bucket && id == "1" ? tostring(var.number_of_broker_nodes) : ""
+      RESTORE_WAIT_FOR = var.restore_from_bucket && id != "1" ? local.addresses["1"] : ""
     }
   }
 

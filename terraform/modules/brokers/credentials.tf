@@ -9,6 +9,7 @@ locals {
     "inter.broker.listener.name"                    = "INTERNAL"
     "listener.name.internal.ssl.client.auth"        = "required"
     "strandline.authority.secret"                   = local.references["authority"]
+    "strandline.remote.restore.point.key"           = local.references["authority"]
     "sasl.enabled.mechanisms"                       = "SCRAM-SHA-512,PLAIN"
     "listener.name.sasl_ssl.plain.sasl.jaas.config" = "${local.login} user_admin=\"${local.references["admin"]}\";"
     "strandline.http.security.protocol"             = "SASL_SSL"

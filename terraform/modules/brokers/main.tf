@@ -23,6 +23,8 @@ locals {
     "replica.selector.class"           = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
     "log.remote.storage.enable"        = "true"
     "log.local.retention.ms"           = "86400000"
+
+    "strandline.remote.restore.point.interval.ms" = "60000"
   }
 
   server_properties = {

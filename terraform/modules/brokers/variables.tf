@@ -218,6 +218,12 @@ variable "configuration_server_properties" {
   }
 }
 
+variable "restore_from_bucket" {
+  description = "New instances with empty data disks restore the cluster from the bucket. Set it back to false afterwards."
+  type        = bool
+  default     = false
+}
+
 variable "allowed_security_group_ids" {
   description = "Security groups of Kafka clients."
   type        = list(string)

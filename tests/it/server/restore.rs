@@ -12,7 +12,7 @@ use strandline_tests::{Fault, SharedTier, TestCluster, numbered};
 use crate::remote::manifest_pages::{TINY_SEGMENTS, objects};
 use crate::*;
 
-async fn run(
+pub(crate) async fn run(
     settings: &Settings,
     choose: impl FnOnce(&mut RestoreOptions),
 ) -> Result<RestoreReport, RestoreError> {
@@ -21,11 +21,11 @@ async fn run(
     restore(settings, &options, &|_, _| {}).await
 }
 
-async fn error_of(settings: &Settings) -> String {
+pub(crate) async fn error_of(settings: &Settings) -> String {
     run(settings, |_| {}).await.unwrap_err().to_string()
 }
 
-fn lose_disk(broker: &TestBroker) {
+pub(crate) fn lose_disk(broker: &TestBroker) {
     fs::remove_dir_all(broker.path().join("log")).unwrap();
     let _ = fs::remove_dir_all(broker.settings().cache_dir);
 }
@@ -41,7 +41,7 @@ async fn lost(mut broker: TestBroker) -> TestBroker {
     broker
 }
 
-async fn serve(broker: &mut TestBroker, topic: &str) -> Client {
+pub(crate) async fn serve(broker: &mut TestBroker, topic: &str) -> Client {
     broker.resume().await;
     eventually("the partition has a leader", || async {
         let mut client = broker.client().await;

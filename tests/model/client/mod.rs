@@ -7,6 +7,7 @@ mod connection;
 mod coordinators;
 mod fetch;
 mod produce;
+mod recovery;
 mod security;
 mod share;
 mod tier;

@@ -15,7 +15,7 @@ use crate::security::{ACLS, CLUSTER, USERS_KEY, User, users};
 const ANY: i8 = 1;
 const LITERAL: i8 = 3;
 const ALLOW: i8 = 3;
-const BROKER_RESOURCE: i8 = 4;
+pub(super) const BROKER_RESOURCE: i8 = 4;
 
 impl Client<'_> {
     /// Returns when every node has the ACLs.

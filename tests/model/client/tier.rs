@@ -58,7 +58,7 @@ impl Client<'_> {
     pub fn remote_bytes(&mut self, topic: TopicId) -> Result<usize> {
         let (leader, _) = self.leader(topic)?;
         let address = self.run.cluster.http_address(leader);
-        let page = http_get(address, "/tier/status").map_err(|e| Unavailable(e.to_string()))?;
+        let page = http(address, "GET", "/tier/status").map_err(|e| Unavailable(e.to_string()))?;
         let (_, body) = page.split_once("\r\n\r\n").unwrap_or_default();
         let partitions: Vec<Value> = serde_json::from_str(body)?;
         let name = format!("t{topic}");
@@ -69,10 +69,11 @@ impl Client<'_> {
     }
 }
 
-fn http_get(address: SocketAddr, path: &str) -> std::io::Result<String> {
+pub(super) fn http(address: SocketAddr, method: &str, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP_TIMEOUT)?;
     stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let request =
+        format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;

@@ -7,6 +7,7 @@
 //!
 //! `fetches` checks responses, `share` checks deliveries to the share group, `removal` says which records may be gone, and `timestamps` checks look-ups.
 
+mod clones;
 mod fetches;
 mod removal;
 mod share;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 
+pub use clones::ClonedTopic;
 pub use fetches::{Content, Fetched, FetchedRecord, Isolation};
 pub use share::Delivered;
 pub use timestamps::{Lookup, check_lookup_against_scans};

@@ -7,6 +7,7 @@ mod admin;
 mod faults;
 mod power;
 mod reads;
+mod recovery;
 mod security;
 mod share;
 mod store;
@@ -43,9 +44,12 @@ pub enum Role {
     Faults,
     Store,
     Users,
+    Operator,
 }
 
-use Role::{Admin, Faults, Producer, Reader, Sharer, SlowReader, Store, Transactor, Users};
+use Role::{
+    Admin, Faults, Operator, Producer, Reader, Sharer, SlowReader, Store, Transactor, Users,
+};
 
 impl Role {
     /// The number of workers of each role. Topic settings, processes and the store have one each, so their changes have an order.
@@ -59,6 +63,7 @@ impl Role {
         (Faults, 1),
         (Store, 1),
         (Users, 1),
+        (Operator, 1),
     ];
 
     /// The longest pause before an operation.
@@ -67,7 +72,7 @@ impl Role {
             Producer | Transactor | Reader => 25,
             SlowReader | Sharer => 100,
             Admin | Users => 500,
-            Faults => 1_500,
+            Faults | Operator => 1_500,
             Store => 3_000,
         }
     }
@@ -136,6 +141,8 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Faults, 12, cut_power_of_all, cuts_power),
     operation!(Faults, 16, cut_power_during_roll, cuts_power),
     operation!(Faults, 16, fail_during_recovery, cuts_power),
+    operation!(Operator, 3, clone_topic),
+    operation!(Operator, 1, scrub),
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),

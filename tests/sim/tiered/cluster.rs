@@ -18,6 +18,7 @@ use super::bucket::Bucket;
 use super::disk::{Disk, RECORD_BYTES};
 use super::effects::{Late, Pending};
 use super::oracle::History;
+use super::points::Points;
 use super::{Level, Scenario};
 
 pub const PARTITION: TopicIdPartition = TopicIdPartition {
@@ -80,6 +81,8 @@ pub struct Counts {
     pub truncated: u64,
     pub late: u64,
     pub collected: u64,
+    pub restore_points: u64,
+    pub clones: u64,
 }
 
 impl Counts {
@@ -93,6 +96,8 @@ impl Counts {
         self.truncated += other.truncated;
         self.late += other.late;
         self.collected += other.collected;
+        self.restore_points += other.restore_points;
+        self.clones += other.clones;
     }
 }
 
@@ -111,6 +116,7 @@ pub struct Cluster {
     pub is_healed: bool,
     pub late: Vec<Late>,
     pub history: History,
+    pub points: Points,
     pub counts: Counts,
 }
 
@@ -149,6 +155,7 @@ impl Cluster {
             is_healed: false,
             late: Vec::new(),
             history: History::default(),
+            points: Points::default(),
             counts: Counts::default(),
         };
         (0..3).for_each(|at| cluster.register(at));
@@ -275,6 +282,9 @@ impl Cluster {
             (0..40).for_each(|round| self.collect(round % 3));
         }
         (self.store_is_down, self.is_healed) = (false, true);
+        if self.scenario.has_restore_points {
+            self.end_points()?;
+        }
         for _ in 0..100 {
             let before = (self.image.applied_index, self.high_watermarks());
             self.heal()?;

@@ -363,6 +363,7 @@ impl Cluster {
                 let command = tier_command(&image, PARTITION, leader, cut).unwrap();
                 self.counts.truncated += u64::from(self.commit(at, command).is_ok());
             }
+            Takeover::RestoreTail(_) => unreachable!("the partition is not restored"),
             // The replica resigns; here its whole broker does.
             Takeover::Resign { offset } => {
                 self.note_resigned(offset);
@@ -396,7 +397,7 @@ impl Cluster {
                                 u64::from(self.bucket.objects.remove(&id).is_some());
                         }
                     }
-                    Garbage::Topic { .. } => self.bucket.objects.clear(),
+                    Garbage::Topic { id, .. } => self.bucket.purge(&node.image, *id),
                 }
                 node.process.garbage.push((garbage, true));
             }

@@ -3,11 +3,13 @@
 //! take effect after it has failed, or be cut off by a crash.
 
 mod bucket;
+mod clones;
 pub mod cluster;
 mod disk;
 mod effects;
 mod operations;
 mod oracle;
+mod points;
 mod replication;
 mod salvage;
 
@@ -41,6 +43,7 @@ pub struct Scenario {
     pub is_compacted: bool,
     pub level: Level,
     pub defect: Option<Defect>,
+    pub has_restore_points: bool,
 }
 
 impl Scenario {
@@ -54,6 +57,7 @@ impl Scenario {
                 _ => Level::Three,
             },
             defect: None,
+            has_restore_points: false,
         }
     }
 }
@@ -76,6 +80,9 @@ pub fn run(seed: u64, scenario: Scenario) -> Result<Counts, String> {
     let mut cluster = Cluster::new(seed, scenario);
     for step in 1..=STEPS {
         cluster.step();
+        if scenario.has_restore_points {
+            cluster.step_points();
+        }
         if step % STEPS_BETWEEN_CHECKS == 0 {
             let checked = cluster.check();
             checked.map_err(|error| format!("step {step}: {error}"))?;

@@ -103,6 +103,7 @@ impl Cluster {
         }
         self.check_objects()?;
         self.check_salvage()?;
+        self.check_points()?;
         let Some(at) = self.leader() else {
             return Ok(());
         };

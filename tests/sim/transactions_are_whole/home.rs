@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::transaction::{
-    ClientVersion, Outcome, PendingTransaction, Producer, TransactionConfig,
+    ClientVersion, LostProducers, Outcome, PendingTransaction, Producer, TransactionConfig,
     TransactionCoordinator, TransactionMetadata, TransactionRecord, TransactionState,
 };
-use strandline_types::Now;
+use strandline_tiering::restore_point::Capture;
+use strandline_types::{LeaderEpoch, Now};
 use strandline_wire::ErrorCode;
 
 pub struct Home {
@@ -20,6 +21,11 @@ pub struct Home {
     states: BTreeMap<String, TransactionState>,
     pub appending: VecDeque<PendingTransaction>,
     pub completed: usize,
+    /// During a pause, the appends from this offset on wait.
+    pub paused_at: Option<i64>,
+    /// A refused append was never in the log, so a capture from before it is void.
+    refusals: i32,
+    lost: LostProducers,
 }
 
 fn coordinator(epoch: i32) -> TransactionCoordinator {
@@ -38,6 +44,9 @@ impl Home {
             states: BTreeMap::new(),
             appending: VecDeque::new(),
             completed: 0,
+            paused_at: None,
+            refusals: 0,
+            lost: LostProducers::default(),
         }
     }
 
@@ -87,6 +96,9 @@ impl Home {
 
     /// The oldest append is committed.
     pub fn append(&mut self, now: Now) -> Outcome {
+        if self.paused_at.is_some_and(|at| at <= self.log.len() as i64) {
+            return Outcome::default();
+        }
         let Some(append) = self.appending.pop_front() else {
             return Outcome::default();
         };
@@ -99,6 +111,7 @@ impl Home {
         let Some(append) = self.appending.pop_front() else {
             return Outcome::default();
         };
+        self.refusals += 1;
         let error = ErrorCode::NotEnoughReplicas;
         self.coordinator.failed(append, error, now)
     }
@@ -111,13 +124,33 @@ impl Home {
         }
         self.epoch += 1;
         let level = self.coordinator.cluster_version();
-        let mut next = coordinator(self.epoch);
+        let mut next = coordinator(self.epoch).fencing(self.lost);
         next.set_cluster_version(level);
         for record in &self.log {
             next.load(record.clone());
         }
         self.coordinator = next;
         self.coordinator.finish_load(now)
+    }
+
+    pub fn capture(&self) -> Capture {
+        let committed = self.log.len() as i64;
+        Capture {
+            leader_epoch: LeaderEpoch(self.epoch + self.refusals),
+            last_stable_offset: committed,
+            high_watermark: committed,
+            log_end_offset: committed + self.appending.len() as i64,
+            ..Capture::default()
+        }
+    }
+
+    pub fn restore(&mut self, end: usize, lost: LostProducers, now: Now) -> Outcome {
+        self.lost = lost;
+        self.states.clear();
+        for record in std::mem::take(&mut self.log).into_iter().take(end) {
+            self.write(record);
+        }
+        self.fail_over(0, now)
     }
 
     /// Whether no transaction is open or lacks markers.

@@ -40,6 +40,9 @@ impl Letter {
 impl World {
     /// A marker reaches its leader.
     pub fn deliver(&mut self, at: usize) {
+        if self.partitions[self.letters[at].partition.partition as usize].is_paused {
+            return;
+        }
         let letter = self.letters.swap_remove(at);
         // Below version 2 a copy that is late by a whole transaction ends the next one, in Kafka as well (KIP-890).
         let may_be_late = letter.marker.transaction_version >= 2 && !letter.is_copy;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use strandline_coordinator::Token;
 use strandline_log::{AbortedTransaction, ProducerState, SequenceError, Verifications};
-use strandline_types::Offset;
+use strandline_tiering::restore_point::Capture;
+use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{
     BatchHeader, BatchOrigin, EndTransactionMarker, TransactionResult, ValidatedBatch,
@@ -46,6 +47,8 @@ pub struct Partition {
     last_stable_offset: Offset,
     /// With the end offset that must be committed first.
     pub waiting: Vec<(Offset, Waiter)>,
+    pub is_paused: bool,
+    leader_epoch: i32,
 }
 
 impl Partition {
@@ -55,6 +58,21 @@ impl Partition {
 
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
+    }
+
+    pub fn capture(&self) -> Capture {
+        Capture {
+            leader_epoch: LeaderEpoch(self.leader_epoch),
+            last_stable_offset: self.last_stable_offset,
+            high_watermark: self.high_watermark,
+            log_end_offset: self.end_offset(),
+            ..Capture::default()
+        }
+    }
+
+    pub fn restore(&mut self, end_offset: Offset) {
+        (self.high_watermark, self.last_stable_offset) = (end_offset, 0);
+        self.change_leader(end_offset);
     }
 
     pub fn begin(
@@ -132,6 +150,7 @@ impl Partition {
     /// Another replica leads, whose log ends at `end_offset`. Returns the requests that are not answered.
     pub fn change_leader(&mut self, end_offset: Offset) -> Vec<Waiter> {
         assert!(end_offset >= self.high_watermark);
+        self.leader_epoch += 1;
         let mut entries = std::mem::take(&mut self.entries);
         entries.truncate(end_offset as usize);
         self.producers = ProducerState::default();

@@ -59,6 +59,10 @@ impl World {
                 }
                 Some(other) => panic!("another answer: {other:?}"),
             },
+            Stage::Admitted(_) if self.lost.wrote(&request.header) => {
+                Err(ErrorCode::InvalidProducerEpoch)
+            }
+            Stage::Admitted(_) if self.partitions[request.partition].is_paused => return,
             Stage::Admitted(origin) => {
                 let batch = ValidatedBatch {
                     bytes: Bytes::new(),

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use strandline_coordinator::Token;
 use strandline_coordinator::transaction::{
-    ClientVersion, Effect, InitRequest, Outcome, Producer, Reply,
+    ClientVersion, Effect, InitRequest, LostProducers, Outcome, Producer, Reply,
 };
 use strandline_types::{MonotonicMs, Now, TopicPartition};
 use strandline_wire::ErrorCode;
@@ -60,6 +60,7 @@ pub struct World {
     last_producer_id: i64,
     /// There are no faults any more, and no new transactions.
     pub settles: bool,
+    pub lost: LostProducers,
     /// How often each event has happened.
     pub seen: BTreeMap<&'static str, u64>,
 }
@@ -92,6 +93,7 @@ impl World {
             last_token: 0,
             last_producer_id: 100,
             settles: false,
+            lost: LostProducers::default(),
             seen: BTreeMap::new(),
         };
         for id in IDS {
@@ -452,6 +454,32 @@ impl World {
             let coordinator = &mut self.home.coordinator;
             outcome = coordinator.end(token, id, producer, result, version, fresh, now);
         }
+        self.take(outcome);
+    }
+
+    /// The result that each transaction's client has got so far.
+    pub fn results(&self) -> Vec<Option<TransactionResult>> {
+        self.transactions.iter().map(|t| t.answered).collect()
+    }
+
+    /// Only the logs up to `ends`, the clients and the network survive. The `results` must still hold.
+    pub fn restore(&mut self, ends: &[i64], results: &[Option<TransactionResult>]) {
+        self.lost = LostProducers {
+            first_own_id: self.last_producer_id + 1,
+        };
+        self.letters.clear();
+        self.answers.clear();
+        self.requests
+            .retain(|request| matches!(request.stage, Stage::Sent));
+        for (number, transaction) in self.transactions.iter_mut().enumerate() {
+            transaction.answered = results.get(number).copied().flatten();
+        }
+        for (partition, end) in self.partitions.iter_mut().zip(ends) {
+            partition.restore(*end);
+        }
+        let outcome = self
+            .home
+            .restore(ends[PARTITIONS] as usize, self.lost, self.now);
         self.take(outcome);
     }
 

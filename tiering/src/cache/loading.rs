@@ -17,7 +17,7 @@ use strandline_types::{ObjectKind, RemoteLogSegmentMetadata};
 use super::{FetchError, Inner};
 use crate::governor::Way;
 use crate::manifest::ManifestPage;
-use crate::side::SideObject;
+use crate::side::{SideObject, is_replacement, replaced_by};
 use crate::store::{RemoteStore, describe};
 use crate::{combine_crc32c, crc32c};
 
@@ -140,14 +140,40 @@ impl Inner {
         &self,
         segment: &RemoteLogSegmentMetadata,
     ) -> Result<Arc<SideObject>, FetchError> {
-        let decode = |bytes: &Bytes, wanted, wanted_crc| {
-            let side = SideObject::decode(bytes, wanted, wanted_crc);
-            side.map(Arc::new).map_err(|e| FetchError::Side {
-                key: segment.key(ObjectKind::Side),
-                reason: Arc::new(e),
-            })
+        let failed = |error| FetchError::Side {
+            key: segment.key(ObjectKind::Side),
+            reason: Arc::new(error),
         };
-        self.load_whole(segment, ObjectKind::Side, decode).await
+        let decode =
+            |bytes: &Bytes, wanted, wanted_crc| match SideObject::decode(bytes, wanted, wanted_crc)
+            {
+                Err(error) if is_replacement(bytes) => Ok(Err((error, (wanted, wanted_crc)))),
+                side => side.map(Ok).map_err(failed),
+            };
+        let (error, recorded) = match self.load_whole(segment, ObjectKind::Side, decode).await? {
+            Ok(side) => return Ok(Arc::new(side)),
+            Err(replaced) => replaced,
+        };
+        for Piece { store, object, .. } in self.locate(segment, ObjectKind::Side, 0..1)?.pieces {
+            let whole = async {
+                store
+                    .reads
+                    .get_opts(&object, GetOptions::default())
+                    .await?
+                    .bytes()
+                    .await
+            };
+            let whole = whole.await.map_err(|e| FetchError::Store {
+                key: object.to_string(),
+                reason: describe(&e),
+            })?;
+            if replaced_by(&whole) == Some(recorded) {
+                return SideObject::decode_unrecorded(&whole)
+                    .map(Arc::new)
+                    .map_err(failed);
+            }
+        }
+        Err(failed(error))
     }
 
     pub(super) async fn load_page(
@@ -166,7 +192,7 @@ impl Inner {
                 )));
             }
             let page = ManifestPage::decode(bytes).map_err(|e| failed(e.to_string()))?;
-            Ok(Arc::new(page))
+            Ok(Arc::new(page.seen_by(entry.partition.topic_id)))
         };
         let loaded = self.load_whole(entry, ObjectKind::Page, decode).await;
         match loaded {

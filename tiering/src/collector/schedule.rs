@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::Command;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::recovery::Pins;
 use strandline_types::{
     BrokerId, MonotonicMs, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
     TopicId, TopicIdPartition,
@@ -19,6 +20,7 @@ pub const LINGER_MS: i64 = 1_200_000;
 const MIN_PAUSE_MS: i64 = 500;
 const MAX_RETRY_PAUSE_MS: i64 = 30_000;
 const MAX_LINGER_PAUSE_MS: i64 = 120_000;
+const MAX_BORROWED_PAUSE_MS: i64 = 3_600_000;
 
 /// Objects that a committed record has released.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,13 +31,15 @@ pub enum Garbage {
     Topic {
         id: TopicId,
         has_unfinished_uploads: bool,
+        /// A clone needs some of the objects. The others are deleted as its log start advances.
+        is_borrowed: bool,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Entry(RemoteLogSegmentId),
-    Topic(TopicId),
+    Topic { id: TopicId, is_borrowed: bool },
 }
 
 /// An announced extent has neither length nor checksum until its upload has finished.
@@ -48,7 +52,9 @@ impl Garbage {
     fn key(&self) -> Key {
         match self {
             Self::Entry(entry) => Key::Entry(entry.id),
-            Self::Topic { id, .. } => Key::Topic(*id),
+            &Self::Topic {
+                id, is_borrowed, ..
+            } => Key::Topic { id, is_borrowed },
         }
     }
 
@@ -107,17 +113,30 @@ impl Collector {
         limit: usize,
         is_own: impl Fn(Option<TopicIdPartition>) -> bool,
     ) -> Vec<Garbage> {
+        let pins = Pins::of(image);
         let logs = image.remote_logs();
         let logs = logs.filter(|(partition, _)| {
             image.topic_by_id(partition.topic_id).is_some() && is_own(Some(**partition))
         });
         // A released page still names segments. Its leader gives them entries of their own first.
         let entries = logs.flat_map(|(_, log)| log.segments()).filter(|entry| {
-            entry.state == RemoteLogSegmentState::DeleteSegmentStarted && entry.page().is_none()
+            entry.state == RemoteLogSegmentState::DeleteSegmentStarted
+                && entry.page().is_none()
+                && !pins.holds_entry(entry)
         });
         let entries = entries.map(|entry| (Key::Entry(entry.id), Some(entry)));
-        let topics = image.purging().filter(|_| is_own(None));
-        let topics = topics.map(|(id, _)| (Key::Topic(*id), None));
+        let topics = image
+            .purging()
+            .filter(|(id, _)| is_own(None) && !pins.holds_topic(**id));
+        let topics = topics.map(|(id, _)| {
+            (
+                Key::Topic {
+                    id: *id,
+                    is_borrowed: pins.is_borrowed(*id),
+                },
+                None,
+            )
+        });
         let before = std::mem::take(&mut self.times);
         let mut due = Vec::new();
         for (key, entry) in entries.chain(topics) {
@@ -137,8 +156,12 @@ impl Collector {
             self.times.get_mut(&key)?.chosen = now;
             self.pause(key, now, MAX_RETRY_PAUSE_MS);
             match key {
-                Key::Entry(_) => Some(Garbage::Entry(Box::new(entry?.clone()))),
-                Key::Topic(id) => Some(deleted_topic(image, id)),
+                Key::Entry(_) => Some(Garbage::Entry(Box::new(without_borrowed(&pins, entry?)))),
+                Key::Topic { id, is_borrowed } => Some(Garbage::Topic {
+                    id,
+                    has_unfinished_uploads: has_unfinished_uploads(image, id),
+                    is_borrowed,
+                }),
             }
         });
         chosen.collect()
@@ -148,6 +171,13 @@ impl Collector {
     /// Garbage that is neither reported here nor forgotten is chosen again after a pause.
     pub fn deleted(&mut self, garbage: Garbage, now: MonotonicMs) -> Option<Command> {
         let key = garbage.key();
+        if let Key::Topic {
+            is_borrowed: true, ..
+        } = key
+        {
+            self.pause(key, now, MAX_BORROWED_PAUSE_MS);
+            return None;
+        }
         let times = self.times.get(&key)?;
         if garbage.may_be_written() && times.chosen.ms_since(times.first_seen) < LINGER_MS {
             self.pause(key, now, MAX_LINGER_PAUSE_MS);
@@ -165,11 +195,18 @@ impl Collector {
     }
 }
 
-fn deleted_topic(image: &ClusterImage, id: TopicId) -> Garbage {
+fn without_borrowed(pins: &Pins<'_>, entry: &RemoteLogSegmentMetadata) -> RemoteLogSegmentMetadata {
+    let mut own = entry.clone();
+    for object in entry.objects() {
+        if pins.is_of_source(entry.partition.topic_id, &object) {
+            own.forget_object(&object);
+        }
+    }
+    own
+}
+
+fn has_unfinished_uploads(image: &ClusterImage, id: TopicId) -> bool {
     let logs = image.remote_logs().filter(|(tp, _)| tp.topic_id == id);
     let mut entries = logs.flat_map(|(_, log)| log.segments());
-    Garbage::Topic {
-        id,
-        has_unfinished_uploads: entries.any(is_unfinished),
-    }
+    entries.any(is_unfinished)
 }

@@ -1,6 +1,7 @@
 //! The steps that remove data: retention over both tiers, local retention, and the consequences of disabling.
 
 use strandline_metadata::controller::{TakenFromPage, TierAction};
+use strandline_metadata::recovery::Pins;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs};
 
 use super::uploads::Uploads;
@@ -63,9 +64,10 @@ fn release_from_page(
     now: TimestampMs,
 ) -> Plan {
     let remote = seen.remote();
+    let pins = Pins::of(&seen.image);
     let waiting = remote
         .segments()
-        .filter(|e| !e.is_readable() && e.page().is_none());
+        .filter(|e| !e.is_readable() && e.page().is_none() && !pins.holds_entry(e));
     if waiting.count() >= MAX_RELEASED {
         return Ok(None);
     }
@@ -124,6 +126,9 @@ pub(super) fn expire(seen: &Observation, progress: &mut Progress, now: Timestamp
         && let Some(action) = release_from_page(seen, progress, page, now)?
     {
         return Ok(Some(action));
+    }
+    if seen.image.recovery().pauses_retention() {
+        return Ok(None);
     }
     let start = if remote.covered_until(log_start) > log_start {
         match remote_start(seen, progress, now)? {

@@ -2,6 +2,7 @@
 //! until the answer is [`Takeover::Lead`] or [`Takeover::Resign`].
 
 use strandline_metadata::RemoteLogImage;
+use strandline_metadata::recovery::PendingTail;
 use strandline_types::{EpochStart, Offset};
 
 use crate::lineage::LocalLog;
@@ -25,6 +26,8 @@ pub enum Takeover {
     Truncate { from: Offset, resumes_at: Offset },
     /// The tiers conflict from `offset` on, and no committed decision says which is right. Both stay as they are.
     Resign { offset: Offset },
+    /// Download the records from a restore point, and commit that.
+    RestoreTail(PendingTail),
 }
 
 /// The first offset from which a replica can serve everything, if disabling has released the records before it.
@@ -67,6 +70,9 @@ pub fn take_over<E>(
     election: Election,
     first_batch_from: impl FnMut(Offset) -> Result<Option<EpochStart>, E>,
 ) -> Result<Takeover, E> {
+    if let Some(pending) = &remote.origin().pending_tail {
+        return Ok(Takeover::RestoreTail(pending.clone()));
+    }
     let committed = remote.tiering().unwrap_or_default().log_start_offset;
     let log_start_offset = local.log_start_offset.max(committed);
     let local = LocalLog {

@@ -13,14 +13,14 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use strandline_types::{
     BrokerId, Contents, EpochStart, Extent, LeaderEpoch, Offset, OldestSegment, PageSummary,
-    RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs,
+    RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs, TopicId,
 };
 use thiserror::Error;
 
 use crate::lineage;
 use crate::planner::distinct_bytes;
 pub use plan::plan_page;
-pub use rebuild::{RebuildError, rebuild};
+pub use rebuild::{RebuildError, page_objects, rebuild, rebuild_in};
 
 const MAGIC: &[u8; 8] = b"STRPAGE1";
 
@@ -77,6 +77,18 @@ impl ManifestPage {
 
     pub fn segments(&self) -> &[RemoteLogSegmentMetadata] {
         &self.segments
+    }
+
+    /// The page as a topic sees it that may have borrowed it.
+    pub fn seen_by(mut self, topic_id: TopicId) -> Self {
+        for segment in self
+            .segments
+            .iter_mut()
+            .filter(|segment| segment.partition.topic_id != topic_id)
+        {
+            *segment = segment.borrowed_by(topic_id);
+        }
+        self
     }
 
     /// Bytes that this takes in memory.

@@ -1,14 +1,19 @@
 //! Makes a page anew from the side objects of its segments: each has its segment's own metadata.
 
+use std::ops::Range;
+
 use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use strandline_types::{Contents, Extent, ObjectKey, ObjectKind, Offset, RemoteLogSegmentMetadata};
+use strandline_metadata::ClusterImage;
+use strandline_types::{
+    Contents, Extent, ObjectKey, ObjectKind, Offset, RemoteLogSegmentMetadata, TopicIdPartition,
+};
 use thiserror::Error;
 
 use super::ManifestPage;
 use crate::crc32c;
-use crate::side::{SideError, SideObject};
+use crate::side::{SectionKind, SideError, SideObject, replaced_by};
 use crate::store::{RemoteStore, describe};
 
 /// Side objects of a page that are read, and how many at a time.
@@ -57,36 +62,125 @@ pub async fn rebuild(
     entry: &RemoteLogSegmentMetadata,
     is_known: impl Fn(&ObjectKey) -> bool,
 ) -> Result<ManifestPage, RebuildError> {
-    let prefix = store.keys.topic(entry.partition.topic_id);
-    let prefix = prefix.join(entry.partition.partition.to_string());
+    let keys = list_objects(
+        store,
+        entry.partition,
+        entry.base_offset..entry.end_offset,
+        is_known,
+    )
+    .await?;
+    ManifestPage::covering(entry, read_segments(store, keys).await?)
+}
+
+/// As [`rebuild`], for an entry of `image`. The page of a clone may hold segments of its sources.
+pub async fn rebuild_in(
+    store: &RemoteStore,
+    image: &ClusterImage,
+    entry: &RemoteLogSegmentMetadata,
+) -> Result<ManifestPage, RebuildError> {
+    let (topic_id, owners) = (entry.partition.topic_id, owners(image, entry.partition));
+    let mut segments = read_segments(store, page_objects(store, image, entry).await?).await?;
+    segments.retain(|segment| {
+        owners
+            .iter()
+            .any(|(owner, end)| *owner == segment.partition && segment.end_offset <= *end)
+    });
+    for segment in segments
+        .iter_mut()
+        .filter(|segment| segment.partition != entry.partition)
+    {
+        *segment = segment.borrowed_by(topic_id);
+    }
+    ManifestPage::covering(entry, segments)
+}
+
+/// The log objects and side objects that may belong to the page of `entry`.
+pub async fn page_objects(
+    store: &RemoteStore,
+    image: &ClusterImage,
+    entry: &RemoteLogSegmentMetadata,
+) -> Result<Vec<ObjectKey>, RebuildError> {
+    let log = image
+        .remote_log(entry.partition)
+        .cloned()
+        .unwrap_or_default();
+    // Copies overlap: the entry behind the page may begin in it.
+    let behind = log
+        .readable()
+        .map(|other| other.base_offset)
+        .find(|base| *base > entry.base_offset);
+    let end = behind.unwrap_or(Offset::MAX).min(entry.end_offset);
+    let mut keys = Vec::new();
+    for (owner, own_end) in owners(image, entry.partition) {
+        keys.extend(
+            list_objects(store, owner, entry.base_offset..end.min(own_end), |key| {
+                log.find(key.id).is_some()
+            })
+            .await?,
+        );
+    }
+    Ok(keys)
+}
+
+/// A partition and its sources, each with the end of the segments that the partition has from it.
+fn owners(image: &ClusterImage, partition: TopicIdPartition) -> Vec<(TopicIdPartition, Offset)> {
+    std::iter::successors(Some((partition, Offset::MAX)), |(clone, end)| {
+        let source = image.remote_state(*clone)?.origin().source?;
+        Some((
+            TopicIdPartition {
+                topic_id: source.topic_id,
+                ..*clone
+            },
+            source.remote_end_offset.min(*end),
+        ))
+    })
+    .collect()
+}
+
+async fn list_objects(
+    store: &RemoteStore,
+    partition: TopicIdPartition,
+    offsets: Range<Offset>,
+    is_known: impl Fn(&ObjectKey) -> bool,
+) -> Result<Vec<ObjectKey>, RebuildError> {
+    let prefix = store
+        .keys
+        .topic(partition.topic_id)
+        .join(partition.partition.to_string());
     store.require_prefix().map_err(|reason| {
-        let source = reason.into();
         failed(
             &prefix,
             object_store::Error::Generic {
                 store: "object store",
-                source,
+                source: reason.into(),
             },
         )
     })?;
-    let offsets = entry.base_offset..entry.end_offset;
-    let mut listing = store.reads.list(Some(&prefix));
-    let mut found = Vec::new();
+    let (mut listing, mut found) = (store.reads.list(Some(&prefix)), Vec::new());
     while let Some(object) = listing.try_next().await.map_err(|e| failed(&prefix, e))? {
         let key = store.keys.parse(&object.location);
-        let is_of_page = key.is_some_and(|key| {
-            key.kind == ObjectKind::Side && offsets.contains(&key.base_offset) && !is_known(&key)
-        });
-        if is_of_page {
-            found.push(object.location);
-        }
-        if found.len() > MOST_SEGMENTS {
+        found.extend(key.filter(|key| {
+            key.kind != ObjectKind::Page && offsets.contains(&key.base_offset) && !is_known(key)
+        }));
+        if found.len() > 2 * MOST_SEGMENTS {
             return Err(RebuildError::TooMany);
         }
     }
-    let segments = found.into_iter().map(|key| segment_of(store, key));
-    let segments = futures::stream::iter(segments).buffered(AT_A_TIME);
-    ManifestPage::covering(entry, segments.try_collect().await?)
+    Ok(found)
+}
+
+async fn read_segments(
+    store: &RemoteStore,
+    mut keys: Vec<ObjectKey>,
+) -> Result<Vec<RemoteLogSegmentMetadata>, RebuildError> {
+    keys.retain(|key| key.kind == ObjectKind::Side);
+    let segments = keys
+        .into_iter()
+        .map(|key| segment_of(store, store.keys.object(&key.to_string())));
+    futures::stream::iter(segments)
+        .buffered(AT_A_TIME)
+        .try_collect()
+        .await
 }
 
 fn failed(key: &Path, source: object_store::Error) -> RebuildError {
@@ -105,12 +199,20 @@ async fn segment_of(
     let bytes = got.bytes().await.map_err(|e| failed(&key, e))?;
     let (length, crc) = (bytes.len() as u64, crc32c(&bytes));
     let side = SideObject::decode(&bytes, length, crc).and_then(|side| side.segment());
+    // A side object under the key of another segment would give the page a wrong checksum.
+    let own = store.keys.parse(&key).map(|key| key.id);
+    let side = side.and_then(|segment| {
+        Some(segment)
+            .filter(|segment| Some(segment.id) == own)
+            .ok_or(SideError::Section(SectionKind::Segment as u32))
+    });
     let mut segment = side.map_err(|source| RebuildError::Side {
         key: key.to_string(),
         source,
     })?;
     // Its own length and checksum are all that it cannot tell.
     if let Contents::Segment { side, .. } = &mut segment.contents {
+        let (length, crc) = replaced_by(&bytes).unwrap_or((length, crc));
         *side = vec![Extent::own(length, crc)];
     }
     Ok(segment)

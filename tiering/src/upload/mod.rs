@@ -11,6 +11,7 @@
 //! The store's word is not enough: what was sent is looked at ([`proving`]) before the caller commits the copy.
 
 mod memory;
+mod named;
 mod proving;
 mod source;
 
@@ -22,8 +23,8 @@ use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use strandline_types::{
-    Contents, EpochStart, Extent, ObjectKind, RemoteLogSegmentMetadata, RemoteLogSegmentState,
-    TimestampMs,
+    Contents, EpochStart, Extent, ObjectKind, ObjectName, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState, TimestampMs,
 };
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -31,8 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::side::{SectionKind, SideBuilder};
 use crate::store::{COMPLETION, RemoteStore, describe, is_unknown_upload, limit_of};
 use crate::throttle::Throttle;
-pub use memory::CopyMemory;
-use memory::Room;
+pub use memory::{CopyMemory, Room};
 use proving::prove;
 use source::{LogDone, LogSource};
 
@@ -180,7 +180,8 @@ impl Uploader {
             (self.chunk_bytes, &log.chunk_checksums),
             described,
             topic,
-        )?;
+        )?
+        .build();
         let written = self.upload_whole(started, ObjectKind::Side, side).await?;
         if let Contents::Segment { side, .. } = &mut finished.contents {
             side.push(written);
@@ -195,16 +196,11 @@ impl Uploader {
         kind: ObjectKind,
         bytes: Bytes,
     ) -> Result<Extent, UploadError> {
-        let store = self.destination()?;
-        let (client, proof) = store.copies.client();
-        let key = store.keys.object(&entry.key(kind));
-        let (length, crc) = (bytes.len() as u64, crate::crc32c(&bytes));
-        let put = async {
-            self.throttle.acquire(length).await;
-            put(client, &key, bytes).await?;
-            prove(store, &key, (length, crc), proof).await
+        let object = ObjectName {
+            store: self.store_id.clone(),
+            key: entry.key(kind),
         };
-        self.until_stop(put).await?;
+        let (length, crc) = self.upload_object(&object, bytes).await?;
         Ok(self.own_extent(length, crc))
     }
 
@@ -242,8 +238,7 @@ impl Uploader {
     }
 
     fn destination(&self) -> Result<&RemoteStore, UploadError> {
-        let store = self.store.named(self.store_id.as_deref());
-        store.ok_or_else(|| UploadError::UnknownStore(self.store_id.clone().unwrap_or_default()))
+        self.store_named(self.store_id.as_deref())
     }
 
     /// Ends what is dropped without harm when the broker stops.
@@ -398,7 +393,7 @@ fn build_side(
     (chunk_bytes, checksums): (u32, &[u32]),
     described: Option<&RemoteLogSegmentMetadata>,
     topic: Option<&str>,
-) -> Result<Bytes, UploadError> {
+) -> Result<SideBuilder, UploadError> {
     let read = |path: &PathBuf| {
         std::fs::read(path).map_err(|source| UploadError::Local {
             path: path.clone(),
@@ -455,8 +450,7 @@ fn build_side(
     Ok(match described {
         Some(cbor) => sections.section(SectionKind::Segment, cbor),
         None => sections,
-    }
-    .build())
+    })
 }
 
 #[cfg(test)]

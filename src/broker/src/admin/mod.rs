@@ -27,6 +27,7 @@ use crate::api::fetch_session::FetchSessions;
 use crate::api::telemetry::ClientTelemetry;
 use crate::coordinators::Groups;
 use crate::coordinators::share::ShareService;
+use crate::recovery::Recovery;
 use crate::remote::Tier;
 
 /// The components that pages and metrics report on.
@@ -35,6 +36,7 @@ pub(crate) struct Observed {
     pub partitions: Arc<PartitionManager>,
     pub cleaner: Arc<LogCleaner>,
     pub tier: Option<Arc<Tier>>,
+    pub recovery: Option<Arc<Recovery>>,
     pub groups: Arc<Groups>,
     pub share: Arc<ShareService>,
     pub telemetry: Arc<ClientTelemetry>,

@@ -4,7 +4,7 @@
 //! count either: a machine that starts one broker after the other would wait for ever.
 
 use strandline_metadata::ClusterImage;
-use strandline_types::BrokerId;
+use strandline_types::{BrokerId, TopicIdPartition};
 
 use crate::admin::Observed;
 
@@ -129,7 +129,19 @@ pub(crate) fn facts(broker: &Observed) -> Facts {
             let name = || format!("{}-{number}", topic.name);
             let here = open.get(&topic.name, *number);
             let leads = state.leader == Some(own);
-            if here.is_none_or(|p| p.is_offline() || (leads && !p.is_leader())) {
+            let pending = image.pending_tail(TopicIdPartition {
+                topic_id: topic.id,
+                partition: *number,
+            });
+            if let Some(pending) = pending.filter(|_| leads) {
+                // A clone must not take a broker out of its load balancer.
+                offline.extend(
+                    pending
+                        .committed_producers
+                        .is_none()
+                        .then(|| format!("{} (being restored)", name())),
+                );
+            } else if here.is_none_or(|p| p.is_offline() || (leads && !p.is_leader())) {
                 offline.push(name());
             } else if state.leader.is_none()
                 && (state.isr.contains(&own) || state.eligible_leader_replicas.contains(&own))

@@ -126,7 +126,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
             }
             let (overrides, broker) = (image.topic_configs(name), call.services.node.config());
             Ok(topic_defs()
-                .filter(|d| !d.internal)
+                .filter(|d| d.is_shown(overrides))
                 .map(|d| named(describe_topic(d, overrides, &broker)))
                 .collect())
         }

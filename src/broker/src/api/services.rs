@@ -18,6 +18,7 @@ use crate::cluster::TopicCreator;
 use crate::coordinators::Groups;
 use crate::coordinators::share::ShareService;
 use crate::coordinators::transactions::TransactionService;
+use crate::recovery::Recovery;
 use crate::remote::Tier;
 
 pub(crate) struct Services {
@@ -26,6 +27,7 @@ pub(crate) struct Services {
     pub leadership: Arc<LeadershipCheck>,
     pub fetch_sessions: Arc<FetchSessions>,
     pub tier: Option<Arc<Tier>>,
+    pub recovery: Option<Arc<Recovery>>,
     pub groups: Arc<Groups>,
     pub share: Arc<ShareService>,
     pub telemetry: Arc<ClientTelemetry>,

@@ -198,6 +198,10 @@ impl ClusterView for GroupCluster {
         Some((topic.id, topic.partitions.len() as i32))
     }
 
+    fn pauses_retention(&self) -> bool {
+        self.image.recovery().pauses_retention()
+    }
+
     fn topic_name(&self, id: TopicId) -> Option<&str> {
         self.image.topic_by_id(id).map(|topic| &*topic.name)
     }

@@ -150,9 +150,10 @@ impl Machine for GroupCoordinator {
         self.end_transaction(producer_id, result);
     }
 
-    fn finish_load(&mut self, _: Now) -> Turn<Self> {
+    fn finish_load(&mut self, now: Now) -> Turn<Self> {
         GroupCoordinator::finish_load(self);
-        Turn::default()
+        // Sessions that a restore has ended must not wait behind a heartbeat.
+        Machine::tick(self, now)
     }
 
     fn records(append: &PendingAppend) -> Vec<RecordToWrite> {

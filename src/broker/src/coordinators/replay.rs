@@ -4,6 +4,7 @@ use strandline_log::{LogError, ReadError};
 use strandline_node::runtime::clock::now;
 use strandline_replica::partition::read_batches;
 use strandline_replica::partition::{Interest, Partition, Watch};
+use strandline_types::Now;
 use strandline_wire::batch::{
     BatchHeader, EndTransactionMarker, HeaderError, RecordError, Records, split_batches,
 };
@@ -66,28 +67,42 @@ pub(super) async fn replay<M: Machine>(
             let batch = bytes
                 .get(at..at + header.size())
                 .ok_or(ReplayError::Truncated)?;
-            replay_batch(machine, header, batch)?;
+            replay_batch(machine, header, batch, load_time(partition, &header))?;
             offset = header.end_offset();
         }
     }
     Ok(())
 }
 
+/// Sessions begin at the load of the last record. If a lost cluster wrote that record, they have expired:
+/// a surviving member could otherwise commit offsets of records that were not restored.
+fn load_time(partition: &Partition, header: &BatchHeader) -> Now {
+    let mut now = now();
+    if partition
+        .restore()
+        .is_some_and(|restore| header.partition_leader_epoch < restore.first_leader_epoch.0)
+    {
+        now.monotonic = now.monotonic.plus_ms(i32::MIN.into());
+    }
+    now
+}
+
 fn replay_batch<M: Machine>(
     machine: &mut M,
     header: BatchHeader,
     batch: &[u8],
+    now: Now,
 ) -> Result<(), ReplayError> {
     if header.is_control() {
         if let Some(marker) = EndTransactionMarker::decode(&header, batch) {
-            machine.load_end(header.producer_id, marker.result, now());
+            machine.load_end(header.producer_id, marker.result, now);
         }
         return Ok(());
     }
     let producer = header.is_transactional().then_some(header.producer_id);
     let mut records = Records::new(header, batch)?;
     while let Some(record) = records.next_record()? {
-        if let Err(error) = machine.load(&record, producer, now()) {
+        if let Err(error) = machine.load(&record, producer, now) {
             tracing::debug!(offset = record.offset, %error, "a coordinator's record is skipped");
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use strandline_metadata::ClusterImage;
+use strandline_metadata::recovery::Pins;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::retention::retention_is_due;
@@ -124,7 +125,9 @@ impl RemoteLogManager {
             .find(|(other, _)| **other == id)
             .map(|(_, name)| &**name);
         let topic = topic.unwrap_or_default();
-        let is_shared = |object: &ObjectName| image.is_shared(object);
+        let pins = Pins::of(image);
+        let is_shared =
+            |object: &ObjectName| image.is_shared(object) || pins.holds_object(id, object);
         let purged = purge_topic(&self.tier.store, id, image.left_by(id), is_shared);
         let purged = tokio::time::timeout(PURGE_TIMEOUT, purged).await;
         let purged = purged

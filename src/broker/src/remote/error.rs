@@ -6,6 +6,7 @@ use strandline_replica::RemoteStateError;
 use strandline_replica::partition::PartitionError;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::manifest::RebuildError;
+use strandline_tiering::restore_point::ObjectError;
 use strandline_tiering::upload::UploadError;
 use strandline_types::{Offset, RemoteLogSegmentId};
 use thiserror::Error;
@@ -22,6 +23,12 @@ pub(super) enum RemoteLogError {
     SegmentGone(Offset),
     #[error("the repaired leader epochs still differ")]
     EpochsDiffer,
+    #[error("restore point {0} does not have the partition")]
+    NoTail(u64),
+    #[error("the restored records are not flushed yet")]
+    NotFlushed,
+    #[error(transparent)]
+    Object(#[from] ObjectError),
     #[error("page {0} is lost: {1}")]
     PageLost(RemoteLogSegmentId, RebuildError),
     #[error(transparent)]

@@ -10,11 +10,11 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::machine::{Action, Effect, Event, Outcome, PartitionMachine, Step, Task};
+use strandline_tiering::manifest::rebuild_in;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tracing::Instrument;
 
 use super::error::RemoteLogError;
-use super::pages::rebuilt_page;
 use super::passes::RemoteLogManager;
 
 /// The steps that became due while a partition's machine is running.
@@ -129,9 +129,7 @@ impl RemoteLogManager {
             },
             Action::RebuildPage(entry) => {
                 let image = self.node.quorum.image();
-                let log = image.remote_log(entry.partition).cloned();
-                let log = log.unwrap_or_default();
-                let rebuilt = rebuilt_page(&self.tier.store, &log, &entry).await;
+                let rebuilt = rebuild_in(&self.tier.store, &image, &entry).await;
                 let page = rebuilt.map_err(|e| RemoteLogError::PageLost(entry.id, e))?;
                 Ok(Outcome::Page(Arc::new(page)))
             }

@@ -20,6 +20,7 @@ mod state;
 pub mod status;
 mod sweeping;
 mod switched_off;
+mod tails;
 mod takeover;
 mod verify;
 
@@ -46,15 +47,20 @@ use tokio_util::sync::CancellationToken;
 use self::copy_slots::CopySlots;
 pub use cache_reserve::keep_cache_out_of_reserve;
 pub use opening::{OpenTierError, open_tier};
-pub use ownership::cluster_of;
+pub use ownership::{OwnershipError, cluster_of, recheck};
 pub use passes::RemoteLogManager;
-pub use state::RemoteStateReader;
+pub use sections::{Claimed, Compacted};
+pub use segment_check::BatchCheck;
+pub use state::{RemoteStateReader, state_at};
 use status::TierStatus;
 use strandline_node::runtime::background_threads::BackgroundThreads;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::telemetry::log_limit::LogLimit;
 pub use sweeping::{OrphanError, OrphanRequest, look_for_orphans};
+pub use tails::TailRestorer;
 pub use takeover::{Reconciler, take_over_partitions};
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
 pub use verify::{PartitionVerification, verify_tier};
 
 const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
@@ -77,6 +83,8 @@ pub struct Tier {
     read_lines: Mutex<LogLimit<TopicIdPartition>>,
     /// Manifest pages that could not be read, until their leader has made them anew.
     lost_pages: Mutex<HashSet<RemoteLogSegmentId>>,
+    /// A scrub waits for one of them.
+    page_is_wanted: Notify,
 }
 
 fn outline(bytes: &[u8]) -> Option<BatchOutline> {
@@ -151,7 +159,16 @@ impl Tier {
             copy_slots: CopySlots::new(config.number(COPIERS)),
             read_lines: Mutex::default(),
             lost_pages: Mutex::default(),
+            page_is_wanted: Notify::new(),
         })
+    }
+
+    /// Runs work on the threads to which the connections to the store belong, until the handle is dropped.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> AbortOnDropHandle<T> {
+        AbortOnDropHandle::new(self.threads.handle().spawn(work))
     }
 
     /// Applies the dynamic limits.

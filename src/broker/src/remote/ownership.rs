@@ -72,7 +72,7 @@ pub async fn confirmed_image(
 }
 
 /// Checks a prefix that the broker uses. A conflict stops every broker of the cluster from using it.
-pub(super) async fn recheck(
+pub async fn recheck(
     store: &RemoteStore,
     id: Option<&str>,
     quorum: &Quorum,

@@ -1,12 +1,10 @@
-//! Reads manifest pages (`tiering::manifest`, ADR 51), and rebuilds a lost one from the side objects.
+//! Reads manifest pages (`tiering::manifest`, ADR 51), and notes those that are lost.
 
 use std::sync::Arc;
 
-use strandline_metadata::RemoteLogImage;
 use strandline_tiering::cache::FetchError;
-use strandline_tiering::manifest::{ManifestPage, RebuildError, rebuild};
-use strandline_tiering::store::RemoteStore;
-use strandline_types::{ObjectKey, RemoteLogSegmentMetadata};
+use strandline_tiering::manifest::ManifestPage;
+use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 
 use super::Tier;
 
@@ -23,6 +21,12 @@ impl Tier {
         page
     }
 
+    /// Has the leader rebuild a page at once.
+    pub fn rebuild_page(&self, page: RemoteLogSegmentId) {
+        self.lost_pages().insert(page);
+        self.page_is_wanted.notify_one();
+    }
+
     /// The segments of an entry: itself, or those of a page.
     pub async fn segments_of(
         &self,
@@ -33,19 +37,4 @@ impl Tier {
             None => Ok(vec![entry.clone()]),
         }
     }
-}
-
-/// The page of an entry as the side objects in the bucket tell it.
-pub(super) async fn rebuilt_page(
-    store: &RemoteStore,
-    log: &RemoteLogImage,
-    entry: &RemoteLogSegmentMetadata,
-) -> Result<ManifestPage, RebuildError> {
-    // Copies overlap: the entry behind the page may begin in it.
-    let mut readable = log.readable();
-    let behind = readable.find(|s| s.base_offset > entry.base_offset);
-    let is_known = |key: &ObjectKey| {
-        log.find(key.id).is_some() || behind.is_some_and(|s| key.base_offset >= s.base_offset)
-    };
-    rebuild(store, entry, is_known).await
 }

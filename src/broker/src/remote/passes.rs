@@ -105,6 +105,7 @@ impl RemoteLogManager {
             pass = tokio::select! {
                 () = stop.cancelled() => break,
                 () = &mut all_are_due => Pass::All,
+                () = self.tier.page_is_wanted.notified() => Pass::All,
                 () = self.failed_is_due(began) => Pass::Failed,
                 () = has_changed(&mut images) => Pass::Urgent,
             };

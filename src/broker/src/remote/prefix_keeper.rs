@@ -54,6 +54,9 @@ impl PrefixKeeper {
     /// has stopped waiting.
     pub async fn run(self, first: oneshot::Sender<Result<(), OpenTierError>>) {
         let before = self.quorum.image();
+        if before.recovery().is_read_only() {
+            return self.open_read_only(first).await;
+        }
         let is_used = self.is_used(&before);
         let outcome = if is_used {
             self.reopen().await
@@ -73,10 +76,21 @@ impl PrefixKeeper {
         self.keep(before).await;
     }
 
+    /// The store is neither probed nor owned, so nothing writes to it.
+    async fn open_read_only(&self, first: oneshot::Sender<Result<(), OpenTierError>>) {
+        while let Err(error) = self.store.find_prefix(false).await {
+            self.report(&error.into());
+            sleep(MAX_BACKOFF).await;
+        }
+        let _ = first.send(Ok(()));
+    }
+
     /// Whether segments of the cluster may lie in the store.
     fn is_used(&self, image: &ClusterImage) -> bool {
         match self.id.as_deref() {
-            None => image.remote_logs().next().is_some(),
+            None => {
+                image.remote_logs().next().is_some() || image.recovery().points().next().is_some()
+            }
             id => image.prefix_view(id).store_id.is_some(),
         }
     }

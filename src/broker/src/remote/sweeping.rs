@@ -44,6 +44,8 @@ pub struct OrphanReport {
 
 #[derive(Debug, Error)]
 pub enum OrphanError {
+    #[error("no orphan is deleted before `strandline tier restore --finish`")]
+    Restoring,
     #[error(transparent)]
     Sweep(#[from] SweepError),
     #[error(transparent)]
@@ -101,6 +103,9 @@ pub async fn look_for_orphans(
     };
     let image = match mode {
         SweepMode::DryRun => node.quorum.image(),
+        SweepMode::Delete if node.quorum.image().recovery().pauses_retention() => {
+            return Err(OrphanError::Restoring);
+        }
         SweepMode::Delete => confirm_all(node, tier).await?,
     };
     let not_owned = tier.store.all().filter(|(_, store)| !store.is_owned());

@@ -19,9 +19,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::Tier;
 use super::error::RemoteLogError;
 use super::state::state_at;
+use super::{TailRestorer, Tier};
 
 /// Between two attempts; doubled up to the second one.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -32,6 +32,7 @@ pub struct Reconciler {
     pub partitions: Arc<PartitionManager>,
     /// `None` on a broker without tiered storage, which may still lead partitions that had it.
     pub tier: Option<Arc<Tier>>,
+    pub tails: TailRestorer,
 }
 
 /// Takes over the partitions for which the metadata name this broker the leader, until `stop`.
@@ -70,7 +71,17 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
         match step(reconciler, partition).await {
             Ok(()) => {}
             Err(error) => {
-                tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
+                if reconciler
+                    .node
+                    .quorum
+                    .image()
+                    .pending_tail(partition.id())
+                    .is_some()
+                {
+                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
+                } else {
+                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
+                }
                 tokio::time::sleep(wait).await;
                 wait = wait.saturating_mul(2).min(most);
             }
@@ -109,6 +120,9 @@ async fn step(
     let name = &partition.topic_partition;
     match decision {
         Takeover::Lead { .. } | Takeover::Resign { .. } => {}
+        Takeover::RestoreTail(pending) => {
+            Box::pin(reconciler.restore_tail(partition, leader_epoch, pending)).await?;
+        }
         Takeover::RepairEpochs(_) => return Err(RemoteLogError::EpochsDiffer),
         Takeover::AdvanceLogStart(offset) => {
             commit(

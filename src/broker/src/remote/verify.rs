@@ -9,13 +9,12 @@ use serde::{Deserialize, Serialize};
 use strandline_node::Node;
 use strandline_replica::partition::Partition;
 use strandline_replica::partition::PartitionManager;
-use strandline_tiering::manifest::ManifestPage;
+use strandline_tiering::manifest::{ManifestPage, rebuild_in};
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{Contents, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use thiserror::Error;
 
 use super::Tier;
-use super::pages::rebuilt_page;
 
 /// Objects that are asked for at a time.
 const AT_A_TIME: usize = 32;
@@ -78,7 +77,7 @@ async fn verify(
             // As it is in the bucket now.
             tier.reader.cache.forget_page(entry.id).await;
             let page = tier.page(entry).await;
-            let rebuilt = rebuilt_page(&tier.store, log, entry).await;
+            let rebuilt = rebuild_in(&tier.store, &image, entry).await;
             match (page, rebuilt) {
                 (Ok(page), Ok(rebuilt)) => {
                     for difference in differences(entry, &page, &rebuilt) {

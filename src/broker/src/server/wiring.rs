@@ -40,8 +40,9 @@ use crate::coordinators::transactions::{
 use crate::coordinators::{Groups, report_full_memory};
 use crate::network::endpoints::try_bind;
 use crate::network::{ConnectionParts, Reconfigurer, SocketServer};
+use crate::recovery::Recovery;
 use crate::remote::{
-    Reconciler, RemoteLogManager, RemoteStateReader, Tier, keep_cache_out_of_reserve,
+    Reconciler, RemoteLogManager, RemoteStateReader, TailRestorer, Tier, keep_cache_out_of_reserve,
     take_over_partitions,
 };
 
@@ -67,6 +68,7 @@ pub(super) struct Components {
     pub node: Arc<Node>,
     pub partitions: Arc<PartitionManager>,
     cleaner: Arc<LogCleaner>,
+    recovery: Option<Arc<Recovery>>,
     pub fetchers: Arc<ReplicaFetchers>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
@@ -156,7 +158,11 @@ impl Components {
 
         let session_slots = file.number("max.incremental.fetch.session.cache.slots");
         let fetch_sessions = Arc::new(FetchSessions::new(session_slots));
+        let recovery = tier
+            .clone()
+            .map(|tier| Recovery::new(node.clone(), partitions.clone(), connections.clone(), tier));
         let handler = RequestHandler::new(Services {
+            recovery: recovery.clone(),
             node: node.clone(),
             partitions: partitions.clone(),
             leadership,
@@ -201,6 +207,7 @@ impl Components {
             topics,
         });
         pages.show_broker(Arc::new(Observed {
+            recovery: recovery.clone(),
             node: node.clone(),
             partitions: partitions.clone(),
             cleaner: cleaner.clone(),
@@ -233,6 +240,7 @@ impl Components {
             node,
             partitions,
             cleaner,
+            recovery,
             fetchers,
             tier,
             groups,
@@ -273,6 +281,7 @@ impl Components {
             node: node(),
             partitions: partitions(),
             tier: self.tier.clone(),
+            tails: TailRestorer::default(),
         });
         let mut tasks = vec![
             tokio::spawn(forward_isr_requests(
@@ -304,6 +313,11 @@ impl Components {
             tokio::spawn(send_markers(transactions(), marker_effects, stop())),
         ];
         if let Some(tier) = &self.tier {
+            tasks.extend(
+                self.recovery
+                    .clone()
+                    .map(|recovery| tier.threads.handle().spawn(recovery.run(stop()))),
+            );
             let manager =
                 RemoteLogManager::new(node(), partitions(), self.cleaner.clone(), tier.clone());
             tasks.push(tier.threads.handle().spawn(Arc::new(manager).run(stop())));

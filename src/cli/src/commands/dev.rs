@@ -51,6 +51,7 @@ pub async fn run(
         // Records are as old as their timestamps say: those of an import would expire before anybody has read them. A topic's own
         // `retention.ms` counts.
         ("log.retention.ms", "-1"),
+        ("strandline.remote.restore.point.interval.ms", "60000"),
         ("strandline.remote.store.url", &remote),
         ("strandline.remote.store.create.bucket", "true"),
         (

@@ -7,10 +7,14 @@ pub mod dev;
 mod dev_security;
 pub mod health;
 pub mod help_files;
+mod restore_report;
 pub mod server;
+pub mod tier_clone;
 pub mod tier_measure;
 pub mod tier_orphans;
 pub mod tier_restore;
+pub mod tier_restore_points;
+pub mod tier_scrub;
 pub mod tier_status;
 pub mod tier_verify;
 pub mod tools;
@@ -40,6 +44,47 @@ fn resolve(properties: &Properties) -> Result<Settings, String> {
         }
         text
     })
+}
+
+/// The settings of a properties file, with the environment and the overrides.
+fn load(config: &std::path::Path, overrides: &[String]) -> Result<Settings, String> {
+    let properties = Properties::load(Some(config), environment(), &parse_overrides(overrides)?)
+        .map_err(|e| e.to_string())?;
+    resolve(&properties).inspect(|_| tell_oddities(&properties))
+}
+
+/// Prints a result as JSON, or for people.
+fn print<T: serde::Serialize>(
+    result: &T,
+    json: bool,
+    for_people: impl FnOnce(&T),
+) -> Result<(), String> {
+    if json {
+        println!(
+            "{}",
+            serde_json::to_string(result).map_err(|e| e.to_string())?
+        );
+    } else {
+        for_people(result);
+    }
+    Ok(())
+}
+
+/// RFC 3339, in UTC.
+fn time(ms: i64) -> String {
+    chrono::DateTime::from_timestamp_millis(ms).map_or_else(
+        || ms.to_string(),
+        |time| time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true),
+    )
+}
+
+/// Shows on a terminal that `work` is in progress.
+async fn with_spinner<T>(message: &'static str, work: impl Future<Output = T>) -> T {
+    let spinner = indicatif::ProgressBar::new_spinner().with_message(message);
+    spinner.enable_steady_tick(std::time::Duration::from_millis(100));
+    let result = work.await;
+    spinner.finish_and_clear();
+    result
 }
 
 /// `KEY=VALUE` from the command line.

@@ -4,26 +4,48 @@
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
-use strandline_broker::restore::{
-    NameSource, OffsetRange, RestoreOptions, RestoreReport, RestoredTopic, restore,
-};
-use strandline_broker::settings::Properties;
+use strandline_broker::restore::{PointChoice, RestoreOptions, restore};
+
+use super::restore_report::print_report;
+use crate::http_get::{DEFAULT_ADDRESS, Pages};
 
 #[derive(clap::Args)]
 pub struct TierRestore {
     /// The properties file of one controller of the new cluster.
-    config: PathBuf,
+    #[arg(required_unless_present = "finish")]
+    config: Option<PathBuf>,
     /// A property that overrides the file and the environment.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// The name of the topic with this id. Default: the name in the bucket, or else the id.
+    /// The restore point with this id. Default: the newest complete one.
+    #[arg(long, value_name = "ID", group = "source")]
+    point: Option<u64>,
+    /// The newest restore point that is not later than this time (RFC 3339).
+    #[arg(long, value_parser = parse_time, group = "source")]
+    time: Option<i64>,
+    /// Restore the remote segments alone, as from a bucket without restore points.
+    #[arg(long, group = "source")]
+    salvage: bool,
+    /// Accept a restore point with unavailable partitions or lost bundles. Transactions may then be incomplete.
+    #[arg(long)]
+    allow_partial: bool,
+    /// Leave out SCRAM users and dynamic passwords, if their key is lost.
+    #[arg(long)]
+    without_secrets: bool,
+    /// For a drill: neither this command nor the restored cluster writes to the bucket.
+    #[arg(long)]
+    read_only: bool,
+    /// Resume retention in the restored cluster, which must be running.
+    #[arg(long, conflicts_with_all = ["source", "dry_run", "read_only"])]
+    finish: bool,
+    /// For a salvage: the name of the topic with this id. Default: the name in the bucket, or else the id.
     #[arg(long = "name", value_name = "ID=NAME", allow_hyphen_values = true)]
     names: Vec<String>,
     /// Create the topics when so many brokers are up. Default: the number of voters if this node is a broker too, and at
     /// least the replication factor.
     #[arg(long, value_name = "COUNT")]
     brokers: Option<u16>,
-    /// The replication factor of all restored topics. Default: default.replication.factor.
+    /// The replication factor of all restored topics. Default: each topic's own; in a salvage, default.replication.factor.
     #[arg(long, value_name = "COUNT")]
     replication_factor: Option<u16>,
     /// A first user of the new cluster, written as for kafka-storage format.
@@ -32,20 +54,21 @@ pub struct TierRestore {
     /// Show what would be restored, and write nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Take the prefix even if another cluster or another restore may still use it.
+    /// Take the prefix even if another cluster or another restore may still use it, or remote segments are missing.
     #[arg(long)]
     force: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    pages: Pages,
 }
 
 pub async fn run(arguments: TierRestore) -> Result<(), String> {
-    let overrides = super::parse_overrides(&arguments.overrides)?;
-    let properties = Properties::load(Some(&arguments.config), super::environment(), &overrides)
-        .map_err(|e| e.to_string())?;
-    let settings = super::resolve(&properties)?;
-    super::tell_oddities(&properties);
+    let Some(config) = arguments.config.as_deref().filter(|_| !arguments.finish) else {
+        return finish(arguments).await;
+    };
+    let settings = super::load(config, &arguments.overrides)?;
     let users = arguments
         .add_scram
         .iter()
@@ -55,6 +78,16 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
         .collect::<Result<_, _>>()
         .map_err(|failure| failure.stderr.unwrap_or_default())?;
     options.names = arguments.names;
+    let salvage = arguments.salvage.then_some(PointChoice::Salvage);
+    options.point = arguments
+        .point
+        .map(PointChoice::Id)
+        .or(arguments.time.map(PointChoice::Time))
+        .or(salvage)
+        .unwrap_or_default();
+    options.allows_partial = arguments.allow_partial;
+    options.skips_secrets = arguments.without_secrets;
+    options.is_read_only = arguments.read_only;
     (options.brokers, options.replication_factor) =
         (arguments.brokers, arguments.replication_factor);
     (options.is_dry_run, options.is_forced) = (arguments.dry_run, arguments.force);
@@ -67,96 +100,49 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
     let report = restore(&settings, &options, &progress).await;
     bar.finish_and_clear();
     let report = report.map_err(|e| e.to_string())?;
-    if arguments.json {
-        println!(
-            "{}",
-            serde_json::to_string(&report).map_err(|e| e.to_string())?
-        );
-    } else {
-        print_report(&report);
-    }
-    Ok(())
+    super::print(&report, arguments.json, print_report)
 }
 
-fn print_report(report: &RestoreReport) {
-    report.topics.iter().for_each(print_topic);
-    if !report.unusable_objects.is_empty() {
-        println!("\nUnusable objects (their records are restored where another object has them):");
+/// Without `--http`, a properties file gives the address.
+async fn finish(mut arguments: TierRestore) -> Result<(), String> {
+    if let Some(config) = arguments
+        .config
+        .as_deref()
+        .filter(|_| arguments.pages.http == DEFAULT_ADDRESS)
+    {
+        let file = super::load(config, &arguments.overrides)?.file();
+        let listener = file.get("strandline.http.listener").unwrap_or_default();
+        let (host, port) = listener.rsplit_once(':').unwrap_or_default();
+        let host = if matches!(host, "" | "0.0.0.0" | "[::]") {
+            "localhost"
+        } else {
+            host
+        };
+        let has_tls = file
+            .get("strandline.http.security.protocol")
+            .is_some_and(|protocol| protocol.ends_with("SSL"));
+        arguments.pages.http =
+            format!("{}://{host}:{port}", if has_tls { "https" } else { "http" });
     }
-    for unusable in &report.unusable_objects {
-        println!("  {}: {}", unusable.object, unusable.reason);
-    }
-    println!("\nNot recovered, because the bucket does not have them:");
-    for kind in &report.not_recovered {
-        println!("  - {kind}");
-    }
-    println!(
-        "\nRestored topics have no retention limit and are not compacted. Set their retention.*, local.retention.* and cleanup.policy."
-    );
-    println!(
-        "They get replication factor {}, once {} broker(s) are up.",
-        report.replication_factor, report.brokers
-    );
-    for warning in &report.warnings {
-        println!("warning: {warning}");
-    }
-    match &report.cluster_id {
-        Some(id) => println!(
-            "Restored as cluster {id}. Start this node, and all other nodes with empty directories."
-        ),
-        None => println!("Dry run: nothing was written."),
-    }
+    let response: serde_json::Value = arguments
+        .pages
+        .call("POST", "/tier/restore/finish", &[])
+        .await?;
+    super::print(&response, arguments.json, |response| {
+        if response.get("was_paused") == Some(&true.into()) {
+            println!("The restore is finished, and retention resumes.");
+        } else {
+            println!("No restore is in progress, and retention is not paused.");
+        }
+    })
 }
 
-fn print_topic(topic: &RestoredTopic) {
-    println!(
-        "Topic {} (id {}, or {})",
-        topic.topic, topic.id, topic.kafka_id
-    );
-    if topic.name_source == NameSource::Id {
-        let reason = topic
-            .recorded_name
-            .as_ref()
-            .map(|name| format!("its name {name:?} is not available"));
-        println!(
-            "  {}; --name {}=NAME gives it one",
-            reason.as_deref().unwrap_or("the bucket has no name for it"),
-            topic.id
-        );
-    }
-    if topic.was_compacted {
-        println!("  was compacted; set cleanup.policy again");
-    }
-    for found in &topic.partitions {
-        let newest = found
-            .max_timestamp_ms
-            .and_then(chrono::DateTime::from_timestamp_millis);
-        println!(
-            "  partition {}: start offset {}, end offset {}, {} segments, {} bytes{}",
-            found.partition,
-            found.start_offset,
-            found.end_offset,
-            found.segments,
-            found.bytes,
-            newest
-                .map(|time| format!(", newest record {time}"))
-                .unwrap_or_default()
-        );
-        for OffsetRange {
-            first_offset,
-            last_offset,
-        } in &found.lost
-        {
-            println!("    LOST: offsets {first_offset} to {last_offset}");
-        }
-        for OffsetRange {
-            first_offset,
-            last_offset,
-        } in &found.diverged
-        {
-            println!(
-                "    left out: an earlier leader's records at offsets {first_offset} to {last_offset}, which a later leader has truncated"
-            );
-        }
-    }
+fn parse_time(text: &str) -> Result<i64, String> {
+    let time = text
+        .parse::<chrono::DateTime<chrono::FixedOffset>>()
+        .map(|time| time.timestamp_millis());
+    time.or(text.parse()).map_err(|_| {
+        "give a time with its zone, such as 2026-05-01T12:00:00Z, or milliseconds since 1970"
+            .to_owned()
+    })
 }

@@ -14,6 +14,10 @@ pub trait ClusterView: Debug + Send + Sync {
     /// The id and the number of partitions of a topic.
     fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
     fn topic_name(&self, id: TopicId) -> Option<&str>;
+    /// Whether a restore keeps committed offsets from expiring.
+    fn pauses_retention(&self) -> bool {
+        false
+    }
     /// The broker's settings with the group's own on top.
     fn config(&self, group: &str) -> ConsumerGroupConfig;
     fn share_config(&self, group: &str) -> ShareGroupConfig;

@@ -46,6 +46,9 @@ impl TransactionCoordinator {
             let producer = NO_PRODUCER;
             Outcome::replied(token, Reply::End { error, producer })
         };
+        if let Err(error) = self.check_not_lost(producer.id) {
+            return refused(error);
+        }
         let Some(transaction) = self.transactions.get(id) else {
             return refused(ErrorCode::InvalidProducerIdMapping);
         };

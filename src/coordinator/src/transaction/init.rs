@@ -58,6 +58,7 @@ impl TransactionCoordinator {
             return Err(ErrorCode::InvalidRequest);
         }
         let expected = expected_producer(request)?;
+        self.check_not_lost(expected.unwrap_or(NO_PRODUCER).id)?;
         if request.timeout_ms <= 0 || request.timeout_ms > self.config.max_timeout_ms {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
@@ -78,6 +79,9 @@ impl TransactionCoordinator {
             Some(current) if current.state == TransactionState::Ongoing => {
                 let fenced = current.fenced(self.server_version(), fresh, now.wall_ms);
                 (fenced, ErrorCode::ConcurrentTransactions)
+            }
+            Some(current) if self.lost.contains(current.producer.id) => {
+                (first(request, fresh, now.wall_ms), ErrorCode::None)
             }
             Some(current) => {
                 let next = current.initialized(request, expected, fresh, now.wall_ms)?;

@@ -26,7 +26,11 @@ impl TransactionCoordinator {
             let Some(metadata) = &transaction.metadata else {
                 continue;
             };
-            if metadata.state == TransactionState::Ongoing {
+            if metadata.state == TransactionState::Ongoing
+                && self.lost.contains(metadata.producer.id)
+            {
+                transaction.deadline = Some(now.monotonic);
+            } else if metadata.state == TransactionState::Ongoing {
                 let age_ms = now.wall_ms.saturating_sub(metadata.start_ms);
                 transaction.deadline = metadata.deadline(now.monotonic, age_ms);
             } else if metadata.state.is_prepared() && !is_mutant(Mutant::ForgetMarkers) {
@@ -81,6 +85,12 @@ impl TransactionCoordinator {
             return;
         };
         let result = match metadata.state {
+            TransactionState::PrepareCommit
+                if is_mutant(Mutant::AbortDecidedTransactions)
+                    && self.lost.contains(metadata.producer.id) =>
+            {
+                TransactionResult::Abort
+            }
             TransactionState::PrepareCommit => TransactionResult::Commit,
             TransactionState::PrepareAbort => TransactionResult::Abort,
             _ => return,

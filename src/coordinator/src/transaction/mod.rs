@@ -24,6 +24,7 @@ mod markers;
 mod outcome;
 mod partitions;
 mod record;
+mod restore;
 mod state;
 mod status;
 mod time;
@@ -38,6 +39,7 @@ use crate::memory::{GroupMemory, Share};
 pub use listing::{DescribedTransaction, ListedTransaction, TransactionFilter};
 pub use outcome::{Effect, InitRequest, Markers, Outcome, PendingTransaction, Reply};
 pub use record::{EncodedTransaction, TransactionRecord, TransactionRecordError};
+pub use restore::LostProducers;
 pub use state::{ClientVersion, TransactionMetadata, TransactionState};
 pub use status::TransactionStatus;
 
@@ -67,6 +69,7 @@ pub struct TransactionCoordinator {
     config: TransactionConfig,
     coordinator_epoch: i32,
     cluster_version: i16,
+    lost: LostProducers,
     transactions: BTreeMap<String, Transaction>,
     /// Producer ids for transactions that time out with an exhausted epoch.
     spare_producer_ids: VecDeque<i64>,
@@ -89,6 +92,7 @@ impl TransactionCoordinator {
             config,
             coordinator_epoch,
             cluster_version: 0,
+            lost: LostProducers::default(),
             transactions: BTreeMap::new(),
             spare_producer_ids: VecDeque::new(),
             ask_again_at: None,

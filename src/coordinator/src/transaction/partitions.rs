@@ -43,6 +43,7 @@ impl TransactionCoordinator {
         version: ClientVersion,
         now: Now,
     ) -> Result<Option<PendingTransaction>, ErrorCode> {
+        self.check_not_lost(producer.id)?;
         let transaction = self.transactions.get(id);
         let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if transaction.is_pending() {
@@ -76,6 +77,7 @@ impl TransactionCoordinator {
         producer: Producer,
         partitions: &[TopicPartition],
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        self.check_not_lost(producer.id)?;
         let transaction = self.transactions.get(id);
         let metadata = transaction.and_then(|transaction| transaction.metadata.as_ref());
         let current = current_of(metadata, producer)?;

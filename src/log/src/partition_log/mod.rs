@@ -9,6 +9,7 @@ mod leader_epochs;
 mod open;
 mod producers;
 mod replace;
+mod restored;
 mod roll;
 mod truncate;
 
@@ -57,6 +58,8 @@ pub struct PartitionLog {
     /// How often records were taken away at the end.
     cuts: u64,
     checksums: TransactionChecksums,
+    /// See [`PartitionLog::forget_sequences_below`].
+    first_own_offset: Offset,
 }
 
 impl PartitionLog {

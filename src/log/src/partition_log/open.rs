@@ -126,6 +126,7 @@ impl PartitionLog {
             active_first_timestamp_ms: active_first.map(|h| h.max_timestamp),
             active_since: None,
             cuts: 0,
+            first_own_offset: 0,
             checksums,
         };
         if log.log_end_offset < log.log_start_offset {

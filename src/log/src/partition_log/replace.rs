@@ -213,6 +213,7 @@ impl PartitionLog {
         self.producers = from.producers.clone();
         self.verifications = from.verifications.clone();
         self.cuts = from.cuts;
+        self.first_own_offset = from.first_own_offset;
         self.checksums.is_needed = from.checksums.is_needed;
     }
 }

@@ -116,6 +116,7 @@ impl PartitionLog {
     fn rebuild_producers(&mut self) -> Result<(), LogError> {
         let two = self.segments.len().saturating_sub(2);
         self.producers = self.replay_producers(two..self.segments.len())?;
+        self.forget_sequences_below(self.first_own_offset);
         Ok(())
     }
 

@@ -165,6 +165,12 @@ fn edit_distance(a: &str, b: &str) -> usize {
 }
 
 impl ConfigDef {
+    /// Whether clients see the key of a topic with these overrides. They see Strandline's own keys only where
+    /// set, because some tools copy every key to a Kafka cluster.
+    pub fn is_shown(&self, overrides: &BTreeMap<String, String>) -> bool {
+        !self.internal || self.name.starts_with("strandline.") && overrides.contains_key(&self.name)
+    }
+
     /// Whether a value must not be shown.
     pub fn is_sensitive(&self) -> bool {
         self.sensitive || self.type_ == ConfigType::Password

@@ -39,7 +39,7 @@ pub fn document() -> String {
         let _ = writeln!(page, "| `{}` | {} |", def.name, text.replace('|', "\\|"));
     }
     page.push_str("\n## Topics\n\nAll may be changed at run time.\n\n| key | type | default | range | broker's key |\n|---|---|---|---|---|\n");
-    for def in topic_defs().filter(|d| !d.internal) {
+    for def in topic_defs().filter(|d| !d.internal || d.name.starts_with("strandline.")) {
         let synonyms: Vec<String> = def
             .broker_synonyms
             .iter()

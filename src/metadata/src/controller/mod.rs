@@ -4,6 +4,7 @@
 
 mod brokers;
 mod client_metrics;
+mod clones;
 mod configs;
 #[cfg(test)]
 mod directory_tests;
@@ -11,6 +12,7 @@ mod partitions;
 mod placement;
 mod quotas;
 mod reassignment;
+mod recovery;
 mod registration;
 mod remote;
 mod remote_pages;
@@ -35,10 +37,12 @@ use strandline_types::{
 };
 use thiserror::Error;
 
+pub use clones::{ClonedPartition, NewClone};
 pub use configs::{ConfigChange, ConfigOperation};
 pub use partitions::{ElectionKind, IsrChange, imbalanced_partitions};
 pub use quotas::QuotaChange;
 pub use reassignment::Reassignment;
+pub use recovery::RecoveryCommand;
 pub use registration::{FoundReplica, Registration};
 pub use remote::RemoteLogCut;
 pub use remote_pages::{NewPage, TakenFromPage};
@@ -247,6 +251,9 @@ pub enum Command {
         #[n(2)]
         listeners: Vec<Listener>,
     },
+    /// A step of disaster recovery. Level 3.
+    #[n(44)]
+    Recovery(#[n(0)] Box<RecoveryCommand>),
 }
 
 /// The records to commit, and the answer to the command's sender after the commit.
@@ -457,6 +464,7 @@ fn decide_at_any_level(
         Command::RemoveDelegationTokens(ids) => security::remove_tokens(image, ids),
         Command::AlterQuotas(changes) => quotas::alter_quotas(image, &changes)?,
         Command::SetVoter { node_id, votes } => vec![MetadataRecord::Voter { node_id, votes }],
+        Command::Recovery(command) => recovery::decide(image, context, *command)?,
         Command::Tier(request) => tiering::decide(image, *request)?,
         Command::AbandonCopy { partition, id } => remote::abandon_copy(image, partition, id)?,
         Command::CutRemoteLog(cut) => remote::cut_remote_log(image, &cut)?,

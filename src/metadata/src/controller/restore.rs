@@ -31,9 +31,13 @@ pub(super) fn place_restored(
             id: topic.id,
             name: topic.name.clone(),
         });
-        for (partition, replicas) in
-            placer.place(0..topic.partitions, unplaced.replication_factor.into())
-        {
+        for (partition, replicas) in placer.place(
+            0..topic.partitions,
+            topic
+                .replication_factor
+                .unwrap_or(unplaced.replication_factor)
+                .into(),
+        ) {
             records.push(new_partition(
                 &image,
                 topic.id,

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
-use strandline_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, validate_topic_name};
+use strandline_types::{
+    BrokerId, LeaderEpoch, PartitionId, TopicId, TopicIdPartition, validate_topic_name,
+};
 
 use super::placement::{manual, place};
 use super::{ControllerContext, Refusal};
@@ -115,11 +117,21 @@ pub(super) fn new_partition(
     replicas: Vec<BrokerId>,
     leader_epoch: LeaderEpoch,
 ) -> MetadataRecord {
-    let isr: Vec<_> = replicas
+    let mut isr: Vec<_> = replicas
         .iter()
         .filter(|r| image.is_active(**r))
         .copied()
         .collect();
+    // Only the leader downloads a restored tail.
+    if image
+        .pending_tail(TopicIdPartition {
+            topic_id,
+            partition,
+        })
+        .is_some()
+    {
+        isr.truncate(1);
+    }
     MetadataRecord::Partition {
         topic_id,
         partition,

@@ -43,7 +43,7 @@ use quorum::{check_voters, contacts, controller_listener, is_own, roles, voters}
 pub use review::{KeyReview, concerns, listener_of};
 pub use secrets::authorities;
 use secrets::keeps_reference;
-pub use secrets::with_secrets;
+pub use secrets::{secret, with_secrets};
 pub use store::open_stores;
 
 /// A property that the broker cannot start with.

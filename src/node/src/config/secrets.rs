@@ -23,8 +23,18 @@ pub(super) fn with_all_secrets(config: &BrokerConfig) -> Result<BrokerConfig, Se
 /// The same without the keys of object stores: a missing one must not hold back a new certificate.
 pub fn with_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
     with_values_of(config, |key| {
-        keeps_reference(key) && !key.starts_with("strandline.remote.store")
+        keeps_reference(key) && !key.starts_with("strandline.remote.")
     })
+}
+
+/// The current value of one secret setting; `None` if it is not set or empty.
+pub fn secret(config: &BrokerConfig, key: &str) -> Result<Option<String>, SettingsError> {
+    let value = resolve_references(&config.file, |other| other == key)?
+        .remove(key)
+        .or_else(|| config.get(key));
+    Ok(value
+        .map(|value| value.trim().to_owned())
+        .filter(|value| !value.is_empty()))
 }
 
 fn with_values_of(

@@ -136,7 +136,7 @@ pub struct Partition {
     role: ArcSwap<Role>,
     offline: AtomicBool,
     pub(super) taking_over: AtomicBool,
-    owner: Owner,
+    pub(super) owner: Owner,
     /// Of all log directories.
     health: Arc<Health>,
     /// Fetches that wait for news.
@@ -455,6 +455,7 @@ impl Partition {
                 message: "the log directory of this partition has failed".into(),
             });
         }
+        let _gate = self.owner.gate().enter(&batches).await?;
         let (reply, receiver) = oneshot::channel();
         let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
         let message = ShardMessage::Append {

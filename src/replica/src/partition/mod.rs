@@ -10,6 +10,7 @@ mod directories;
 mod failed;
 mod flusher;
 mod gaps;
+mod gate;
 mod gathered;
 mod handle;
 mod health;
@@ -26,6 +27,7 @@ mod read;
 mod refusals;
 mod relocate;
 mod removal;
+mod restoring;
 mod shard;
 mod standing;
 mod table;
@@ -41,6 +43,7 @@ mod table_tests;
 
 pub use cleaned::Reach;
 pub use gaps::{Wait, has_gaps};
+pub use gate::{AppendPause, LeaderLog};
 pub use handle::{
     Acks, AppendReply, FetchedRecords, Partition, PartitionError, ReplicaFetch, Role,
 };

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
 
+use super::gate::AppendGate;
 use super::shard::{Shard, ShardMessage};
 
 /// Messages that wait for a shard; above it connections stop being read.
@@ -21,6 +22,7 @@ pub(super) struct SharedShard {
     shard: Mutex<Shard>,
     /// Messages that were sent and are not done; a later message must not overtake them.
     outstanding: AtomicUsize,
+    gate: AppendGate,
 }
 
 /// How many threads that serve connections may work at shards at the same time: one fewer than there are, so that a disk which
@@ -75,6 +77,7 @@ impl Owner {
                 inline_workers: Arc::downgrade(&inline_workers),
             })),
             outstanding: AtomicUsize::new(0),
+            gate: AppendGate::default(),
         });
         let owner = Self {
             mailbox,
@@ -82,6 +85,10 @@ impl Owner {
             inline_workers,
         };
         (owner, receiver)
+    }
+
+    pub fn gate(&self) -> &AppendGate {
+        &self.shared.gate
     }
 
     pub fn shared(&self) -> Arc<SharedShard> {

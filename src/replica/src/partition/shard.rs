@@ -11,6 +11,7 @@ use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
 use super::flusher::FlushFailed;
+use super::gate::LeaderLog;
 use super::gathered::Gathered;
 use super::handle::{Acks, AppendReply, FetchedRecords, PartitionError, ReplicaFetch};
 use super::housekeeping::Look;
@@ -58,6 +59,7 @@ pub enum ShardMessage {
         look: Look,
         done: oneshot::Sender<()>,
     },
+    LeaderLogs(oneshot::Sender<Vec<LeaderLog>>),
     /// Gives the partition up; its log is dropped and its directory returned.
     Remove {
         key: u64,
@@ -96,6 +98,10 @@ impl ShardPool {
     /// The shard that a partition with this key belongs to.
     pub(super) fn owner_of(&self, key: u64) -> Owner {
         self.shards[(key % self.shards.len() as u64) as usize].clone()
+    }
+
+    pub(super) fn owners(&self) -> impl Iterator<Item = &Owner> {
+        self.shards.iter()
     }
 
     /// Has every owner look at all its partitions. Returns when they have.
@@ -243,6 +249,15 @@ impl Shard {
                     }
                 }
                 let _ = done.send(());
+            }
+            ShardMessage::LeaderLogs(reply) => {
+                self.append_all();
+                let _ = reply.send(
+                    self.partitions
+                        .values()
+                        .filter_map(OwnedPartition::leader_log)
+                        .collect(),
+                );
             }
             ShardMessage::Stop => unreachable!("the loop has taken it"),
             ShardMessage::Remove { key, reply } => {

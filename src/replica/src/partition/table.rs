@@ -154,6 +154,7 @@ impl PartitionManager {
 
     /// Brings the table in line with an image. Called by one task, image after image.
     pub async fn apply(self: &Arc<Self>, image: Arc<ClusterImage>, broker: BrokerConfig) {
+        self.follow_recovery(&image);
         self.move_throttle
             .set_rate(broker.number("replica.alter.log.dirs.io.max.bytes.per.second"));
         let before = self

@@ -166,6 +166,9 @@ impl OwnedPartition {
         }
         if let Takeover::Lead { log_start_offset } = decision {
             self.begin_at(log_start_offset)?;
+            if let Some(source) = remote.origin().source {
+                self.log.forget_sequences_below(source.end_offset);
+            }
         }
         Ok(decision)
     }

@@ -184,3 +184,16 @@ run "two_packages_are_refused" {
 
   expect_failures = [var.package_file]
 }
+
+run "one_broker_restores_and_the_others_wait" {
+  command = plan
+
+  variables {
+    restore_from_bucket = true
+  }
+
+  assert {
+    condition     = [for id in ["1", "2", "3"] : local.boot_variables[id].RESTORE_BROKERS] == ["3", "", ""] && local.boot_variables["1"].RESTORE_WAIT_FOR == ""
+    error_message = "Only broker 1 may restore."
+  }
+}

@@ -2,14 +2,14 @@
 //! wants a login, by HTTP's Basic scheme (RFC 7617) or with a bearer token (RFC 6750), and an authorizer wants the right to describe the
 //! cluster, unless `strandline.http.readers` names the user.
 //!
-//! A DELETE request needs the right to alter the cluster. Without an authorizer it needs an
-//! authenticated user or a caller on this machine, because the listener is often open to monitoring.
+//! A POST or DELETE request needs `Alter` on the cluster, and is audited. The caller must also be
+//! authenticated or on this machine, because the listener is often open to monitoring.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Json, Response};
 use base64::Engine;
@@ -28,10 +28,16 @@ use strandline_wire::ApiKey;
 use tokio::sync::Mutex;
 
 use super::listener::Caller;
+use super::origin::{is_cross_origin, may_be_rebound};
 use super::{Pages, not_yet};
 
 /// Pages for everybody: they say no more than whether the process serves.
 const OPEN: [&str; 2] = ["/livez", "/readyz"];
+
+const ANONYMOUS_CHANGES: &str = "strandline.http.anonymous.changes.enable";
+
+/// Enough for two topic names, even if every character is percent-encoded.
+const AUDITED_CHARACTERS: usize = 2000;
 
 pub(super) struct AccessControl {
     pub pages: Arc<Pages>,
@@ -50,27 +56,51 @@ pub(super) async fn admit(
     request: Request,
     next: Next,
 ) -> Response {
-    let operation = if request.method() == Method::DELETE {
+    if OPEN.contains(&request.uri().path()) {
+        return next.run(request).await;
+    }
+    let changes = !request.method().is_safe();
+    let operation = if changes {
         AclOperation::Alter
     } else {
         AclOperation::Describe
     };
-    if !OPEN.contains(&request.uri().path())
-        && let Err(refusal) = control.look(&caller, request.headers(), operation).await
-    {
-        return refusal;
+    let mut peer = Peer::new(
+        caller.address.ip().to_string().as_str().into(),
+        control.security.name.clone(),
+    );
+    let admitted = control
+        .look(&caller, request.headers(), operation, &mut peer)
+        .await;
+    // The line comes first, because a client that disconnects would prevent a later one.
+    if let Some(broker) = control.pages.broker.get().filter(|_| changes) {
+        let short = |text: &str| text.chars().take(AUDITED_CHARACTERS).collect::<String>();
+        let decision = if admitted.is_ok() {
+            "allowed"
+        } else {
+            "denied"
+        };
+        let fields = json!({"decision": decision, "query": request.uri().query().map(short)});
+        broker.audit.note_named(
+            &peer,
+            &short(&format!("{} {}", request.method(), request.uri().path())),
+            fields,
+        );
     }
-    next.run(request).await
+    match admitted {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refusal,
+    }
 }
 
-/// The rule of a listener without SASL on a broker without an authorizer.
+/// The rule of a listener without SASL.
 fn is_open_to(operation: AclOperation, principal: &Principal, address: IpAddr) -> bool {
     operation == AclOperation::Describe
         || *principal != Principal::anonymous()
         || address.to_canonical().is_loopback()
 }
 
-fn refused(status: StatusCode, reason: String) -> Response {
+pub(super) fn refused(status: StatusCode, reason: String) -> Response {
     (status, Json(json!({"reason": reason}))).into_response()
 }
 
@@ -88,6 +118,7 @@ impl AccessControl {
         caller: &Caller,
         headers: &HeaderMap,
         operation: AclOperation,
+        peer: &mut Peer,
     ) -> Result<(), Response> {
         if !caller.is_settled {
             return Err(([(header::CONNECTION, "close")], not_yet(&self.pages)).into_response());
@@ -99,11 +130,26 @@ impl AccessControl {
         let known = caller.principal.clone();
         let known = known.ok_or_else(|| refused(StatusCode::FORBIDDEN, reason.into()))?;
         let has_sasl = self.security.protocol.has_sasl();
+        peer.principal = known.clone();
+        let is_anonymous = !has_sasl && known == Principal::anonymous();
+        if operation == AclOperation::Alter
+            && (is_cross_origin(headers) || is_anonymous && may_be_rebound(headers))
+        {
+            return Err(refused(
+                StatusCode::FORBIDDEN,
+                "a cross-origin browser request may change nothing".into(),
+            ));
+        }
+        if !has_sasl
+            && !is_open_to(operation, &known, caller.address.ip())
+            && !config.boolean(ANONYMOUS_CHANGES)
+        {
+            let reason = format!(
+                "an anonymous user may make changes only from the broker's own machine ({ANONYMOUS_CHANGES})"
+            );
+            return Err(refused(StatusCode::FORBIDDEN, reason));
+        }
         if !has_sasl && !has_authorizer(&config) {
-            if !is_open_to(operation, &known, caller.address.ip()) {
-                let reason = "an anonymous user may delete only from the broker's own machine";
-                return Err(refused(StatusCode::FORBIDDEN, reason.into()));
-            }
             return Ok(());
         }
         let Some(quorum) = self.pages.quorum.get() else {
@@ -116,6 +162,7 @@ impl AccessControl {
         } else {
             known
         };
+        peer.principal = principal.clone();
         let readers = config.get("strandline.http.readers").unwrap_or_default();
         if operation == AclOperation::Describe
             && readers
@@ -136,10 +183,8 @@ impl AccessControl {
         let decision = authorizer.authorize(requester, operation, Resource::CLUSTER);
         let is_allowed = decision.is_allowed;
         if let Some(broker) = self.pages.broker.get() {
-            let mut peer = Peer::new(host.as_str().into(), self.security.name.clone());
-            peer.principal = principal.clone();
             broker.audit.note(&Event {
-                peer: &peer,
+                peer,
                 api: ApiKey::DescribeCluster.into(),
                 operation,
                 resource: Resource::CLUSTER,

@@ -1,8 +1,10 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`, `/tier/verify`,
-//! `/tier/orphans`, `/upgrade/status`. `access.rs` says who may read them, and who may delete orphans.
+//! `/tier/orphans`, `/upgrade/status`. `recovery.rs` has more, and `access.rs` says who may use them.
 
 mod access;
 mod listener;
+mod origin;
+mod recovery;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,6 +35,7 @@ use crate::admin::home::{self, Home};
 use crate::admin::metrics;
 use crate::admin::readiness::{facts, no_leader, reasons, restore_warning};
 use crate::admin::releases::upgrade_status;
+use crate::recovery::recovery_warning;
 use crate::remote::status::PartitionTierStatus;
 use crate::remote::{OrphanError, OrphanRequest, look_for_orphans, verify_tier};
 
@@ -87,7 +90,11 @@ impl Pages {
             .quorum
             .get()
             .and_then(|quorum| restore_warning(&quorum.image()));
-        missing.chain(restore).collect()
+        let recovery = self
+            .quorum
+            .get()
+            .and_then(|quorum| recovery_warning(&quorum.image()));
+        missing.chain(restore).chain(recovery).collect()
     }
 
     /// Everything that keeps clients from being served.
@@ -143,6 +150,7 @@ pub(crate) async fn serve(
         .route("/tier/verify", get(tier_verify))
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
         .route("/upgrade/status", get(upgrade))
+        .merge(recovery::routes())
         .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);
     tokio::select! {
@@ -275,6 +283,7 @@ async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
             let reason = format!("{error} (--force deletes them)");
             (StatusCode::CONFLICT, reason)
         }
+        Err(error @ OrphanError::Restoring) => (StatusCode::CONFLICT, error.to_string()),
         Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()),
     };
     (status, Json(json!({"reason": reason}))).into_response()

@@ -13,6 +13,7 @@ mod partitions;
 mod prefixes;
 mod process;
 mod quorum;
+mod recovery;
 mod requests;
 mod security;
 mod tier;
@@ -46,6 +47,9 @@ pub async fn render(broker: &Observed) -> String {
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
         prefixes::render(&mut page, &tier.store, &broker.node.metrics);
+    }
+    if let Some(recovery) = &broker.recovery {
+        recovery::render(&mut page, recovery);
     }
     clients::render(&mut page, &broker.telemetry);
     page.into_text()

@@ -128,6 +128,11 @@ async fn for_brokers(
     call: &Call,
     request: m::AddPartitionsToTxnRequest,
 ) -> m::AddPartitionsToTxnResponse {
+    if let Some(recovery) = &call.services.recovery
+        && let Some(response) = recovery.respond(&request).await
+    {
+        return response;
+    }
     if let Some(response) = respond_with_statuses(&call.services.transactions, &request).await {
         return response;
     }

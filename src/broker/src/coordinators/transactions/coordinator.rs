@@ -94,7 +94,8 @@ impl TransactionService {
         let (outbox, version) = (self.outbox.clone(), self.version.clone());
         let memory = memory.clone();
         let make = move |partition: &Partition| TransactionMachine {
-            state: TransactionCoordinator::new(config, partition.leader_epoch().0, memory.clone()),
+            state: TransactionCoordinator::new(config, partition.leader_epoch().0, memory.clone())
+                .fencing(partition.lost_producers()),
             partition: Arc::new(partition.topic_partition.partition),
             outbox: outbox.clone(),
             version: version.clone(),

@@ -1,72 +1,25 @@
-//! The first metadata of a salvaged cluster.
-//!
-//! Clients and the old cluster hold numbers that the bucket never saw. So each restore begins new
-//! ranges of leader epochs, producer ids and upload numbers.
+//! The topics of a salvaged cluster.
 
 use std::collections::BTreeMap;
 
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
-use strandline_metadata::controller::remote_store_key;
 use strandline_metadata::features::founding_levels;
 use strandline_metadata::{
     ClusterImage, ConfigResource, MetadataRecord, TieringState, UnplacedTopic, UnplacedTopics,
 };
-use strandline_tiering::restore::RestoreClaim;
-use strandline_types::{LeaderEpoch, PrefixHistory, TopicIdPartition};
+use strandline_types::TopicIdPartition;
 
-use super::Salvage;
-
-const EPOCHS_PER_RESTORE: u32 = 1 << 20;
-const PRODUCER_IDS_PER_RESTORE: i64 = 1 << 40;
-const UPLOADS_PER_RESTORE: u64 = 1 << 32;
-
-/// The number of the restore whose range has this epoch. The claims may be missing in a copy of the bucket.
-pub fn restores_before(epoch: LeaderEpoch) -> u32 {
-    epoch.0.unsigned_abs() / EPOCHS_PER_RESTORE
-}
-
-/// `None` if no range is left.
-pub fn first_leader_epoch(claim: &RestoreClaim) -> Option<LeaderEpoch> {
-    claim
-        .number
-        .checked_mul(EPOCHS_PER_RESTORE)?
-        .try_into()
-        .ok()
-        .map(LeaderEpoch)
-}
+use super::scan::Salvage;
 
 /// `unplaced` has no topics yet.
 pub fn first_image(
     salvage: Salvage,
-    claim: &RestoreClaim,
     mut unplaced: UnplacedTopics,
     config: &BrokerConfig,
 ) -> ClusterImage {
     let mut image = ClusterImage::default();
-    image.apply(MetadataRecord::ClusterId(claim.cluster_id.clone()));
     founding_levels().for_each(|record| image.apply(record));
-    image.apply(MetadataRecord::NextProducerId(
-        PRODUCER_IDS_PER_RESTORE.saturating_mul(claim.number.into()),
-    ));
-    image.apply(MetadataRecord::NewestUpload(
-        salvage.newest_upload.saturating_add(UPLOADS_PER_RESTORE),
-    ));
-    for handover in &claim.stores {
-        image.apply(MetadataRecord::Config {
-            resource: ConfigResource::Broker(None),
-            key: remote_store_key(handover.store.as_deref()),
-            value: Some(handover.store_id.to_string()),
-        });
-        let history = PrefixHistory {
-            current: handover.generation(),
-            previous: handover.generation(),
-            is_disputed: false,
-        };
-        image.apply(MetadataRecord::PrefixHistory {
-            store: handover.store.clone(),
-            history,
-        });
-    }
+    image.apply(MetadataRecord::NewestUpload(salvage.newest_upload));
     let configs = topic_configs(config);
     for (id, topic) in salvage.topics {
         for (key, value) in configs.clone() {
@@ -80,6 +33,7 @@ pub fn first_image(
             id,
             partitions: topic.partition_count(),
             name: topic.name,
+            replication_factor: None,
         });
         for (partition, log) in topic.logs {
             image.apply(MetadataRecord::Tiering {

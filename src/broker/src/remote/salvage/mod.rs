@@ -6,7 +6,7 @@
 //! | `scan` | inspects all uploads, and gathers them by topic |
 //! | `naming` | chooses the names of topics |
 //! | `uploading` | writes missing side objects, and manifest pages |
-//! | `image` | the first metadata of the new cluster |
+//! | `image` | the topics of the new cluster |
 //!
 //! Only a missing or corrupt object counts as a loss. Any other error of the store ends the salvage.
 
@@ -23,7 +23,7 @@ use strandline_tiering::upload::UploadError;
 use strandline_types::ObjectName;
 use thiserror::Error;
 
-pub use image::{first_image, first_leader_epoch, restores_before};
+pub use image::first_image;
 pub use naming::{NameSource, choose_names};
 pub use scan::{Salvage, SalvagedTopic, UnusableObject, scan};
 pub use uploading::complete;

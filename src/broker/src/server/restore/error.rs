@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 
 use strandline_log::LogDirError;
+use strandline_metadata::RecordBatchError;
+use strandline_metadata::recovery::POINT_KEY;
+use strandline_node::config::SettingsError;
 use strandline_quorum::QuorumError;
 use strandline_tiering::marker::MarkerError;
+use strandline_tiering::restore_point::ObjectError;
 use strandline_tiering::store::StoreError;
 use thiserror::Error;
 
@@ -31,7 +35,7 @@ pub enum RestoreError {
     #[error("{} exists, and a restore needs empty directories. Start the node if it is restored already; otherwise move its directories aside", .0.display())]
     NotEmpty(PathBuf),
     #[error(
-        "strandline.remote.store.url: {place} has no segment to restore; check the bucket and the prefix"
+        "strandline.remote.store.url: {place} has no restore point and no segment to restore; check the bucket and the prefix"
     )]
     NoSegments { place: String },
     #[error("no segment can be restored: {count} objects are unusable, such as {}: {}", first.object, first.reason)]
@@ -48,6 +52,32 @@ pub enum RestoreError {
     CannotResume,
     #[error("the prefix has used up all leader epochs")]
     NoLeaderEpochs,
+    #[error(
+        "{place} has no such restore point{reasons}. `strandline tier restore-points` lists them, and --salvage restores the remote segments alone"
+    )]
+    NoPoint { place: String, reasons: String },
+    #[error(
+        "{0}. Choose another restore point with --point, or pass --allow-partial to end each partition before its lost records"
+    )]
+    LostBundle(ObjectError),
+    #[error("--name: a restore point has the names of its topics; only --salvage needs them")]
+    NamesWithPoint,
+    #[error(
+        "{POINT_KEY} is not set, and the restore point has encrypted secrets. --without-secrets restores everything else"
+    )]
+    NoKey,
+    #[error(
+        "{POINT_KEY} is not the key of this restore point, or the restore point was changed. --without-secrets restores everything else"
+    )]
+    WrongKey,
+    #[error("the restore point is of a newer release: {0}")]
+    Unsupported(String),
+    #[error("{0}. Make the object readable, and run the command again")]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Image(#[from] RecordBatchError),
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
     #[error("{}: {source}", path.display())]
     Io {
         path: PathBuf,

@@ -1,4 +1,4 @@
-//! `strandline tier restore`: prepares the empty directories of one controller from the bucket (ADR 66).
+//! `strandline tier restore`: prepares the empty directories of one controller from the bucket (ADR 66, ADR 67).
 //!
 //! Crash consistency: the same command resumes after a crash at any step.
 //!
@@ -14,29 +14,33 @@
 
 mod directories;
 mod error;
+mod from_point;
+mod identity;
 mod objections;
 mod report;
+mod salvaging;
+mod verification;
 
-use std::sync::Arc;
+use std::fs::File;
 
-use strandline_metadata::{MetadataRecord, UnplacedTopics};
+use strandline_metadata::recovery::{POINT_INTERVAL, RecoveryRecord, RecoveryState, RestoreState};
+use strandline_metadata::{ClusterImage, MetadataRecord};
 use strandline_node::config::{Settings, open_stores};
 use strandline_tiering::marker::read_marks;
-use strandline_tiering::restore::{
-    ListedUpload, RestoreClaim, StoreHandover, list_uploads, read_claims,
-};
+use strandline_tiering::restore::{RestoreClaim, StoreHandover, read_claims};
+use strandline_tiering::restore_point::list_points;
 use strandline_tiering::store::RemoteStore;
-use strandline_tiering::throttle::Throttle;
-use strandline_types::base64_id;
+use strandline_types::{TimestampMs, base64_id};
 use uuid::Uuid;
 
 use self::directories::Directories;
+use self::identity::{add_identity, first_leader_epoch};
+use self::objections::objections;
+use crate::recovery::PointList;
+
 pub(super) use self::directories::check_no_restore;
 pub use self::error::RestoreError;
-use self::objections::objections;
 pub use self::report::{OffsetRange, RestoreReport, RestoredPartition, RestoredTopic};
-use crate::remote::salvage::{self, Salvage};
-use crate::remote::uploader;
 
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -52,21 +56,35 @@ pub struct RestoreOptions {
     pub is_dry_run: bool,
     /// Overrules [`RestoreError::Objections`].
     pub is_forced: bool,
+    pub point: PointChoice,
+    /// Accepts a partial restore point, and one whose bundles are lost.
+    pub allows_partial: bool,
+    /// Restores without SCRAM credentials and dynamic passwords, and so without their key.
+    pub skips_secrets: bool,
+    /// Neither the restore nor the restored cluster writes to the bucket.
+    pub is_read_only: bool,
 }
 
-/// `progress` gets the number of inspected segments, and that of all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PointChoice {
+    /// A salvage if the bucket has no restore point.
+    #[default]
+    Newest,
+    Id(u64),
+    /// The newest one that is not later.
+    Time(TimestampMs),
+    /// Ignores restore points.
+    Salvage,
+}
+
+/// `progress` gets the number of inspected objects, and that of all.
 pub async fn restore(
     settings: &Settings,
     options: &RestoreOptions,
     progress: &dyn Fn(usize, usize),
 ) -> Result<RestoreReport, RestoreError> {
-    let stores = open_stores(settings).await?.ok_or(RestoreError::NoStore)?;
-    for (id, store) in stores.all() {
-        store
-            .find_prefix(false)
-            .await
-            .map_err(|error| error.of_any_store(id))?;
-    }
+    let stores = open(settings).await?;
     Box::pin(
         Restore {
             settings,
@@ -79,6 +97,37 @@ pub async fn restore(
     .await
 }
 
+/// Lists the restore points from the bucket alone.
+pub async fn list_restore_points(settings: &Settings) -> Result<PointList, RestoreError> {
+    let stores = open(settings).await?;
+    let restore_points: Vec<_> = list_points(&stores)
+        .await?
+        .into_iter()
+        .map(Into::into)
+        .collect();
+    let warning = restore_points.is_empty().then(|| {
+        format!(
+            "{} has no restore point; check the prefix, and {POINT_INTERVAL}",
+            stores.place()
+        )
+    });
+    Ok(PointList {
+        restore_points,
+        warnings: warning.into_iter().collect(),
+    })
+}
+
+async fn open(settings: &Settings) -> Result<RemoteStore, RestoreError> {
+    let stores = open_stores(settings).await?.ok_or(RestoreError::NoStore)?;
+    for (id, store) in stores.all() {
+        store
+            .find_prefix(false)
+            .await
+            .map_err(|error| error.of_any_store(id))?;
+    }
+    Ok(stores)
+}
+
 struct Restore<'a> {
     settings: &'a Settings,
     options: &'a RestoreOptions,
@@ -88,98 +137,50 @@ struct Restore<'a> {
 
 impl Restore<'_> {
     async fn run(self) -> Result<RestoreReport, RestoreError> {
-        let (settings, options) = (self.settings, self.options);
-        let (brokers, replication_factor) = self.placement()?;
-        let directories = Directories::of(settings);
+        let (options, directories) = (self.options, Directories::of(self.settings));
+        self.placement(1)?;
         let (interrupted, mut warnings) = match directories.check() {
             Err(error) if options.is_dry_run => (None, vec![error.to_string()]),
             checked => (checked?, Vec::new()),
         };
-        let mut claim = match interrupted.clone() {
+        let claim = match interrupted {
             Some(claim) => self.resumed(claim).await?,
             None => self.new_claim(&mut warnings).await?,
         };
-        let uploads = list_uploads(&self.stores).await?;
-        let mut salvage = self.scan(&uploads).await?;
-        if interrupted.is_none() {
-            claim.number = claim
-                .number
-                .max(salvage::restores_before(salvage.highest_leader_epoch).saturating_add(1));
-        }
-        let leader_epoch =
-            salvage::first_leader_epoch(&claim).ok_or(RestoreError::NoLeaderEpochs)?;
-        let unplaced = UnplacedTopics {
-            brokers,
-            replication_factor,
-            leader_epoch,
-            topics: Vec::new(),
+        let points = list_points(&self.stores).await?;
+        let mut report = if options.point == PointChoice::Salvage
+            || options.point == PointChoice::Newest && points.is_empty()
+        {
+            self.salvage(claim, &points, &directories).await?
+        } else {
+            self.restore_point(claim, points, &directories).await?
         };
-        if options.is_dry_run {
-            return Ok(RestoreReport::new(&salvage, &unplaced, None, warnings));
-        }
-
-        for (id, store) in self.stores.all() {
-            store
-                .prepare()
-                .await
-                .map_err(|error| error.of_any_store(id))?;
-        }
-        let _locks = directories.begin(&claim)?;
-        self.check_rivals(&claim, &directories).await?;
-        claim.write(&self.stores).await?;
-        self.check_rivals(&claim, &directories).await?;
-        claim.take_prefixes(&self.stores).await?;
-        // Until now, a running cluster could delete objects.
-        let remaining = list_uploads(&self.stores).await?;
-        if remaining != uploads {
-            warnings.push("the bucket has changed during the restore: stop the old cluster, whose further records are not restored".to_owned());
-            drop(salvage);
-            salvage = self.scan(&remaining).await?;
-        }
-        let report = RestoreReport::new(
-            &salvage,
-            &unplaced,
-            Some(claim.cluster_id.clone()),
-            warnings,
-        );
-        let uploader = uploader(
-            self.stores.clone(),
-            &settings.file(),
-            Arc::new(Throttle::new(u64::MAX)),
-        );
-        Box::pin(salvage::complete(
-            &mut salvage,
-            &uploader,
-            &directories.scratch(),
-        ))
-        .await?;
-        let mut image = salvage::first_image(salvage, &claim, unplaced, &settings.file());
-        options
-            .records
-            .iter()
-            .for_each(|record| image.apply(record.clone()));
-        self.check_rivals(&claim, &directories).await?;
-        directories.format(image)?;
-        directories.end()?;
+        report.warnings.splice(..0, warnings);
+        report.read_only = options.is_read_only;
         Ok(report)
     }
 
-    /// The number of brokers, and the replication factor.
-    fn placement(&self) -> Result<(u16, u16), RestoreError> {
-        let configured = self.settings.file().number("default.replication.factor");
+    /// The number of brokers, and the default replication factor. `needed` is the highest known one.
+    fn placement(&self, needed: u16) -> Result<(u16, u16), RestoreError> {
+        let configured = self
+            .settings
+            .file()
+            .number("default.replication.factor")
+            .try_into()
+            .unwrap_or(1_u16);
         let replication_factor = self
             .options
             .replication_factor
-            .unwrap_or(configured.try_into().unwrap_or(1));
-        let voters = if self.settings.roles.broker {
-            self.settings.voters.len()
+            .unwrap_or(configured.min(self.options.brokers.unwrap_or(u16::MAX)));
+        let expected = if self.settings.roles.broker {
+            self.settings.voters.len().try_into().unwrap_or(0)
         } else {
-            0
+            self.options.replication_factor.unwrap_or(needed)
         };
         let brokers = self
             .options
             .brokers
-            .unwrap_or(replication_factor.max(voters.try_into().unwrap_or(0)));
+            .unwrap_or(replication_factor.max(expected));
         if !(1..=brokers).contains(&replication_factor) {
             return Err(RestoreError::ReplicationFactor {
                 replication_factor,
@@ -187,6 +188,89 @@ impl Restore<'_> {
             });
         }
         Ok((brokers, replication_factor))
+    }
+
+    /// Locks the directories and takes the prefixes, unless the restore is read-only.
+    async fn take_over(
+        &self,
+        claim: &RestoreClaim,
+        directories: &Directories<'_>,
+    ) -> Result<Vec<File>, RestoreError> {
+        if self.options.is_read_only {
+            return directories.begin(claim);
+        }
+        for (id, store) in self.stores.all() {
+            store
+                .prepare()
+                .await
+                .map_err(|error| error.of_any_store(id))?;
+        }
+        let locks = directories.begin(claim)?;
+        self.check_rivals(claim, directories).await?;
+        claim.write(&self.stores).await?;
+        self.check_rivals(claim, directories).await?;
+        claim.take_prefixes(&self.stores).await?;
+        Ok(locks)
+    }
+
+    /// Writes the first metadata, and lets the node start. A salvage pauses retention only for the sake of restore points.
+    async fn format(
+        &self,
+        mut image: ClusterImage,
+        claim: &RestoreClaim,
+        directories: &Directories<'_>,
+        report: &mut RestoreReport,
+    ) -> Result<(), RestoreError> {
+        let restore = add_identity(
+            &mut image,
+            claim,
+            first_leader_epoch(claim).ok_or(RestoreError::NoLeaderEpochs)?,
+        );
+        let is_read_only = self.options.is_read_only;
+        let last_id = image
+            .recovery()
+            .points()
+            .next_back()
+            .map_or(0, |point| point.id);
+        let restore = Some(RestoreState {
+            is_read_only,
+            is_finished: last_id == 0 && !is_read_only,
+            ..restore
+        });
+        image.apply(
+            RecoveryRecord::State(RecoveryState {
+                last_id,
+                restore,
+                ..RecoveryState::default()
+            })
+            .into(),
+        );
+        self.options
+            .records
+            .iter()
+            .for_each(|record| image.apply(record.clone()));
+        (report.cluster_id, report.retention_paused) = (
+            Some(claim.cluster_id.clone()),
+            image.recovery().pauses_retention(),
+        );
+        if !is_read_only {
+            self.check_rivals(claim, directories).await?;
+        }
+        directories.format(image)?;
+        directories.end()
+    }
+
+    /// Fails unless the operator has accepted the objections, or nothing is written.
+    fn overrule(
+        &self,
+        objections: Vec<String>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), RestoreError> {
+        if !objections.is_empty() && !self.options.is_forced && !self.options.is_dry_run {
+            return Err(RestoreError::Objections(objections));
+        }
+        warnings.extend(objections);
+        Ok(())
     }
 
     async fn new_claim(&self, warnings: &mut Vec<String>) -> Result<RestoreClaim, RestoreError> {
@@ -212,11 +296,11 @@ impl Restore<'_> {
             node_id: self.settings.node_id,
             stores,
         };
-        let objections = objections(self.settings, &claim, last.as_ref()).await;
-        if !objections.is_empty() && !self.options.is_forced && !self.options.is_dry_run {
-            return Err(RestoreError::Objections(objections));
-        }
-        warnings.extend(objections);
+        let last = last.filter(|_| !self.options.is_read_only);
+        self.overrule(
+            objections(self.settings, &claim, last.as_ref()).await,
+            warnings,
+        )?;
         Ok(claim)
     }
 
@@ -237,23 +321,6 @@ impl Restore<'_> {
                 || marker.is_some_and(|marker| marker.store_id == handover.store_id);
         }
         fits.then_some(claim).ok_or(RestoreError::CannotResume)
-    }
-
-    async fn scan(&self, uploads: &[ListedUpload]) -> Result<Salvage, RestoreError> {
-        let mut salvage = salvage::scan(&self.stores, uploads, self.progress).await?;
-        if salvage.topics.is_empty() {
-            return Err(match salvage.unusable.first().cloned() {
-                Some(first) => RestoreError::OnlyUnusable {
-                    count: salvage.unusable.len(),
-                    first,
-                },
-                None => RestoreError::NoSegments {
-                    place: self.stores.place().to_owned(),
-                },
-            });
-        }
-        salvage::choose_names(&mut salvage.topics, &self.options.names)?;
-        Ok(salvage)
     }
 
     async fn check_rivals(

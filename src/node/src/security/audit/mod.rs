@@ -118,14 +118,19 @@ impl Audit {
     }
 
     /// Adds a line with the fields of an object, and with the client that sent the request.
-    pub fn note_request(&self, peer: &Peer, api: ApiId, mut fields: Value) {
+    pub fn note_request(&self, peer: &Peer, api: ApiId, fields: Value) {
+        self.note_named(peer, &format!("{api:?}"), fields);
+    }
+
+    /// The same for any request, such as one to the HTTP listener.
+    pub fn note_named(&self, peer: &Peer, request: &str, mut fields: Value) {
         if let Some(object) = fields.as_object_mut() {
             let client = [
                 ("time_ms", json!(now_ms())),
                 ("principal", json!(peer.principal.as_str())),
                 ("host", json!(peer.host.trim_start_matches('/'))),
                 ("listener", json!(&*peer.listener)),
-                ("request", json!(format!("{api:?}"))),
+                ("request", json!(request)),
             ];
             object.extend(client.map(|(name, value)| (name.to_owned(), value)));
         }

@@ -1,0 +1,149 @@
+//! The routes of restore points, clones and scrubs. Each POST changes something.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Json, Response};
+use axum::routing::{get, post};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use strandline_metadata::recovery::{POINT_INTERVAL, PointRequest};
+use strandline_quorum::SubmitError;
+
+use super::access::refused;
+use super::{Pages, not_yet};
+use crate::recovery::{ListedPoint, Recovery, RecoveryError, ScrubMode};
+
+pub(super) fn routes() -> Router<Arc<Pages>> {
+    Router::new()
+        .route("/tier/restore-points", get(list).post(create))
+        .route("/tier/restore/finish", post(finish))
+        .route("/tier/clone", post(clone))
+        .route("/tier/undelete", post(undelete))
+        .route("/tier/scrub", get(scrub).post(scrub))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Names {
+    topic: String,
+    to: Option<String>,
+}
+
+impl Names {
+    fn to(&self) -> &str {
+        self.to.as_ref().unwrap_or(&self.topic)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ScrubQuery {
+    topic: Option<String>,
+    cursor: Option<String>,
+}
+
+async fn list(State(pages): State<Arc<Pages>>) -> Response {
+    run(&pages, |recovery| async move { Ok(recovery.list_points()) }).await
+}
+
+async fn create(State(pages): State<Arc<Pages>>) -> Response {
+    run(&pages, |recovery| async move {
+        recovery
+            .fresh_point(PointRequest::Incremental)
+            .await
+            .map(ListedPoint::from)
+    })
+    .await
+}
+
+async fn finish(State(pages): State<Arc<Pages>>) -> Response {
+    run(&pages, |recovery| async move {
+        recovery
+            .finish_restore()
+            .await
+            .map(|was_paused| json!({"was_paused": was_paused}))
+    })
+    .await
+}
+
+async fn clone(State(pages): State<Arc<Pages>>, Query(names): Query<Names>) -> Response {
+    run(&pages, |recovery| async move {
+        recovery.clone_topic(&names.topic, names.to()).await
+    })
+    .await
+}
+
+async fn undelete(State(pages): State<Arc<Pages>>, Query(names): Query<Names>) -> Response {
+    run(&pages, |recovery| async move {
+        recovery.undelete_topic(&names.topic, names.to()).await
+    })
+    .await
+}
+
+async fn scrub(
+    State(pages): State<Arc<Pages>>,
+    method: Method,
+    Query(query): Query<ScrubQuery>,
+) -> Response {
+    let mode = if method == Method::POST {
+        ScrubMode::Repair
+    } else {
+        ScrubMode::Check
+    };
+    run(&pages, |recovery| async move {
+        recovery
+            .scrub(mode, query.topic.as_deref(), query.cursor.as_deref())
+            .await
+    })
+    .await
+}
+
+/// The work is cancelled when the client disconnects or the broker stops.
+async fn run<T, F>(pages: &Pages, work: impl FnOnce(Arc<Recovery>) -> F) -> Response
+where
+    T: Serialize + Send + 'static,
+    F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
+{
+    if pages.is_controller_only {
+        return refused(
+            StatusCode::NOT_FOUND,
+            "this node is a controller only; use the HTTP listener of a broker".into(),
+        );
+    }
+    let Some(broker) = pages.broker.get() else {
+        return not_yet(pages);
+    };
+    let Some(recovery) = &broker.recovery else {
+        let reason = format!(
+            "tiered storage is disabled on this broker (remote.log.storage.system.enable); restore points also need {POINT_INTERVAL}"
+        );
+        return refused(StatusCode::NOT_FOUND, reason);
+    };
+    let Some(Ok(result)) = broker
+        .node
+        .stopping
+        .run_until_cancelled(recovery.tier.spawn(work(recovery.clone())))
+        .await
+    else {
+        return not_yet(pages);
+    };
+    result.map_or_else(
+        |error| refused(status_of(&error), error.to_string()),
+        |body| Json(body).into_response(),
+    )
+}
+
+fn status_of(error: &RecoveryError) -> StatusCode {
+    match error {
+        RecoveryError::Invalid(_) => StatusCode::BAD_REQUEST,
+        RecoveryError::NotFound(_) => StatusCode::NOT_FOUND,
+        RecoveryError::Disabled
+        | RecoveryError::LevelTooLow
+        | RecoveryError::ReadOnly
+        | RecoveryError::Commit(SubmitError::Refused(_)) => StatusCode::CONFLICT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}

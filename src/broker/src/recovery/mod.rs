@@ -1,0 +1,183 @@
+//! Restore points, clones and scrubs of a running cluster (ADR 67). The decisions are in
+//! `strandline_tiering::restore_point`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `schedule` | the first live broker's loop: when to take a restore point, and the fence after a restore |
+//! | `taking` | takes one restore point |
+//! | `rpc` | the requests between brokers |
+//! | `participant` | one broker's pause and upload |
+//! | `bundles` | packs tails into bundles |
+//! | `cleanup` | deletes expired restore points and their bundles |
+//! | `requests` | an operator lists or requests restore points, or finishes a restore |
+//! | `cloning` | clone and undelete |
+//! | `scrub` | checks and repairs objects |
+
+mod bundles;
+mod cleanup;
+mod cloning;
+mod error;
+mod participant;
+mod requests;
+mod rpc;
+mod schedule;
+mod scrub;
+mod taking;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use strandline_metadata::ClusterImage;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::recovery::{POINT_INTERVAL, PointState};
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::PartitionManager;
+use strandline_tiering::collector::collecting_broker;
+use strandline_tiering::ownership::Purpose;
+use strandline_types::BrokerId;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::participant::Session;
+use self::scrub::Scrubber;
+use crate::remote::{Tier, recheck};
+
+pub use cloning::CloneReport;
+pub use error::RecoveryError;
+pub use requests::{ListedPoint, PointList};
+pub use schedule::recovery_warning;
+pub use scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
+
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Methods that use the store must run on its threads: see [`Tier::spawn`].
+pub struct Recovery {
+    pub node: Arc<Node>,
+    pub tier: Arc<Tier>,
+    pub scrubber: Scrubber,
+    partitions: Arc<PartitionManager>,
+    connections: Arc<BrokerConnections>,
+    /// The threads that serve clients. A pause must not wait behind the background work of the store.
+    foreground: Handle,
+    session: tokio::sync::Mutex<Option<Session>>,
+    /// When restore points were last seen to be disabled, or the process started.
+    enabled_since: Mutex<Instant>,
+}
+
+impl Recovery {
+    pub fn new(
+        node: Arc<Node>,
+        partitions: Arc<PartitionManager>,
+        connections: Arc<BrokerConnections>,
+        tier: Arc<Tier>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            tier,
+            scrubber: Scrubber::default(),
+            partitions,
+            connections,
+            foreground: Handle::current(),
+            session: tokio::sync::Mutex::default(),
+            enabled_since: Mutex::new(Instant::now()),
+        })
+    }
+
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let work =
+            async { tokio::join!(self.take_points(), self.scrub_in_background(), self.watch()) };
+        stop.run_until_cancelled(Box::pin(work)).await;
+        self.session.lock().await.take();
+    }
+
+    /// `None` while restore points are disabled.
+    pub fn interval_ms(&self) -> Option<i64> {
+        Some(self.node.config().number(POINT_INTERVAL))
+            .filter(|ms| *ms > 0 && !self.image().recovery().is_read_only())
+    }
+
+    /// The age of the newest complete restore point, or else the time for which one has been due.
+    pub fn age_ms(&self) -> i64 {
+        match self.image().recovery().newest(PointState::Complete) {
+            Some(point) => now_ms().saturating_sub(point.time_ms).max(0),
+            None => self
+                .enabled_since
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .elapsed()
+                .as_millis() as i64,
+        }
+    }
+
+    fn check_enabled(&self) -> Result<(), RecoveryError> {
+        let image = self.image();
+        if image.recovery().is_read_only() {
+            return Err(RecoveryError::ReadOnly);
+        }
+        self.interval_ms().ok_or(RecoveryError::Disabled)?;
+        (image.feature_level(STRANDLINE_VERSION) >= LEVEL_3)
+            .then_some(())
+            .ok_or(RecoveryError::LevelTooLow)
+    }
+
+    /// Whether this broker does the work of the whole cluster.
+    fn is_driver(&self) -> bool {
+        let image = self.image();
+        collecting_broker(&image, None) == Some(BrokerId(self.node.id()))
+            && image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
+            && image.unplaced_topics().is_none()
+            && !image.recovery().is_read_only()
+            && !self.node.stopping.is_cancelled()
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.node.quorum.image()
+    }
+
+    /// An image with all that was committed before the call.
+    async fn current_image(&self) -> Result<Arc<ClusterImage>, RecoveryError> {
+        match tokio::time::timeout(
+            CONFIRM_TIMEOUT,
+            self.node.quorum.confirm_image(Instant::now()),
+        )
+        .await
+        {
+            Ok(true) => Ok(self.image()),
+            _ => Err(RecoveryError::TimedOut("the active controller")),
+        }
+    }
+
+    /// The first image that satisfies a condition. `subject` completes "timed out waiting for".
+    async fn wait_for(
+        &self,
+        subject: &'static str,
+        limit: Duration,
+        condition: impl Fn(&ClusterImage) -> bool,
+    ) -> Result<Arc<ClusterImage>, RecoveryError> {
+        let mut images = self.node.quorum.subscribe();
+        match tokio::time::timeout(limit, images.wait_for(|image| condition(image))).await {
+            Ok(Ok(image)) => Ok(image.clone()),
+            _ => Err(RecoveryError::TimedOut(subject)),
+        }
+    }
+
+    async fn commit(&self, command: RecoveryCommand) -> Result<Arc<ClusterImage>, RecoveryError> {
+        Ok(self.node.quorum.submit(command.into()).await?.image)
+    }
+
+    async fn verify_owner(&self) -> Result<Arc<ClusterImage>, RecoveryError> {
+        Ok(recheck(&self.tier.store, None, &self.node.quorum, Purpose::Verify).await?)
+    }
+
+    /// Runs work beside the requests of clients, until the handle is dropped.
+    fn in_foreground<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> AbortOnDropHandle<T> {
+        AbortOnDropHandle::new(self.foreground.spawn(work))
+    }
+}

@@ -1,0 +1,156 @@
+//! One broker's part in a restore point: it pauses its appends, keeps the views of its logs, and
+//! uploads from them. Nothing here is durable.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use strandline_replica::partition::LeaderLog;
+use strandline_tiering::restore_point::{Capture, PauseReport, Rewrites, Tail};
+use strandline_types::TopicIdPartition;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Recovery;
+use super::bundles::upload_tails;
+use super::error::RecoveryError;
+use super::rpc::{Attempt, Response};
+
+/// No request pauses appends for longer.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_secs(2);
+
+/// Dropping a session resumes the appends and cancels the upload.
+pub(super) struct Session {
+    pub attempt: Attempt,
+    logs: Vec<LeaderLog>,
+    /// The task holds the pause, and returns whether the sender has ended it.
+    pause: Option<(oneshot::Sender<()>, AbortOnDropHandle<bool>)>,
+    was_paused: bool,
+    upload: Option<Shared<BoxFuture<'static, Response>>>,
+}
+
+fn session_of(
+    session: &mut Option<Session>,
+    attempt: Attempt,
+) -> Result<&mut Session, RecoveryError> {
+    session
+        .as_mut()
+        .filter(|session| session.attempt == attempt)
+        .ok_or(RecoveryError::Abandoned)
+}
+
+impl Recovery {
+    pub(super) async fn pause(
+        &self,
+        attempt: Attempt,
+        limit: Duration,
+    ) -> Result<(), RecoveryError> {
+        let mut session = self.session.lock().await;
+        let last = session.as_ref().map(|session| session.attempt);
+        if last == Some(attempt) {
+            return Ok(());
+        }
+        if last > Some(attempt) || !self.image().recovery().is_started(attempt.point) {
+            return Err(RecoveryError::Abandoned);
+        }
+        session.take();
+        let deadline = tokio::time::Instant::now() + limit.min(MAX_PAUSE);
+        let capturing = async {
+            (
+                self.partitions.pause_appends().await,
+                self.partitions.leader_logs().await,
+            )
+        };
+        let Ok((pause, Some(logs))) = tokio::time::timeout_at(deadline, capturing).await else {
+            return Err(RecoveryError::TimedOut("the appends in progress"));
+        };
+        let (resume, resumed) = oneshot::channel();
+        let holding = self.in_foreground(async move {
+            let _pause = pause;
+            matches!(tokio::time::timeout_at(deadline, resumed).await, Ok(Ok(())))
+        });
+        *session = Some(Session {
+            attempt,
+            logs,
+            pause: Some((resume, holding)),
+            was_paused: false,
+            upload: None,
+        });
+        Ok(())
+    }
+
+    pub(super) async fn resume(&self, attempt: Attempt) -> Result<PauseReport, RecoveryError> {
+        let mut session = self.session.lock().await;
+        let session = session_of(&mut session, attempt)?;
+        if let Some((resume, holding)) = session.pause.take() {
+            session.was_paused = resume.send(()).is_ok() && holding.await?;
+        }
+        Ok(PauseReport {
+            was_paused: session.was_paused,
+            captures: session
+                .logs
+                .iter()
+                .map(|log| (log.partition.id(), capture(log)))
+                .collect(),
+        })
+    }
+
+    pub(super) async fn begin_upload(
+        &self,
+        attempt: Attempt,
+        mut tails: BTreeMap<TopicIdPartition, Tail>,
+        rewrites: Rewrites,
+    ) -> Result<(), RecoveryError> {
+        let mut session = self.session.lock().await;
+        let session = session_of(&mut session, attempt)?;
+        if session.upload.is_none() {
+            let logs = session
+                .logs
+                .drain(..)
+                .filter_map(|log| Some((tails.remove(&log.partition.id())?, log)))
+                .collect();
+            let uploading = self.tier.spawn(upload_tails(
+                self.tier.clone(),
+                attempt.point,
+                logs,
+                rewrites,
+            ));
+            let response =
+                uploading.map(
+                    |result| match result.unwrap_or_else(|error| Err(error.into())) {
+                        Ok(uploaded) => Response::Uploaded(uploaded),
+                        Err(error) => Response::Failed(error.to_string()),
+                    },
+                );
+            session.upload = Some(response.boxed().shared());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn poll_upload(&self, attempt: Attempt) -> Result<Response, RecoveryError> {
+        let upload = session_of(&mut *self.session.lock().await, attempt)?
+            .upload
+            .clone();
+        Ok(
+            tokio::time::timeout(POLL, upload.ok_or(RecoveryError::Abandoned)?)
+                .await
+                .unwrap_or(Response::Accepted),
+        )
+    }
+}
+
+fn capture(log: &LeaderLog) -> Capture {
+    let view = &log.view;
+    Capture {
+        leader_epoch: log.leader_epoch,
+        log_start_offset: view.log_start_offset,
+        local_start_offset: view.local_log_start_offset,
+        last_stable_offset: view.last_stable_offset,
+        high_watermark: view.high_watermark,
+        log_end_offset: view.log_end_offset,
+        epochs: view.epochs.entries().to_vec(),
+        open_producers: log.open_producers.clone(),
+    }
+}

@@ -1,0 +1,156 @@
+//! The requests between brokers, as CBOR in a tagged field of an empty AddPartitionsToTxn
+//! (`docs/FORMATS.md`). This version needs `ClusterAction`. Every request may arrive twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages as m;
+use minicbor::{Decode, Encode};
+use strandline_tiering::restore_point::{PauseReport, Rewrites, Tail};
+use strandline_types::{BrokerId, Offset, RemoteLogSegmentId, TopicIdPartition};
+use strandline_wire::ApiKey;
+
+use super::Recovery;
+use super::bundles::Uploaded;
+use super::error::RecoveryError;
+
+const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
+const TAG: i32 = 10_001;
+
+/// The deadline of requests that do not hold up appends.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// One pause for one restore point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(super) struct Attempt {
+    #[n(0)]
+    pub point: u64,
+    #[n(1)]
+    pub number: u8,
+}
+
+#[derive(Clone, Encode, Decode)]
+pub(super) enum Request {
+    /// Succeeds when the broker has applied this metadata index, and all its shards respond.
+    #[n(0)]
+    Prepare(#[n(0)] u64),
+    /// The broker resumes by itself after the duration.
+    #[n(1)]
+    Pause(#[n(0)] Attempt, #[n(1)] Duration),
+    #[n(2)]
+    Resume(#[n(0)] Attempt),
+    #[n(3)]
+    Upload(
+        #[n(0)] Attempt,
+        #[n(1)] BTreeMap<TopicIdPartition, Tail>,
+        #[n(2)] Rewrites,
+    ),
+    /// Waits a moment for the result of the upload.
+    #[n(4)]
+    Poll(#[n(0)] Attempt),
+    /// Committed batches of a replica, for a repair.
+    #[n(5)]
+    ReadLog(#[n(0)] TopicIdPartition, #[n(1)] Offset),
+    #[n(6)]
+    RebuildPage(#[n(0)] RemoteLogSegmentId),
+}
+
+#[derive(Clone, Encode, Decode)]
+pub(super) enum Response {
+    #[n(0)]
+    Accepted,
+    #[n(1)]
+    Failed(#[n(0)] String),
+    #[n(2)]
+    Resumed(#[n(0)] PauseReport),
+    #[n(3)]
+    Uploaded(#[n(0)] Uploaded),
+    #[n(4)]
+    Batches(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+}
+
+fn to_bytes(message: &impl Encode<()>) -> Bytes {
+    minicbor::to_vec(message).unwrap_or_default().into()
+}
+
+impl Recovery {
+    /// Sends a request to a broker, which may be this one.
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        broker: BrokerId,
+        request: Request,
+        limit: Duration,
+    ) -> Result<Response, RecoveryError> {
+        let this = self.clone();
+        let calling = self.in_foreground(async move {
+            if broker.0 == this.node.id() { return this.handle(request).await; }
+            let request = m::AddPartitionsToTxnRequest::default().with_unknown_tagged_field(TAG, to_bytes(&request));
+            match this.connections.call::<m::AddPartitionsToTxnResponse>(broker, API, &request, limit).await {
+                Err(error) => Response::Failed(error.to_string()),
+                Ok(response) => response.unknown_tagged_fields.get(&TAG).and_then(|bytes| minicbor::decode(bytes).ok()).unwrap_or_else(|| {
+                    Response::Failed("the broker has no tiered storage, runs an older release, or denies ClusterAction".into())
+                }),
+            }
+        });
+        let response = tokio::time::timeout(limit, calling).await;
+        match response
+            .unwrap_or_else(|_| Ok(Response::Failed(format!("no response within {limit:?}"))))?
+        {
+            Response::Failed(reason) => Err(RecoveryError::Broker(broker, reason)),
+            response => Ok(response),
+        }
+    }
+
+    /// `None` if `request` is an ordinary AddPartitionsToTxn.
+    pub async fn respond(
+        self: &Arc<Self>,
+        request: &m::AddPartitionsToTxnRequest,
+    ) -> Option<m::AddPartitionsToTxnResponse> {
+        let response = match minicbor::decode(request.unknown_tagged_fields.get(&TAG)?) {
+            Ok(request) => Box::pin(self.handle(request)).await,
+            Err(error) => Response::Failed(error.to_string()),
+        };
+        Some(
+            m::AddPartitionsToTxnResponse::default()
+                .with_unknown_tagged_field(TAG, to_bytes(&response)),
+        )
+    }
+
+    async fn handle(self: &Arc<Self>, request: Request) -> Response {
+        let handling = async {
+            match request {
+                Request::Prepare(index) => {
+                    self.partitions.wait_until_applied(index).await;
+                    self.partitions
+                        .leader_logs()
+                        .await
+                        .ok_or(RecoveryError::Abandoned)?;
+                }
+                Request::Pause(attempt, limit) => self.pause(attempt, limit).await?,
+                Request::Resume(attempt) => {
+                    return self.resume(attempt).await.map(Response::Resumed);
+                }
+                Request::Upload(attempt, tails, rewrites) => {
+                    self.begin_upload(attempt, tails, rewrites).await?;
+                }
+                Request::Poll(attempt) => return self.poll_upload(attempt).await,
+                Request::ReadLog(partition, offset) => {
+                    return Ok(Response::Batches(
+                        self.read_replica(partition, offset)
+                            .await
+                            .unwrap_or_default()
+                            .into(),
+                    ));
+                }
+                Request::RebuildPage(page) => self.tier.rebuild_page(page),
+            }
+            Ok(Response::Accepted)
+        };
+        let handled = tokio::time::timeout(CALL_TIMEOUT, handling)
+            .await
+            .unwrap_or(Err(RecoveryError::TimedOut("the metadata or a disk")));
+        handled.unwrap_or_else(|error| Response::Failed(error.to_string()))
+    }
+}

@@ -1,0 +1,232 @@
+//! The restore of a restore point. The command writes only metadata; the leaders download the tails.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use strandline_metadata::recovery::POINT_KEY;
+use strandline_metadata::{
+    ClusterImage, MetadataRecord, TopicImage, UnplacedTopic, UnplacedTopics, decode_image,
+    decode_records,
+};
+use strandline_node::config::secret;
+use strandline_security::sealed::unseal;
+use strandline_tiering::restore::RestoreClaim;
+use strandline_tiering::restore_point::{
+    PointKey, PointObject, RestorePoint, inherited_points, list_points, read_point,
+    restored_records,
+};
+use strandline_types::{Offset, TopicIdPartition};
+
+use super::directories::Directories;
+use super::error::RestoreError;
+use super::identity::{first_leader_epoch, restores_before};
+use super::report::RestoreReport;
+use super::{PointChoice, Restore};
+
+/// A restore point that has been read and checked.
+pub(super) struct Chosen {
+    pub point: RestorePoint,
+    /// With the secrets, if `has_secrets`.
+    pub image: ClusterImage,
+    pub has_secrets: bool,
+    /// The offsets of bundles that are lost.
+    pub lost: BTreeMap<TopicIdPartition, Range<Offset>>,
+    pub warnings: Vec<String>,
+}
+
+impl Restore<'_> {
+    pub(super) async fn restore_point(
+        &self,
+        mut claim: RestoreClaim,
+        mut listed: Vec<PointKey>,
+        directories: &Directories<'_>,
+    ) -> Result<RestoreReport, RestoreError> {
+        if !self.options.names.is_empty() {
+            return Err(RestoreError::NamesWithPoint);
+        }
+        let mut chosen = self.choose(&listed).await?;
+        let epochs = chosen
+            .image
+            .topics()
+            .flat_map(|topic| topic.partitions.values())
+            .map(|state| state.leader_epoch);
+        let first = chosen
+            .image
+            .recovery()
+            .state
+            .restore
+            .map(|restore| restore.first_leader_epoch);
+        claim.number = claim
+            .number
+            .max(restores_before(epochs.chain(first).max().unwrap_or_default()).saturating_add(1));
+        let mut unplaced = self.place(&chosen.image, &claim)?;
+        if self.options.is_dry_run {
+            return Ok(RestoreReport::of_point(&chosen, &unplaced));
+        }
+        let _locks = self.take_over(&claim, directories).await?;
+        // Until now, a running cluster could expire the restore point, or take a newer one.
+        let before = std::mem::replace(&mut listed, list_points(&self.stores).await?);
+        if listed != before && !self.options.is_read_only || !listed.contains(&chosen.point.key) {
+            chosen = self.choose(&listed).await?;
+            unplaced = self.place(&chosen.image, &claim)?;
+            chosen.warnings.push(
+                "the old cluster is still running, and its further records are not restored".into(),
+            );
+        }
+        let (mut report, mut image) = (
+            RestoreReport::of_point(&chosen, &unplaced),
+            ClusterImage::default(),
+        );
+        let records = restored_records(&chosen.point, &chosen.image)
+            .chain(inherited_points(chosen.image.recovery(), &listed));
+        records
+            .chain([MetadataRecord::UnplacedTopics(Some(unplaced))])
+            .for_each(|record| image.apply(record));
+        self.format(image, &claim, directories, &mut report).await?;
+        Ok(report)
+    }
+
+    /// The newest restore point that the options admit, and whose object is whole.
+    async fn choose(&self, listed: &[PointKey]) -> Result<Chosen, RestoreError> {
+        let admitted = listed.iter().rev().filter(|key| match self.options.point {
+            PointChoice::Id(id) => key.id == id,
+            PointChoice::Time(time_ms) => key.time_ms <= time_ms,
+            _ => true,
+        });
+        let (mut skipped, mut partial) = (Vec::new(), None);
+        for key in admitted {
+            if !key.is_complete && !self.options.allows_partial {
+                partial.get_or_insert_with(|| {
+                    format!(
+                        "restore point {} is partial, and needs --allow-partial",
+                        key.id
+                    )
+                });
+                continue;
+            }
+            let (object, point) = match read_point(&self.stores, *key).await {
+                Err(error) if error.is_loss() => {
+                    skipped.push(format!("{error}, and is skipped"));
+                    continue;
+                }
+                read => read?,
+            };
+            skipped.extend(partial);
+            let mut chosen = Chosen {
+                image: decode_image(&point.image)?,
+                point,
+                has_secrets: false,
+                lost: BTreeMap::new(),
+                warnings: skipped,
+            };
+            if let Some(reason) = strandline_metadata::features::mismatch(
+                &chosen.image,
+                &strandline_metadata::features::supported(),
+            ) {
+                return Err(RestoreError::Unsupported(reason));
+            }
+            chosen.has_secrets = self.add_secrets(&object, &mut chosen.image)?;
+            self.verify(&mut chosen).await?;
+            if let Some(newest) = listed.last().filter(|newest| *newest != key) {
+                chosen.warnings.extend(
+                    self.revived_access(&chosen.image, *newest)
+                        .await
+                        .unwrap_or_default(),
+                );
+            }
+            return Ok(chosen);
+        }
+        let reasons = skipped
+            .into_iter()
+            .chain(partial)
+            .map(|reason| format!("; {reason}"))
+            .collect();
+        Err(RestoreError::NoPoint {
+            place: self.stores.place().to_owned(),
+            reasons,
+        })
+    }
+
+    /// Returns whether the restore point has secrets, and they are wanted.
+    fn add_secrets(
+        &self,
+        object: &PointObject,
+        image: &mut ClusterImage,
+    ) -> Result<bool, RestoreError> {
+        let Some(sealed) = object
+            .secrets
+            .as_ref()
+            .filter(|_| !self.options.skips_secrets)
+        else {
+            return Ok(false);
+        };
+        let key = secret(&self.settings.file(), POINT_KEY)?.ok_or(RestoreError::NoKey)?;
+        let plain = unseal(&key, &object.body, sealed).ok_or(RestoreError::WrongKey)?;
+        decode_records(&plain)?
+            .into_iter()
+            .for_each(|record| image.apply(record));
+        Ok(true)
+    }
+
+    /// The changes of ACLs and users that an older restore point undoes.
+    async fn revived_access(&self, older: &ClusterImage, newest: PointKey) -> Option<Vec<String>> {
+        let (object, point) = read_point(&self.stores, newest).await.ok()?;
+        let mut image = decode_image(&point.image).ok()?;
+        let has_users = self.add_secrets(&object, &mut image).unwrap_or(false);
+        let (older, newer) = (&older.security, &image.security);
+        let acls = older.acls().symmetric_difference(newer.acls()).map(|acl| {
+            let effect = if older.acls().contains(acl) {
+                "a deleted ACL comes back"
+            } else {
+                "a newer ACL is not restored"
+            };
+            format!(
+                "{effect}: {} {} {} for {} {:?}",
+                acl.permission,
+                acl.principal,
+                acl.operation,
+                acl.pattern.resource_type,
+                acl.pattern.name
+            )
+        });
+        let users = older.scram().iter().filter(|(user, credentials)| {
+            has_users && newer.scram().get(*user) != Some(credentials)
+        });
+        Some(
+            acls.chain(users.map(|(user, _)| {
+                format!("a changed or deleted password of user {user:?} comes back")
+            }))
+            .collect(),
+        )
+    }
+
+    /// Each topic keeps its replication factor, as far as the brokers allow.
+    fn place(
+        &self,
+        image: &ClusterImage,
+        claim: &RestoreClaim,
+    ) -> Result<UnplacedTopics, RestoreError> {
+        let factor =
+            |topic: &Arc<TopicImage>| u16::try_from(topic.replication_factor()).unwrap_or(u16::MAX);
+        let (brokers, replication_factor) =
+            self.placement(image.topics().map(factor).max().unwrap_or(1))?;
+        let topics = image.topics().map(|topic| UnplacedTopic {
+            id: topic.id,
+            name: topic.name.to_string(),
+            partitions: topic.partitions.len() as i32,
+            replication_factor: Some(
+                self.options
+                    .replication_factor
+                    .unwrap_or(factor(topic).min(brokers)),
+            ),
+        });
+        let leader_epoch = first_leader_epoch(claim).ok_or(RestoreError::NoLeaderEpochs)?;
+        Ok(UnplacedTopics {
+            brokers,
+            replication_factor,
+            leader_epoch,
+            topics: topics.collect(),
+        })
+    }
+}

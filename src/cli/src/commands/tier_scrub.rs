@@ -1,0 +1,93 @@
+//! `strandline tier scrub`: has one broker check the objects of the whole cluster, step by step.
+
+use indicatif::ProgressBar;
+use strandline_broker::restore::{FaultKind, ScrubReport};
+
+use crate::http_get::Pages;
+
+#[derive(clap::Args)]
+pub struct TierScrub {
+    /// Write faulty objects again, from replicas, bundles or other objects.
+    #[arg(long)]
+    repair: bool,
+    /// Only the remote segments of this topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pages: Pages,
+}
+
+pub async fn run(arguments: TierScrub) -> Result<(), String> {
+    let mut report = pass(&arguments).await?;
+    // A later step may have found or repaired the copy that an earlier one lacked.
+    let has_changed = report
+        .faults
+        .iter()
+        .any(|fault| fault.repaired_from.is_some() || fault.kind == FaultKind::Swapped);
+    if arguments.repair && has_changed && report.unrepaired() > 0 {
+        report.faults.retain(|fault| fault.repaired_from.is_some());
+        report.faults.extend(pass(&arguments).await?.faults);
+    }
+    super::print(&report, arguments.json, |report| {
+        print_report(report, if arguments.repair { "LOST" } else { "affects" });
+    })?;
+    match report.unrepaired() {
+        0 => Ok(()),
+        count if arguments.repair => Err(format!("{count} object(s) could not be repaired")),
+        count => Err(format!(
+            "{count} object(s) are faulty; --repair writes them again where a copy exists"
+        )),
+    }
+}
+
+async fn pass(arguments: &TierScrub) -> Result<ScrubReport, String> {
+    let (mut report, bar) = (ScrubReport::default(), ProgressBar::new(0));
+    let method = if arguments.repair { "POST" } else { "GET" };
+    loop {
+        let parameters = [
+            ("topic", arguments.topic.as_deref()),
+            ("cursor", report.next.as_deref()),
+        ];
+        let step = arguments
+            .pages
+            .call(method, "/tier/scrub", &parameters)
+            .await?;
+        report.add(step);
+        bar.set_length(report.total_segments);
+        bar.set_position(report.segments);
+        if report.next.is_none() {
+            return Ok(report);
+        }
+    }
+}
+
+/// `label` introduces the offsets of an unrepaired object.
+fn print_report(report: &ScrubReport, label: &str) {
+    for fault in &report.faults {
+        println!("{}: {}", fault.kind, fault.object);
+        if let Some(source) = &fault.repaired_from {
+            println!("  repaired from {source}");
+            continue;
+        }
+        fault
+            .detail
+            .iter()
+            .for_each(|detail| println!("  {detail}"));
+        for range in &fault.offsets {
+            println!(
+                "  {label}: {}-{}, offsets {} to {}",
+                range.topic, range.partition, range.first_offset, range.last_offset
+            );
+        }
+    }
+    let faults = report.faults.len();
+    println!(
+        "Checked {} objects with {} bytes: {faults} faulty, {} repaired.",
+        report.objects,
+        report.bytes,
+        faults.saturating_sub(report.unrepaired())
+    );
+}

@@ -1,0 +1,14 @@
+//! The metadata of disaster recovery (ADR 67): the restore points that the bucket has, the restore
+//! from which the cluster came, and the origins of clones. Level 3.
+
+mod image;
+mod pins;
+mod record;
+
+pub use image::RecoveryImage;
+pub use pins::Pins;
+pub use record::{
+    CloneSource, POINT_INTERVAL, POINT_KEY, POINT_RETENTION, POINT_TOPIC_KEY, PartitionOrigin,
+    PendingTail, PointEntry, PointRequest, PointState, RecoveryRecord, RecoveryState, RestoreState,
+    ScrubState,
+};

@@ -1,0 +1,141 @@
+//! The gate that every append of a leader passes on its way to a shard, markers and the records of
+//! coordinators included. A restore point closes it for an instant; a restore closes it for good,
+//! in the old cluster and for the old cluster's producers (ADR 67).
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use futures::future::join_all;
+use strandline_coordinator::transaction::LostProducers;
+use strandline_log::LogView;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::recovery::{RecoveryState, RestoreState};
+use strandline_types::LeaderEpoch;
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::ValidatedBatch;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, oneshot};
+
+use super::handle::{Partition, PartitionError};
+use super::leadership::ReplicaState;
+use super::owned::OwnedPartition;
+use super::shard::ShardMessage;
+use super::table::PartitionManager;
+
+#[derive(Default)]
+pub(super) struct AppendGate {
+    /// An append holds a read lock until the shard has its message.
+    lock: Arc<RwLock<()>>,
+    pub recovery: ArcSwap<RecoveryState>,
+}
+
+/// Appends wait until this is dropped. Fetches, replication and flushes continue.
+pub struct AppendPause {
+    _locks: Vec<OwnedRwLockWriteGuard<()>>,
+}
+
+/// A leader's log during a pause. The view keeps files that compaction or retention remove.
+#[derive(Clone)]
+pub struct LeaderLog {
+    pub partition: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
+    pub view: LogView,
+    /// The producers with an open transaction.
+    pub open_producers: Vec<i64>,
+}
+
+impl AppendGate {
+    pub async fn enter(
+        &self,
+        batches: &[ValidatedBatch],
+    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
+        self.check(batches)?;
+        Ok(self.lock.read().await)
+    }
+
+    fn check(&self, batches: &[ValidatedBatch]) -> Result<(), PartitionError> {
+        let recovery = self.recovery.load();
+        if let Some(cluster) = &recovery.superseded_by {
+            // Clients retry this error, so their records can still reach the restored cluster.
+            return Err(PartitionError::Refused {
+                code: ErrorCode::NotEnoughReplicas,
+                message: format!("this cluster is fenced: it was restored as cluster {cluster}"),
+            });
+        }
+        let lost = lost_producers(recovery.restore);
+        if batches.iter().any(|batch| lost.wrote(&batch.header)) {
+            return Err(PartitionError::Refused {
+                code: ErrorCode::InvalidProducerEpoch,
+                message: "the producer is fenced: the cluster was restored".into(),
+            });
+        }
+        Ok(())
+    }
+}
+
+fn lost_producers(restore: Option<RestoreState>) -> LostProducers {
+    LostProducers {
+        first_own_id: restore.map_or(0, |restore| restore.first_producer_id),
+    }
+}
+
+impl Partition {
+    /// The restore from which the cluster came.
+    pub fn restore(&self) -> Option<RestoreState> {
+        self.owner.gate().recovery.load().restore
+    }
+
+    pub fn lost_producers(&self) -> LostProducers {
+        lost_producers(self.restore())
+    }
+}
+
+impl OwnedPartition {
+    pub(super) fn leader_log(&self) -> Option<LeaderLog> {
+        let ReplicaState::Leader(state) = &self.state else {
+            return None;
+        };
+        Some(LeaderLog {
+            partition: self.handle.clone(),
+            leader_epoch: state.leader_epoch(),
+            view: self.log.view(),
+            open_producers: self
+                .log
+                .producers()
+                .open_transactions()
+                .map(|(id, _)| id)
+                .collect(),
+        })
+    }
+}
+
+impl PartitionManager {
+    /// Cancel safe. The caller sets a deadline, because a shard may hang on its disk.
+    pub async fn pause_appends(&self) -> AppendPause {
+        AppendPause {
+            _locks: join_all(
+                self.shards
+                    .owners()
+                    .map(|owner| owner.gate().lock.clone().write_owned()),
+            )
+            .await,
+        }
+    }
+
+    /// The logs that this broker leads, with every append that has passed the gate.
+    pub async fn leader_logs(&self) -> Option<Vec<LeaderLog>> {
+        let logs = self.shards.owners().map(|owner| async {
+            let (reply, logs) = oneshot::channel();
+            owner.send(ShardMessage::LeaderLogs(reply)).await.ok()?;
+            logs.await.ok()
+        });
+        let logs: Option<Vec<_>> = join_all(logs).await.into_iter().collect();
+        Some(logs?.into_iter().flatten().collect())
+    }
+
+    pub(super) fn follow_recovery(&self, image: &ClusterImage) {
+        let state = Arc::new(image.recovery().state.clone());
+        self.shards
+            .owners()
+            .for_each(|owner| owner.gate().recovery.store(state.clone()));
+    }
+}

@@ -1,0 +1,124 @@
+//! Decides which restore points and bundles go. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use strandline_metadata::recovery::{PointState, RecoveryImage};
+use strandline_types::{Mutant, TimestampMs, is_mutant};
+
+use super::format::{BundleId, PointKey};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The finished restore points that retention does not keep. `interval_ms` is `None` where no new
+/// ones are taken.
+///
+/// An age is the sum of the steps between restore points, each with a limit. So neither a clock
+/// that jumps nor a cluster that was down expires a day of them at once.
+pub fn expired_points(
+    recovery: &RecoveryImage,
+    interval_ms: Option<i64>,
+    retention_ms: i64,
+    now_ms: TimestampMs,
+) -> Vec<u64> {
+    let longest_step = interval_ms.map_or(i64::MAX, |interval| interval.saturating_add(HOUR_MS));
+    let newest = [
+        recovery.newest(PointState::Complete),
+        recovery.newest_finished(),
+    ];
+    let mut hourly = BTreeMap::new();
+    for point in recovery
+        .points()
+        .filter(|point| point.state == PointState::Complete)
+    {
+        hourly.entry(point.time_ms / HOUR_MS).or_insert(point.id);
+    }
+    let (mut age, mut next_ms) = (0_i64, now_ms);
+    let expired = recovery
+        .points()
+        .rev()
+        .filter(|point| point.is_finished())
+        .filter(|point| {
+            age = age.saturating_add(
+                next_ms
+                    .saturating_sub(point.time_ms)
+                    .max(0)
+                    .min(longest_step),
+            );
+            next_ms = point.time_ms;
+            let lasts = point.precedes_deletion
+                || hourly.get(&(point.time_ms / HOUR_MS)) == Some(&point.id);
+            let limit = if lasts {
+                retention_ms
+            } else {
+                retention_ms.min(HOUR_MS)
+            };
+            age > limit && !(interval_ms.is_some() && newest.contains(&Some(*point)))
+        });
+    expired.map(|point| point.id).collect()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExpiryStep {
+    /// Fails unless the prefix belongs to this quorum.
+    VerifyOwner,
+    DeleteObjects(Vec<PointKey>),
+    /// Commits that the restore points keep no objects any more.
+    Forget(Vec<u64>),
+}
+
+/// The steps that remove the expired restore points; an error ends them.
+///
+/// A restore takes the prefix and then reads its restore point again. These steps delete the
+/// restore point and then read the owner. So one of the two sees the other.
+pub fn expiry_steps(recovery: &RecoveryImage) -> Vec<ExpiryStep> {
+    let expired: Vec<_> = recovery
+        .points()
+        .filter(|point| point.state == PointState::Expired)
+        .collect();
+    let keys = expired.iter().flat_map(|point| {
+        [true, false].map(|is_complete| PointKey {
+            is_complete,
+            ..PointKey::of(point)
+        })
+    });
+    let mut steps = vec![
+        ExpiryStep::VerifyOwner,
+        ExpiryStep::DeleteObjects(keys.collect()),
+        ExpiryStep::VerifyOwner,
+        ExpiryStep::Forget(expired.iter().map(|point| point.id).collect()),
+    ];
+    steps.retain(|step| {
+        !(expired.is_empty()
+            || *step == ExpiryStep::VerifyOwner && is_mutant(Mutant::ExpireWithoutOwnerCheck))
+    });
+    steps
+}
+
+/// The bundles that no restore point can name. `named` has the bundles of each restore point in the
+/// bucket, or `None` if its object cannot be read. Such a restore point keeps all earlier bundles, and
+/// so does one that `recovery` has and the bucket lacks.
+pub fn unneeded_bundles(
+    recovery: &RecoveryImage,
+    named: &BTreeMap<u64, Option<BTreeSet<BundleId>>>,
+    mut listed: Vec<BundleId>,
+) -> Vec<BundleId> {
+    let ids = recovery
+        .points()
+        .map(|point| point.id)
+        .chain(named.keys().copied());
+    let unknown = ids
+        .filter(|id| named.get(id).is_none_or(Option::is_none))
+        .max();
+    listed.retain(|bundle| {
+        bundle.point <= recovery.state.last_id
+            && Some(bundle.point) > unknown
+            && !named
+                .values()
+                .flatten()
+                .any(|bundles| bundles.contains(bundle))
+    });
+    listed
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,202 @@
+//! The object of a restore point: `STRPNT01`, the CRC-32C of the rest, and CBOR (`docs/FORMATS.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+use minicbor::{Decode, Encode};
+use strandline_metadata::config::{ConfigDef, broker_or_listener_def};
+use strandline_metadata::controller::{other_remote_stores, remote_store_key};
+use strandline_metadata::recovery::{PointEntry, PointState};
+use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord};
+use strandline_types::{ObjectName, TimestampMs, TopicIdPartition};
+
+use super::tail::{Run, Tail};
+use crate::crc32c;
+
+const MAGIC: &[u8; 8] = b"STRPNT01";
+pub(super) const POINTS: &str = "restore-points";
+pub(super) const BUNDLES: &str = "bundles";
+
+/// Upload numbers have 48 bits, and a restore needs room above the last one.
+const MAX_ID: u64 = 1 << 47;
+
+/// `restore-points/<id>-<time>.complete`, or `.partial`. A listing needs no further request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct PointKey {
+    #[n(0)]
+    pub id: u64,
+    #[n(1)]
+    pub time_ms: TimestampMs,
+    #[n(2)]
+    pub is_complete: bool,
+}
+
+impl PointKey {
+    pub fn of(entry: &PointEntry) -> Self {
+        Self {
+            id: entry.id,
+            time_ms: entry.time_ms,
+            is_complete: entry.state == PointState::Complete,
+        }
+    }
+
+    pub fn object(self) -> ObjectName {
+        let kind = if self.is_complete {
+            "complete"
+        } else {
+            "partial"
+        };
+        ObjectName {
+            store: None,
+            key: format!("{POINTS}/{:020}-{}.{kind}", self.id, self.time_ms),
+        }
+    }
+
+    pub fn parse(key: &str) -> Option<Self> {
+        let (id, rest) = key.rsplit_once('/')?.1.split_once('-')?;
+        let (time, kind) = rest.split_once('.')?;
+        let parsed = Self {
+            id: id.parse().ok()?,
+            time_ms: time.parse().ok()?,
+            is_complete: kind == "complete",
+        };
+        (parsed.id < MAX_ID && parsed.object().key == key).then_some(parsed)
+    }
+}
+
+/// `bundles/<point>-<random>`: record batches of many partitions, one run after the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct BundleId {
+    /// The restore point that uploaded the bundle.
+    #[n(0)]
+    pub point: u64,
+    #[n(1)]
+    pub random: u64,
+}
+
+impl BundleId {
+    pub fn object(self) -> ObjectName {
+        ObjectName {
+            store: None,
+            key: self.to_string(),
+        }
+    }
+
+    pub fn parse(key: &str) -> Option<Self> {
+        let (point, random) = key.rsplit_once('/')?.1.split_once('-')?;
+        let parsed = Self {
+            point: point.parse().ok()?,
+            random: u64::from_str_radix(random, 16).ok()?,
+        };
+        (parsed.to_string() == key).then_some(parsed)
+    }
+}
+
+impl fmt::Display for BundleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{BUNDLES}/{:020}-{:016x}", self.point, self.random)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct RestorePoint {
+    #[n(0)]
+    pub key: PointKey,
+    /// A metadata snapshot without secrets.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub image: Vec<u8>,
+    /// One for each partition of the image.
+    #[n(2)]
+    pub tails: BTreeMap<TopicIdPartition, Tail>,
+    /// The length of each bundle that a tail names.
+    #[n(3)]
+    pub bundles: BTreeMap<BundleId, u64>,
+    /// The partitions that have an earlier state.
+    #[n(4)]
+    pub unavailable: BTreeSet<TopicIdPartition>,
+}
+
+impl RestorePoint {
+    /// The runs that lie in each bundle.
+    pub fn runs_by_bundle(&self) -> BTreeMap<BundleId, Vec<(TopicIdPartition, Run)>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (partition, tail) in &self.tails {
+            // An empty run stands for offsets that compaction has removed, and its bundle may not exist.
+            tail.runs
+                .iter()
+                .filter(|run| run.length > 0)
+                .for_each(|run| all.entry(run.bundle).or_default().push((*partition, *run)));
+        }
+        all
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct PointObject {
+    /// A [`RestorePoint`].
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub body: Vec<u8>,
+    /// Encrypted metadata records, which also authenticate the body. `None` without a key.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub secrets: Option<Vec<u8>>,
+}
+
+fn to_cbor(value: &impl Encode<()>) -> Vec<u8> {
+    minicbor::to_vec(value).expect("a restore point encodes to memory")
+}
+
+impl PointObject {
+    pub fn new(point: &RestorePoint) -> Self {
+        Self {
+            body: to_cbor(point),
+            secrets: None,
+        }
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let cbor = to_cbor(self);
+        [MAGIC.as_slice(), &crc32c(&cbor).to_be_bytes(), &cbor]
+            .concat()
+            .into()
+    }
+
+    /// `None` unless the bytes are the whole object of this key.
+    pub fn decode(key: PointKey, bytes: &[u8]) -> Option<(Self, RestorePoint)> {
+        let (_, cbor) = bytes
+            .strip_prefix(MAGIC)?
+            .split_first_chunk()
+            .filter(|(crc, cbor)| crc32c(cbor).to_be_bytes() == **crc)?;
+        let object: Self = minicbor::decode(cbor).ok()?;
+        let point: RestorePoint = minicbor::decode(&object.body).ok()?;
+        (point.key == key).then_some((object, point))
+    }
+}
+
+/// Separates SCRAM credentials and passwords from an image. Delegation tokens are dropped. The value
+/// of an unknown broker setting counts as a password.
+pub fn without_secrets(image: &ClusterImage) -> (ClusterImage, Vec<MetadataRecord>) {
+    let (mut public, mut secrets) = (ClusterImage::default(), Vec::new());
+    let stores: Vec<_> = other_remote_stores(image)
+        .iter()
+        .map(|id| remote_store_key(Some(id)))
+        .chain([remote_store_key(None)])
+        .collect();
+    for record in image.records() {
+        match &record {
+            MetadataRecord::DelegationToken(_) => {}
+            MetadataRecord::ScramCredential { .. } => secrets.push(record),
+            MetadataRecord::Config {
+                resource: ConfigResource::Broker(_),
+                key,
+                ..
+            } if !stores.contains(key)
+                && broker_or_listener_def(key).is_none_or(ConfigDef::is_sensitive) =>
+            {
+                secrets.push(record);
+            }
+            _ => public.apply(record),
+        }
+    }
+    (public, secrets)
+}

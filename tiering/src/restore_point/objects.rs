@@ -1,0 +1,186 @@
+//! Lists, reads and deletes restore points and bundles. All lie in the store without an id.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStoreExt};
+use strandline_types::ObjectName;
+use thiserror::Error;
+
+use super::format::{BUNDLES, BundleId, POINTS, PointKey, PointObject, RestorePoint};
+use super::tail::Run;
+use crate::collector::delete_all;
+use crate::crc32c;
+use crate::marker::{MarkerError, failed};
+use crate::store::{RemoteStore, describe, limit_of};
+use crate::upload::PART_BYTES;
+
+#[derive(Clone, Debug, Error)]
+pub enum ObjectError {
+    #[error("{0} is missing")]
+    Missing(ObjectName),
+    #[error("{0} is incomplete or corrupt")]
+    Corrupt(ObjectName),
+    /// Says nothing about the object's bytes: the store is down, denies access, or has archived it.
+    #[error("{0}: {1}")]
+    Unreadable(ObjectName, String),
+}
+
+impl ObjectError {
+    pub fn of(object: &ObjectName, error: &object_store::Error) -> Self {
+        match error {
+            object_store::Error::NotFound { .. } => Self::Missing(object.clone()),
+            error => Self::Unreadable(object.clone(), describe(error)),
+        }
+    }
+
+    pub fn is_loss(&self) -> bool {
+        !matches!(self, Self::Unreadable(..))
+    }
+}
+
+impl RemoteStore {
+    /// The store and the path of an object.
+    pub fn locate(&self, object: &ObjectName) -> Result<(&Self, Path), ObjectError> {
+        let store = self
+            .named(object.store.as_deref())
+            .ok_or_else(|| Self::unknown(object));
+        let located = store.and_then(|store| {
+            store
+                .require_prefix()
+                .map(|()| (store, store.keys.object(&object.key)))
+        });
+        located.map_err(|reason| ObjectError::Unreadable(object.clone(), reason))
+    }
+}
+
+/// Oldest first.
+pub async fn list_points(store: &RemoteStore) -> Result<Vec<PointKey>, MarkerError> {
+    list(store, POINTS, PointKey::parse).await
+}
+
+pub async fn list_bundles(store: &RemoteStore) -> Result<Vec<BundleId>, MarkerError> {
+    list(store, BUNDLES, BundleId::parse).await
+}
+
+async fn list<T: Ord>(
+    store: &RemoteStore,
+    folder: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Vec<T>, MarkerError> {
+    let (prefix, mut found) = (store.keys.named(folder), Vec::new());
+    let mut objects = store.reads.list(Some(&prefix));
+    while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
+        found.extend(
+            store
+                .keys
+                .key_of(&object.location)
+                .and_then(|key| parse(&key)),
+        );
+    }
+    found.sort_unstable();
+    Ok(found)
+}
+
+/// Reads a range of an object, or all of it. A range beyond the end is corrupt.
+pub async fn read_range(
+    stores: &RemoteStore,
+    object: &ObjectName,
+    range: Option<Range<u64>>,
+) -> Result<Bytes, ObjectError> {
+    let (store, path) = stores.locate(object)?;
+    let length = range
+        .as_ref()
+        .map(|range| range.end.saturating_sub(range.start));
+    if length == Some(0) {
+        return Ok(Bytes::new());
+    }
+    let options = GetOptions {
+        range: range.clone().map(Into::into),
+        ..GetOptions::default()
+    };
+    let limit = limit_of(length.unwrap_or(PART_BYTES as u64));
+    let reading = async { store.reads.get_opts(&path, options).await?.bytes().await };
+    match tokio::time::timeout(limit, reading).await {
+        Err(_) => Err(ObjectError::Unreadable(
+            object.clone(),
+            format!("no response within {limit:?}"),
+        )),
+        Ok(Ok(bytes)) if length.is_none_or(|length| length == bytes.len() as u64) => Ok(bytes),
+        Ok(Ok(_)) => Err(ObjectError::Corrupt(object.clone())),
+        Ok(Err(error)) => match range {
+            Some(range)
+                if store
+                    .reads
+                    .head(&path)
+                    .await
+                    .is_ok_and(|found| found.size < range.end) =>
+            {
+                Err(ObjectError::Corrupt(object.clone()))
+            }
+            _ => Err(ObjectError::of(object, &error)),
+        },
+    }
+}
+
+/// Bytes count as corrupt only at the second read, because the network may have changed them.
+async fn read_checked<T>(
+    store: &RemoteStore,
+    object: ObjectName,
+    range: Option<Range<u64>>,
+    check: impl Fn(Bytes) -> Option<T>,
+) -> Result<T, ObjectError> {
+    for _ in 0..2 {
+        if let Some(checked) = check(read_range(store, &object, range.clone()).await?) {
+            return Ok(checked);
+        }
+    }
+    Err(ObjectError::Corrupt(object))
+}
+
+pub async fn read_point(
+    store: &RemoteStore,
+    key: PointKey,
+) -> Result<(PointObject, RestorePoint), ObjectError> {
+    read_checked(store, key.object(), None, |bytes| {
+        PointObject::decode(key, &bytes)
+    })
+    .await
+}
+
+pub async fn read_run(store: &RemoteStore, run: Run) -> Result<Bytes, ObjectError> {
+    read_checked(store, run.bundle.object(), Some(run.range()), |bytes| {
+        (crc32c(&bytes) == run.crc32c).then_some(bytes)
+    })
+    .await
+}
+
+pub async fn delete_points(store: &RemoteStore, keys: &[PointKey]) -> Result<(), MarkerError> {
+    delete(store, POINTS, keys.iter().map(|key| key.object()).collect()).await
+}
+
+pub async fn delete_bundles(store: &RemoteStore, bundles: &[BundleId]) -> Result<(), MarkerError> {
+    delete(
+        store,
+        BUNDLES,
+        bundles.iter().map(|bundle| bundle.object()).collect(),
+    )
+    .await
+}
+
+async fn delete(
+    store: &RemoteStore,
+    folder: &str,
+    objects: Vec<ObjectName>,
+) -> Result<(), MarkerError> {
+    let paths = objects
+        .iter()
+        .map(|object| store.keys.object(&object.key))
+        .collect();
+    delete_all(store, paths)
+        .await
+        .map(drop)
+        .map_err(|error| failed(&store.keys.named(folder), error))
+}

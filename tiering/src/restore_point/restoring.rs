@@ -1,0 +1,162 @@
+//! The metadata that a restored cluster or a clone takes from a restore point. Pure.
+
+use std::collections::BTreeSet;
+
+use strandline_metadata::controller::{ClonedPartition, NewClone, NewTopic};
+use strandline_metadata::recovery::{
+    CloneSource, PartitionOrigin, PendingTail, PointEntry, PointState, RecoveryImage,
+    RecoveryRecord,
+};
+use strandline_metadata::{
+    ClusterImage, ConfigResource, MetadataRecord, RemoteLogImage, TieringState, TopicImage,
+};
+use strandline_types::{LeaderEpoch, TopicIdPartition};
+
+use super::format::{PointKey, RestorePoint};
+use super::tail::Tail;
+
+/// The records of `image`, the restore point's own, that do not depend on the lost machines. The
+/// caller adds the cluster's identity, and the topics.
+pub fn restored_records<'a>(
+    point: &'a RestorePoint,
+    image: &'a ClusterImage,
+) -> impl Iterator<Item = MetadataRecord> {
+    let kept = image.records().filter(|record| match record {
+        MetadataRecord::Recovery(record) => !matches!(
+            **record,
+            RecoveryRecord::Point(_) | RecoveryRecord::State(_)
+        ),
+        MetadataRecord::Config {
+            resource: ConfigResource::Broker(Some(_)),
+            ..
+        }
+        | MetadataRecord::ClusterId(_)
+        | MetadataRecord::Broker(_)
+        | MetadataRecord::Voter { .. }
+        | MetadataRecord::Topic { .. }
+        | MetadataRecord::Partition { .. }
+        | MetadataRecord::LostReplicas { .. }
+        | MetadataRecord::UncleanElection { .. }
+        | MetadataRecord::PrefixHistory { .. } => false,
+        _ => true,
+    });
+    let is_used = |(partition, tail): &(&TopicIdPartition, &Tail)| {
+        tail.end_offset > 0 || image.remote_state(**partition).is_some()
+    };
+    let tails = point
+        .tails
+        .iter()
+        .filter(is_used)
+        .flat_map(|(partition, tail)| {
+            let remote = image.remote_state(*partition).cloned().unwrap_or_default();
+            let origin = PartitionOrigin {
+                pending_tail: Some(pending_tail(point, *partition, tail)),
+                ..remote.origin().clone()
+            };
+            [
+                MetadataRecord::Tiering {
+                    partition: *partition,
+                    state: tiering(&remote, tail),
+                },
+                RecoveryRecord::Origin(*partition, origin).into(),
+            ]
+        });
+    kept.chain(tails)
+}
+
+/// The entries of all restore points in the bucket, for a cluster that comes from the one with the
+/// metadata `known`. A salvaged cluster knows none.
+pub fn inherited_points<'a>(
+    known: &'a RecoveryImage,
+    listed: &'a [PointKey],
+) -> impl Iterator<Item = MetadataRecord> {
+    listed.iter().map(|key| {
+        let new = |state| PointEntry {
+            id: key.id,
+            time_ms: key.time_ms,
+            state,
+            newest_upload: u64::MAX,
+            precedes_deletion: false,
+        };
+        let entry = match known.point(key.id) {
+            Some(entry) if entry.is_finished() => *entry,
+            // A restore point is in progress in its own metadata.
+            _ if !known.is_started(key.id) => new(PointState::Superseded),
+            _ if key.is_complete => new(PointState::Complete),
+            _ => new(PointState::Partial),
+        };
+        RecoveryRecord::Point(entry).into()
+    })
+}
+
+/// The command that makes `topic` a clone of `source`. `committed` are the producers whose commit the
+/// restore point has.
+pub fn clone_of(
+    point: &RestorePoint,
+    image: &ClusterImage,
+    source: &TopicImage,
+    topic: NewTopic,
+    committed: &BTreeSet<i64>,
+) -> NewClone {
+    let tails = point
+        .tails
+        .iter()
+        .filter(|(partition, _)| partition.topic_id == source.id);
+    let partitions = tails.map(|(partition, tail)| {
+        let remote = image.remote_state(*partition).cloned().unwrap_or_default();
+        let committed_producers = Some(
+            tail.open_producers
+                .iter()
+                .filter(|id| committed.contains(id))
+                .copied()
+                .collect(),
+        );
+        ClonedPartition {
+            entries: remote
+                .readable()
+                .map(|entry| entry.borrowed_by(topic.id))
+                .collect(),
+            tiering: tiering(&remote, tail),
+            origin: PartitionOrigin {
+                pending_tail: Some(PendingTail {
+                    committed_producers,
+                    ..pending_tail(point, *partition, tail)
+                }),
+                source: Some(CloneSource {
+                    topic_id: source.id,
+                    remote_end_offset: remote.highest_remote_offset().saturating_add(1),
+                    end_offset: tail.end_offset,
+                }),
+            },
+        }
+    });
+    let last_epoch = source
+        .partitions
+        .values()
+        .map(|state| state.leader_epoch)
+        .max()
+        .unwrap_or_default();
+    NewClone {
+        point: point.key.id,
+        leader_epoch: LeaderEpoch(last_epoch.0.saturating_add(1)),
+        partitions: partitions.collect(),
+        topic,
+    }
+}
+
+fn pending_tail(point: &RestorePoint, partition: TopicIdPartition, tail: &Tail) -> PendingTail {
+    PendingTail {
+        point: point.key.id,
+        topic_id: partition.topic_id,
+        end_offset: tail.end_offset,
+        committed_producers: None,
+    }
+}
+
+fn tiering(remote: &RemoteLogImage, tail: &Tail) -> TieringState {
+    let state = remote.tiering().unwrap_or_default();
+    TieringState {
+        log_start_offset: state.log_start_offset.max(tail.log_start_offset),
+        ..state
+    }
+}

@@ -1,0 +1,88 @@
+//! Uploads under a key that the caller gives: bundles, restore points, and the repairs of a scrub.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
+
+use super::proving::prove;
+use super::source::LogSource;
+use super::{SegmentCheck, SegmentFiles, UploadError, Uploader, build_side, put};
+use crate::crc32c;
+use crate::side::SideBuilder;
+use crate::store::RemoteStore;
+
+impl Uploader {
+    /// Uploads an object in one piece, and verifies that the store has it. Returns its length and CRC-32C.
+    pub async fn upload_object(
+        &self,
+        object: &ObjectName,
+        bytes: Bytes,
+    ) -> Result<(u64, u32), UploadError> {
+        let store = self.store_named(object.store.as_deref())?;
+        let (client, proof) = store.copies.client();
+        let key = store.keys.object(&object.key);
+        let sent = (bytes.len() as u64, crc32c(&bytes));
+        self.until_stop(async {
+            self.throttle.acquire(sent.0).await;
+            put(client, &key, bytes).await?;
+            prove(store, &key, sent, proof).await.map(|()| sent)
+        })
+        .await
+    }
+
+    /// The same for a file of record batches, of any size.
+    pub async fn upload_file(
+        &self,
+        object: &ObjectName,
+        file: &Path,
+        check: Box<dyn SegmentCheck>,
+    ) -> Result<(), UploadError> {
+        let store = self.store_named(object.store.as_deref())?;
+        let (client, proof) = store.copies.client();
+        let key = store.keys.object(&object.key);
+        let log = self
+            .upload_log(
+                client,
+                &key,
+                LogSource::open(file, self.chunk_bytes, check)?,
+            )
+            .await?;
+        self.until_stop(prove(store, &key, (log.bytes, log.crc32c), proof))
+            .await
+    }
+
+    /// The sections of a side object for a log object that the bucket has already.
+    pub async fn side_sections(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        files: &SegmentFiles,
+        check: Box<dyn SegmentCheck>,
+        topic: Option<&str>,
+    ) -> Result<SideBuilder, UploadError> {
+        let mut source = LogSource::open(&files.log, self.chunk_bytes, check)?;
+        while !source.is_done() {
+            let _room = self.memory.room(source.next_part_bytes()).await;
+            (source, _) = source.next_part().await?;
+        }
+        let log = source.finish()?;
+        let described = RemoteLogSegmentMetadata {
+            segment_leader_epochs: log.walked.segment_leader_epochs.clone(),
+            max_timestamp_ms: log.walked.max_timestamp_ms,
+            ..segment.clone()
+        };
+        build_side(
+            files,
+            &log.walked,
+            (self.chunk_bytes, &log.chunk_checksums),
+            Some(&described),
+            topic,
+        )
+    }
+
+    pub(super) fn store_named(&self, id: Option<&str>) -> Result<&RemoteStore, UploadError> {
+        self.store
+            .named(id)
+            .ok_or_else(|| UploadError::UnknownStore(id.unwrap_or_default().to_owned()))
+    }
+}
