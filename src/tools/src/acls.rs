@@ -403,7 +403,10 @@ async fn remove(cluster: &Cluster, options: &Options) -> Outcome {
             continue;
         }
         let filter = |entry: Option<&Entry>| {
+            // The default of a nullable string is empty, which matches nothing.
             let all = DeleteAclsFilter::default()
+                .with_principal_filter(None)
+                .with_host_filter(None)
                 .with_resource_type_filter(resource.kind.map_or(ANY, ResourceType::code))
                 .with_resource_name_filter(resource.name.clone().map(text))
                 .with_pattern_type_filter(resource.pattern)
@@ -476,6 +479,8 @@ async fn list(cluster: &Cluster, options: &Options) -> Outcome {
 /// The entries about resources that a filter matches.
 async fn described(cluster: &Cluster, filter: &Resource) -> Result<Entries, Failure> {
     let request = m::DescribeAclsRequest::default()
+        .with_principal_filter(None)
+        .with_host_filter(None)
         .with_resource_type_filter(filter.kind.map_or(ANY, ResourceType::code))
         .with_resource_name_filter(filter.name.clone().map(text))
         .with_pattern_type_filter(filter.pattern)

@@ -436,3 +436,26 @@ fn a_server_leaves_no_core_file_unless_it_is_allowed_to() {
         );
     }
 }
+
+#[test]
+fn acls_are_listed_and_removed_by_their_resource() {
+    let mut node = Node::new(&format!("{AUTHORIZER}\nsuper.users=User:ANONYMOUS"), &[]);
+    node.start();
+    let acls = |arguments: &str| {
+        node.run(&format!("kafka-acls --bootstrap-server $A {arguments}"))
+            .unwrap()
+    };
+    acls("--add --allow-principal User:alice --operation Read --topic t --topic u");
+    let count = |arguments| acls(arguments).matches("principal=User:alice").count();
+    assert_eq!(
+        [
+            "--list",
+            "--list --topic t",
+            "--list --principal User:alice"
+        ]
+        .map(count),
+        [2, 1, 2]
+    );
+    acls("--remove --force --topic t");
+    assert_eq!(["--list", "--list --topic t"].map(count), [1, 0]);
+}
