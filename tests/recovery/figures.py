@@ -51,7 +51,7 @@ def scale(machine):
     began = time.monotonic()
     clone = old.tier("clone --topic small --to clone")
     measured(f"clone of {clone['shared_segments']} remote segments: {time.monotonic() - began:.2f} s")
-    old.create("tails", 6)
+    old.create("tails", 6, "retention.ms=-1")
     sh(f"{LOAD} raw-produce {old.first.address} tails --megabytes 2000")
     old.tier("restore-points --create")
     ends = {topic: old.offsets(topic, "latest") for topic in ("small", "large", "clone", "tails")}
@@ -71,6 +71,7 @@ def scale(machine):
     peak = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{new.first.process.pid}/status").read_text())[1])
     partitions = [partition for topic in report["topics"] if topic["topic"] != "clone" for partition in topic["partitions"]]
     count, tails = (sum(partition[field] for partition in partitions) for field in ("segments", "tail_bytes"))
+    assert tails >= 2e9
     measured(f"restore of {count} remote segments and {tails / 1e9:.2f} GB of tails: command {prepared:.1f} s, serving {serving:.1f} s")
     measured(f"peak memory: command {usage.ru_maxrss * 1024 / 1e6:.0f} MB, broker {peak * 1024 / 1e6:.0f} MB")
 

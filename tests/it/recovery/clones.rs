@@ -116,6 +116,22 @@ async fn a_deleted_topic_comes_back_also_beside_a_new_one_of_its_name() {
     );
     post(&broker, "/tier/undelete?topic=t&to=old").await;
     assert!(values_of(&broker, "old").await == values);
+    delete_topic(&broker.address(), "t").await;
+    let report = post(&broker, "/tier/undelete?topic=t").await;
+    assert_eq!(values_of(&broker, "t").await.len(), 10);
+    let warning = report["warnings"][0].as_str().unwrap();
+    let point: u64 = warning
+        .split(' ')
+        .find_map(|word| word.parse().ok())
+        .unwrap();
+    post(
+        &broker,
+        &format!("/tier/undelete?topic=t&to=earlier&point={point}"),
+    )
+    .await;
+    assert!(values_of(&broker, "earlier").await == values);
+    post(&broker, "/tier/clone?topic=earlier&to=short&retention_ms=1").await;
+    wait_for_offset(&broker, "short", EARLIEST, 990).await;
     broker.stop().await;
 }
 
@@ -150,6 +166,30 @@ async fn a_clone_aborts_open_transactions_and_takes_no_new_batch_for_a_duplicate
     assert_eq!(
         committed_values(&broker.address(), "t", 0).await,
         ["old", "old", "open"]
+    );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_bundle_is_uploaded_again_and_a_lost_segment_is_named() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    let values = filled(&broker, "t", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "t").await;
+    take_point(&broker.http_address()).await;
+    for bundle in listed(&broker, "bundles") {
+        fs::remove_file(bundle).unwrap();
+    }
+    take_point(&broker.http_address()).await;
+    let bundle = listed(&broker, "bundles").remove(0);
+    fs::write(&bundle, vec![0; fs::read(&bundle).unwrap().len()]).unwrap();
+    post(&broker, "/tier/clone?topic=t&to=u").await;
+    assert!(values_of(&broker, "u").await == values);
+    delete_topic(&broker.address(), "t").await;
+    fs::remove_file(&objects(&broker, "log")[0]).unwrap();
+    let report = post(&broker, "/tier/undelete?topic=t").await;
+    assert!(
+        report["warnings"].to_string().contains(".log is missing"),
+        "{report}"
     );
     broker.stop().await;
 }

@@ -195,3 +195,52 @@ async fn rebuilt_side_objects_hide_transactions_that_were_aborted_in_later_segme
     assert!(committed_values(&broker.address(), "t", 0).await == vec!["commit".repeat(300); 6]);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_is_rebuilt_from_side_objects_in_two_stores() {
+    let mut broker = TestBroker::start_tiered(&[]).await;
+    let mut values = filled(&broker, "t", &TINY_SEGMENTS, 500).await;
+    wait_for_offset(&broker, "t", EARLIEST_LOCAL, 490).await;
+    broker.stop().await;
+    let (first, archive) = (broker.path().join("remote"), broker.path().join("archive"));
+    broker.set_property(
+        "strandline.remote.store.archive.url",
+        &format!("file://{}", archive.display()),
+    );
+    broker.set_property("strandline.remote.copy.store", "archive");
+    values.extend(produce(&mut serve(&mut broker, "t").await, "t", 1500, 200).await);
+    wait_for_offset(&broker, "t", EARLIEST_LOCAL, 1990).await;
+    eventually("a page is written", || async {
+        (scrub(&broker, "GET").await.objects == 2 * 199 + 1).then_some(())
+    })
+    .await;
+    broker.stop().await;
+    let partition = archive.join(
+        objects(&broker, "log")[0]
+            .parent()
+            .unwrap()
+            .strip_prefix(first)
+            .unwrap(),
+    );
+    for path in fs::read_dir(partition)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
+        let (name, kind) = (
+            path.file_name().unwrap().to_str().unwrap(),
+            path.extension().unwrap(),
+        );
+        if kind == "page" || kind == "side" && name[..20].parse() == Ok(600) {
+            fs::remove_file(&path).unwrap();
+        }
+    }
+    serve(&mut broker, "t").await;
+    let repaired = scrub(&broker, "POST").await;
+    assert_eq!(
+        (repaired.faults.len(), repaired.unrepaired()),
+        (2, 0),
+        "{repaired:#?}"
+    );
+    assert!(values_of(&broker, "t").await == values);
+    broker.stop().await;
+}

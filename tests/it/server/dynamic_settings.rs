@@ -13,6 +13,7 @@ use strandline_wire::ErrorCode;
 
 use crate::admin::monitoring::sample;
 use crate::cluster::three_brokers::set_configs;
+use crate::remote::manifest_pages::objects;
 use crate::replica::compaction::{EAGER, read_keys, write};
 use crate::replica::compaction_settings::{ROUNDS, set};
 use crate::*;
@@ -41,6 +42,20 @@ const TIER: [Row; 5] = [
     ),
     ("remote.log.manager.copier.thread.pool.size", "1", "4"),
     ("remote.fetch.max.wait.ms", "1", "60000"),
+];
+const RECOVERY: [Row; 4] = [
+    ("strandline.remote.restore.point.interval.ms", "-1", "50"),
+    (
+        "strandline.remote.restore.point.retention.ms",
+        UNLIMITED,
+        "0",
+    ),
+    ("strandline.remote.scrub.interval.ms", "-1", "1"),
+    (
+        "strandline.remote.scrub.bytes.per.second",
+        "65536",
+        UNLIMITED,
+    ),
 ];
 const REPLICAS: [Row; 2] = [
     ("leader.replication.throttled.rate", "0", UNLIMITED),
@@ -123,6 +138,7 @@ async fn a_setting_without_a_row_is_reported() {
     let rows = [
         &CLEANER[..],
         &TIER,
+        &RECOVERY,
         &REPLICAS,
         &DIRECTORIES,
         &PRODUCERS,
@@ -234,6 +250,33 @@ async fn the_log_cleaner_follows() {
     eventually("several rounds have cleaned the log", || async {
         let is_cleaned = read_keys(&mut broker.client().await, "t").await.1 < before;
         (is_cleaned && sample(&broker.http_get("/metrics").await, ROUNDS) >= 4).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_points_and_the_scrub_follow() {
+    let broker = TestBroker::start_tiered(&of_file(&RECOVERY)).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &TIERED).await.unwrap();
+    produce(&mut client, "t", 4000, 200).await;
+    eventually("44 segments are uploaded", || async {
+        (objects(&broker, "side").len() == 44).then_some(())
+    })
+    .await;
+    set(&broker, 4, "", &dynamic(&RECOVERY)).await;
+    let first = eventually("a restore point is taken", || async {
+        objects(&broker, "complete").pop()
+    })
+    .await;
+    eventually("it expires, and the scrub makes a second pass", || async {
+        let metrics = broker.http_get("/metrics").await;
+        let scrubbed: u64 = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("strandline_remote_scrub_objects_total "))?
+            .parse()
+            .ok()?;
+        (!first.exists() && scrubbed > 2 * 88).then_some(())
     })
     .await;
 }

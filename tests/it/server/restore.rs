@@ -298,7 +298,7 @@ async fn one_cluster_owns_the_prefix_after_any_number_of_restores() {
     assert!(
         error_of(&prepare().settings())
             .await
-            .contains("has no segment")
+            .contains("no segment to restore")
     );
     let properties = tier.properties(&[("strandline.cluster.id", "old")]);
     let mut old = TestBroker::start(&properties).await;

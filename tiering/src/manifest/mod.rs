@@ -20,7 +20,7 @@ use thiserror::Error;
 use crate::lineage;
 use crate::planner::distinct_bytes;
 pub use plan::plan_page;
-pub use rebuild::{RebuildError, page_objects, rebuild, rebuild_in};
+pub use rebuild::{ListedObject, RebuildError, page_objects, rebuild, rebuild_in};
 
 const MAGIC: &[u8; 8] = b"STRPAGE1";
 

@@ -7,7 +7,8 @@ use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use strandline_metadata::ClusterImage;
 use strandline_types::{
-    Contents, Extent, ObjectKey, ObjectKind, Offset, RemoteLogSegmentMetadata, TopicIdPartition,
+    Contents, Extent, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata,
+    TopicIdPartition,
 };
 use thiserror::Error;
 
@@ -34,6 +35,23 @@ pub enum RebuildError {
     Missing(Offset),
     #[error("more than {MOST_SEGMENTS} side objects")]
     TooMany,
+}
+
+/// An object of a segment, in the store that has listed it.
+#[derive(Clone, Debug)]
+pub struct ListedObject {
+    pub store: Option<String>,
+    pub key: ObjectKey,
+}
+
+impl ListedObject {
+    /// The segment's object of this kind.
+    pub fn sibling(&self, kind: ObjectKind) -> ObjectName {
+        ObjectName {
+            store: self.store.clone(),
+            key: ObjectKey { kind, ..self.key }.to_string(),
+        }
+    }
 }
 
 impl ManifestPage {
@@ -99,7 +117,7 @@ pub async fn page_objects(
     store: &RemoteStore,
     image: &ClusterImage,
     entry: &RemoteLogSegmentMetadata,
-) -> Result<Vec<ObjectKey>, RebuildError> {
+) -> Result<Vec<ListedObject>, RebuildError> {
     let log = image
         .remote_log(entry.partition)
         .cloned()
@@ -137,33 +155,45 @@ fn owners(image: &ClusterImage, partition: TopicIdPartition) -> Vec<(TopicIdPart
     .collect()
 }
 
+/// The segments of one page may lie in several stores.
 async fn list_objects(
-    store: &RemoteStore,
+    stores: &RemoteStore,
     partition: TopicIdPartition,
     offsets: Range<Offset>,
     is_known: impl Fn(&ObjectKey) -> bool,
-) -> Result<Vec<ObjectKey>, RebuildError> {
-    let prefix = store
-        .keys
-        .topic(partition.topic_id)
-        .join(partition.partition.to_string());
-    store.require_prefix().map_err(|reason| {
-        failed(
-            &prefix,
-            object_store::Error::Generic {
-                store: "object store",
-                source: reason.into(),
-            },
-        )
-    })?;
-    let (mut listing, mut found) = (store.reads.list(Some(&prefix)), Vec::new());
-    while let Some(object) = listing.try_next().await.map_err(|e| failed(&prefix, e))? {
-        let key = store.keys.parse(&object.location);
-        found.extend(key.filter(|key| {
-            key.kind != ObjectKind::Page && offsets.contains(&key.base_offset) && !is_known(key)
-        }));
-        if found.len() > 2 * MOST_SEGMENTS {
-            return Err(RebuildError::TooMany);
+) -> Result<Vec<ListedObject>, RebuildError> {
+    let mut found = Vec::new();
+    for (id, store) in stores.all() {
+        let prefix = store
+            .keys
+            .topic(partition.topic_id)
+            .join(partition.partition.to_string());
+        store.require_prefix().map_err(|reason| {
+            failed(
+                &prefix,
+                object_store::Error::Generic {
+                    store: "object store",
+                    source: reason.into(),
+                },
+            )
+        })?;
+        let mut listing = store.reads.list(Some(&prefix));
+        while let Some(object) = listing.try_next().await.map_err(|e| failed(&prefix, e))? {
+            let key = store.keys.parse(&object.location);
+            found.extend(
+                key.filter(|key| {
+                    key.kind != ObjectKind::Page
+                        && offsets.contains(&key.base_offset)
+                        && !is_known(key)
+                })
+                .map(|key| ListedObject {
+                    store: id.map(str::to_owned),
+                    key,
+                }),
+            );
+            if found.len() > 2 * MOST_SEGMENTS {
+                return Err(RebuildError::TooMany);
+            }
         }
     }
     Ok(found)
@@ -171,12 +201,12 @@ async fn list_objects(
 
 async fn read_segments(
     store: &RemoteStore,
-    mut keys: Vec<ObjectKey>,
+    mut keys: Vec<ListedObject>,
 ) -> Result<Vec<RemoteLogSegmentMetadata>, RebuildError> {
-    keys.retain(|key| key.kind == ObjectKind::Side);
+    keys.retain(|listed| listed.key.kind == ObjectKind::Side);
     let segments = keys
         .into_iter()
-        .map(|key| segment_of(store, store.keys.object(&key.to_string())));
+        .filter_map(|listed| Some(segment_of(store.named(listed.store.as_deref())?, listed)));
     futures::stream::iter(segments)
         .buffered(AT_A_TIME)
         .try_collect()
@@ -193,17 +223,17 @@ fn failed(key: &Path, source: object_store::Error) -> RebuildError {
 /// The segment that a side object describes.
 async fn segment_of(
     store: &RemoteStore,
-    key: Path,
+    listed: ListedObject,
 ) -> Result<RemoteLogSegmentMetadata, RebuildError> {
+    let key = store.keys.object(&listed.key.to_string());
     let got = store.reads.get(&key).await.map_err(|e| failed(&key, e))?;
     let bytes = got.bytes().await.map_err(|e| failed(&key, e))?;
     let (length, crc) = (bytes.len() as u64, crc32c(&bytes));
     let side = SideObject::decode(&bytes, length, crc).and_then(|side| side.segment());
     // A side object under the key of another segment would give the page a wrong checksum.
-    let own = store.keys.parse(&key).map(|key| key.id);
     let side = side.and_then(|segment| {
         Some(segment)
-            .filter(|segment| Some(segment.id) == own)
+            .filter(|segment| segment.id == listed.key.id)
             .ok_or(SideError::Section(SectionKind::Segment as u32))
     });
     let mut segment = side.map_err(|source| RebuildError::Side {
@@ -213,7 +243,10 @@ async fn segment_of(
     // Its own length and checksum are all that it cannot tell.
     if let Contents::Segment { side, .. } = &mut segment.contents {
         let (length, crc) = replaced_by(&bytes).unwrap_or((length, crc));
-        *side = vec![Extent::own(length, crc)];
+        *side = vec![Extent {
+            store: listed.store,
+            ..Extent::own(length, crc)
+        }];
     }
     Ok(segment)
 }

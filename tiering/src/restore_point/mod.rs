@@ -10,6 +10,7 @@
 //! | `objects` | lists, reads and deletes; the only module here with I/O |
 
 mod attempt;
+mod checks;
 mod expiry;
 mod format;
 mod objects;
@@ -17,6 +18,7 @@ mod restoring;
 mod tail;
 
 pub use attempt::{Capture, Draft, PauseReport, is_opted_out};
+pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_bundles};
 pub use format::{BundleId, PointKey, PointObject, RestorePoint, without_secrets};
 pub use objects::{

@@ -1,27 +1,22 @@
 //! Clone and undelete: a new topic from another topic's state in a restore point. One command
 //! creates the topic, so a crash leaves all of it or nothing.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use strandline_coordinator::transaction::{TransactionRecord, TransactionState};
 use strandline_metadata::controller::{NewTopic, RecoveryCommand};
 use strandline_metadata::recovery::{POINT_RETENTION, POINT_TOPIC_KEY, PointRequest};
-use strandline_metadata::{ClusterImage, METADATA_TOPIC, TopicImage, decode_image};
-use strandline_tiering::restore_point::{
-    ObjectError, PointKey, RestorePoint, Run, Tail, clone_of, is_opted_out, read_point, read_run,
-};
+use strandline_metadata::{ClusterImage, METADATA_TOPIC};
+use strandline_tiering::restore_point::{PointKey, Tail, clone_of, is_opted_out};
 use strandline_types::{
-    Offset, RemoteLogSegmentMetadata, TRANSACTIONS_TOPIC, TopicId, base64_id, is_internal_topic,
-    validate_topic_name,
+    Offset, RemoteLogSegmentMetadata, TopicId, base64_id, is_internal_topic, validate_topic_name,
 };
-use strandline_wire::batch::{Records, split_batches};
 use uuid::Uuid;
 
 use super::Recovery;
+use super::clone_source::{Defect, Source};
 use super::error::RecoveryError;
 use super::requests::ListedPoint;
 
@@ -49,50 +44,29 @@ pub struct CloneReport {
     pub warnings: Vec<String>,
 }
 
-/// A topic in a restore point.
-struct Source {
-    point: RestorePoint,
-    image: ClusterImage,
-    topic: Arc<TopicImage>,
+/// The parameters of both routes.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CloneRequest {
+    topic: String,
+    to: Option<String>,
+    /// Takes the topic that had the name at this restore point.
+    point: Option<u64>,
+    retention_ms: Option<i64>,
 }
 
-impl Source {
-    fn tails(&self, topic: TopicId) -> impl Iterator<Item = &Tail> {
-        self.point
-            .tails
-            .iter()
-            .filter(move |(partition, _)| partition.topic_id == topic)
-            .map(|(_, tail)| tail)
-    }
-
-    fn open_producers(&self) -> BTreeSet<i64> {
-        self.tails(self.topic.id)
-            .flat_map(|tail| &tail.open_producers)
-            .copied()
-            .collect()
-    }
-
-    /// The coordinators' topic, if it must decide transactions of this one.
-    fn transactions(&self) -> Option<TopicId> {
-        self.image
-            .topic(TRANSACTIONS_TOPIC)
-            .map(|topic| topic.id)
-            .filter(|_| !self.open_producers().is_empty())
-    }
-
-    fn is_consistent(&self) -> bool {
-        let needed = [Some(self.topic.id), self.transactions()];
-        !self
-            .point
-            .unavailable
-            .iter()
-            .any(|partition| needed.contains(&Some(partition.topic_id)))
+impl CloneRequest {
+    fn to(&self) -> &str {
+        self.to.as_ref().unwrap_or(&self.topic)
     }
 }
 
 impl Recovery {
-    pub async fn clone_topic(&self, topic: &str, to: &str) -> Result<CloneReport, RecoveryError> {
-        let image = self.check_names(topic, to).await?;
+    pub async fn clone_topic(&self, request: &CloneRequest) -> Result<CloneReport, RecoveryError> {
+        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        if let Some(id) = request.point {
+            return self.clone_from(&image, id, request).await;
+        }
         image
             .topic(topic)
             .ok_or_else(|| RecoveryError::NotFound(format!("topic {topic} does not exist")))?;
@@ -101,70 +75,113 @@ impl Recovery {
                 "topic {topic} has {POINT_TOPIC_KEY}=false"
             )));
         }
+        let (mut wanted, mut reason) = (PointRequest::Incremental, String::new());
         for _ in 0..ATTEMPTS {
-            let key = self.fresh_point(PointRequest::Incremental).await?;
-            if let Some(source) = self
-                .read_source(key, topic)
-                .await?
-                .filter(Source::is_consistent)
-            {
-                return self.create_clone(&source, to, Vec::new()).await;
+            let source = self
+                .named_source(self.fresh_point(wanted).await?, topic)
+                .await?;
+            let Some(defect) = source.defect(&self.tier.store).await? else {
+                return self.create_clone(&source, request, Vec::new()).await;
+            };
+            if matches!(defect, Defect::LostBundle(..)) {
+                wanted = PointRequest::Full;
             }
+            reason = defect.to_string();
         }
-        Err(RecoveryError::Unavailable(format!(
-            "partitions of {topic}, or their transaction coordinators, are unavailable"
-        )))
+        Err(RecoveryError::Unavailable(reason))
     }
 
     /// Clones the last deleted topic of this name, from the newest restore point that has all of it.
     pub async fn undelete_topic(
         &self,
-        topic: &str,
-        to: &str,
+        request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
-        let image = self.check_names(topic, to).await?;
-        let mut points: Vec<_> = image
+        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        if let Some(id) = request.point {
+            return self.clone_from(&image, id, request).await;
+        }
+        let points: Vec<_> = image
             .recovery()
             .points()
+            .rev()
             .filter(|point| point.is_finished())
             .copied()
             .collect();
-        points.reverse();
-        let (mut warnings, mut is_needed) = (Vec::new(), false);
+        let (mut warnings, mut is_needed, mut found, mut seen) =
+            (Vec::new(), false, None, BTreeSet::new());
         for point in points {
-            is_needed |= point.precedes_deletion;
-            if !is_needed {
+            if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
                 continue;
             }
-            match self.read_source(PointKey::of(&point), topic).await {
-                Ok(Some(source)) if image.topic_by_id(source.topic.id).is_none() => {
-                    if source.is_consistent() {
-                        return self.create_clone(&source, to, warnings).await;
-                    }
-                    warnings.push(format!(
-                        "partitions were unavailable at restore point {}",
-                        point.id
-                    ));
-                }
-                Ok(_) => is_needed = false,
+            let source = match Source::read(&self.tier.store, PointKey::of(&point), topic).await {
+                Ok(Some(source)) if image.topic_by_id(source.topic.id).is_none() => source,
+                Ok(_) => continue,
                 Err(RecoveryError::Object(error)) if error.is_loss() => {
                     warnings.push(error.to_string());
+                    is_needed = true;
+                    continue;
                 }
                 Err(error) => return Err(error),
+            };
+            let is_new = seen.insert(source.topic.id);
+            if found.is_some() {
+                warnings.extend(is_new.then(|| {
+                    format!(
+                        "an earlier deleted topic had this name too; --point {} gives that one",
+                        point.id
+                    )
+                }));
+            } else if let Some(defect) = source.defect(&self.tier.store).await? {
+                warnings.push(defect.to_string());
+                is_needed = true;
+            } else {
+                found = Some(source);
             }
         }
-        warnings.insert(
-            0,
-            format!(
-                "no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"
-            ),
-        );
-        Err(RecoveryError::NotFound(warnings.join("; ")))
+        let Some(source) = found else {
+            warnings.insert(0, format!("no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"));
+            return Err(RecoveryError::NotFound(warnings.join("; ")));
+        };
+        self.create_clone(&source, request, warnings).await
     }
 
-    async fn check_names(&self, topic: &str, to: &str) -> Result<Arc<ClusterImage>, RecoveryError> {
+    async fn clone_from(
+        &self,
+        image: &ClusterImage,
+        id: u64,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
+        let point = image
+            .recovery()
+            .point(id)
+            .filter(|point| point.is_finished());
+        let point = point.ok_or_else(|| {
+            RecoveryError::NotFound(format!("this cluster has no restore point {id}"))
+        })?;
+        let source = self
+            .named_source(PointKey::of(point), &request.topic)
+            .await?;
+        match source.defect(&self.tier.store).await? {
+            Some(defect) => Err(RecoveryError::NotFound(defect.to_string())),
+            None => self.create_clone(&source, request, Vec::new()).await,
+        }
+    }
+
+    async fn named_source(&self, key: PointKey, topic: &str) -> Result<Source, RecoveryError> {
+        Source::read(&self.tier.store, key, topic)
+            .await?
+            .ok_or_else(|| {
+                RecoveryError::NotFound(format!("restore point {} has no topic {topic}", key.id))
+            })
+    }
+
+    async fn check_names(
+        &self,
+        request: &CloneRequest,
+    ) -> Result<Arc<ClusterImage>, RecoveryError> {
         self.check_enabled()?;
-        for name in [topic, to] {
+        let to = request.to();
+        for name in [&request.topic, to] {
             validate_topic_name(name).map_err(|error| RecoveryError::Invalid(error.to_string()))?;
             if is_internal_topic(name) || name == METADATA_TOPIC {
                 return Err(RecoveryError::Invalid(format!(
@@ -181,24 +198,10 @@ impl Recovery {
         Ok(image)
     }
 
-    async fn read_source(
-        &self,
-        key: PointKey,
-        topic: &str,
-    ) -> Result<Option<Source>, RecoveryError> {
-        let (_, point) = read_point(&self.tier.store, key).await?;
-        let image = decode_image(&point.image)?;
-        Ok(image.topic(topic).cloned().map(|topic| Source {
-            point,
-            image,
-            topic,
-        }))
-    }
-
     async fn create_clone(
         &self,
         source: &Source,
-        name: &str,
+        request: &CloneRequest,
         mut warnings: Vec<String>,
     ) -> Result<CloneReport, RecoveryError> {
         let Source {
@@ -208,7 +211,12 @@ impl Recovery {
         } = source;
         let mut configs = image.topic_configs(&topic.name).clone();
         configs.retain(|key, _| !key.ends_with("throttled.replicas"));
-        let id = TopicId(Uuid::new_v4());
+        configs.extend(
+            request
+                .retention_ms
+                .map(|ms| ("retention.ms".to_owned(), ms.to_string())),
+        );
+        let (name, id) = (request.to(), TopicId(Uuid::new_v4()));
         let new = NewTopic {
             name: name.to_owned(),
             id,
@@ -222,7 +230,7 @@ impl Recovery {
             image,
             topic,
             new,
-            &self.committed_producers(source).await?,
+            &source.committed_producers(&self.tier.store).await?,
         );
         let entries = || {
             clone
@@ -239,6 +247,7 @@ impl Recovery {
         warnings.extend(is_opted_out(image, &topic.name).then(|| {
             format!("the topic had {POINT_TOPIC_KEY}=false, so only its remote segments are back")
         }));
+        warnings.extend(source.faulty_segments(&self.tier.store).await);
         let report = CloneReport {
             topic: name.to_owned(),
             kafka_id: base64_id(id.0),
@@ -265,49 +274,4 @@ impl Recovery {
         .await?;
         Ok(report)
     }
-
-    /// The producers whose open transactions had been decided as commits. A producer's last record
-    /// decides, so the coordinators' tails are read from their ends.
-    async fn committed_producers(&self, source: &Source) -> Result<BTreeSet<i64>, RecoveryError> {
-        let (mut open, mut committed) = (source.open_producers(), BTreeSet::new());
-        let tails = source
-            .transactions()
-            .into_iter()
-            .flat_map(|topic| source.tails(topic));
-        let mut runs: Vec<(usize, Run)> = tails
-            .flat_map(|tail| tail.runs.iter().rev().copied().enumerate())
-            .collect();
-        runs.sort_by_key(|(depth, run)| (*depth, Reverse(run.bundle)));
-        for (_, run) in runs {
-            if open.is_empty() {
-                break;
-            }
-            let states = last_states(&read_run(&self.tier.store, run).await?)
-                .ok_or_else(|| ObjectError::Corrupt(run.bundle.object()))?;
-            for (producer, state) in states {
-                if open.remove(&producer) && state == TransactionState::PrepareCommit {
-                    committed.insert(producer);
-                }
-            }
-        }
-        Ok(committed)
-    }
-}
-
-/// By producer id. Skips the records that a coordinator skips.
-fn last_states(batches: &[u8]) -> Option<BTreeMap<i64, TransactionState>> {
-    let mut states = BTreeMap::new();
-    for batch in split_batches(batches) {
-        let (at, header) = batch.ok()?;
-        let mut records = Records::new(header, batches.get(at..)?.get(..header.size())?).ok()?;
-        while let Some(record) = records.next_record().ok()? {
-            let decoded = record.key.as_ref().and_then(|key| {
-                TransactionRecord::decode(key, record.value.as_ref(), &record.headers)
-                    .ok()?
-                    .metadata
-            });
-            states.extend(decoded.map(|metadata| (metadata.producer.id, metadata.state)));
-        }
-    }
-    Some(states)
 }

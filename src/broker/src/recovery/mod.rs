@@ -10,11 +10,12 @@
 //! | `bundles` | packs tails into bundles |
 //! | `cleanup` | deletes expired restore points and their bundles |
 //! | `requests` | an operator lists or requests restore points, or finishes a restore |
-//! | `cloning` | clone and undelete |
+//! | `cloning`, `clone_source` | clone and undelete |
 //! | `scrub` | checks and repairs objects |
 
 mod bundles;
 mod cleanup;
+mod clone_source;
 mod cloning;
 mod error;
 mod participant;
@@ -46,7 +47,7 @@ use self::participant::Session;
 use self::scrub::Scrubber;
 use crate::remote::{Tier, recheck};
 
-pub use cloning::CloneReport;
+pub use cloning::{CloneReport, CloneRequest};
 pub use error::RecoveryError;
 pub use requests::{ListedPoint, PointList};
 pub use schedule::recovery_warning;

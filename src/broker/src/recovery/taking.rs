@@ -20,7 +20,8 @@ use strandline_node::config::secret;
 use strandline_node::runtime::clock::now_ms;
 use strandline_security::sealed::seal;
 use strandline_tiering::restore_point::{
-    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, read_point,
+    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_bundles,
+    read_point,
 };
 use strandline_types::{BrokerId, TopicIdPartition};
 
@@ -54,11 +55,21 @@ impl Recovery {
         let started = self
             .commit(RecoveryCommand::StartPoint { id, time_ms })
             .await?;
-        let is_full = before.recovery().state.request == Some(PointRequest::Full);
-        let previous = if is_full {
-            None
-        } else {
-            self.previous_point(&started, cached).await?
+        let previous = match before.recovery().state.request {
+            Some(PointRequest::Full) => None,
+            // An operator relies on this one, so it does not wait for the listing of the next cleanup.
+            Some(PointRequest::Incremental) => {
+                let listed = list_bundles(&self.tier.store).await?;
+                self.previous_point(&started, cached)
+                    .await?
+                    .filter(|point| {
+                        point
+                            .bundles
+                            .keys()
+                            .all(|bundle| listed.binary_search(bundle).is_ok())
+                    })
+            }
+            None => self.previous_point(&started, cached).await?,
         };
         let oldest = started
             .recovery()

@@ -12,6 +12,8 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs
 
 const PREFIX_NOT_OWNED: &str = "the prefix is not known to belong to this cluster, so nothing is uploaded or deleted; \
                                 the broker's log has the cause and the remedy";
+const READ_ONLY: &str =
+    "the cluster was restored with --read-only, so nothing is uploaded or deleted";
 
 /// One partition's cold tier, as an operator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -196,7 +198,12 @@ impl TierStatus {
                 .take_if(|(id, _)| log.is_none_or(|log| log.find(*id).is_none()));
             s.show_last();
             if copies && !seen.owns_prefix {
-                s.last_error = Some(PREFIX_NOT_OWNED.to_owned());
+                let reason = if seen.image.recovery().is_read_only() {
+                    READ_ONLY
+                } else {
+                    PREFIX_NOT_OWNED
+                };
+                s.last_error = Some(reason.to_owned());
                 s.last_error_ms = Some(now_ms());
             }
         });

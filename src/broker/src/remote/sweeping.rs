@@ -44,7 +44,9 @@ pub struct OrphanReport {
 
 #[derive(Debug, Error)]
 pub enum OrphanError {
-    #[error("no orphan is deleted before `strandline tier restore --finish`")]
+    #[error(
+        "no orphan is deleted before `strandline tier restore --finish`, or by a read-only cluster"
+    )]
     Restoring,
     #[error(transparent)]
     Sweep(#[from] SweepError),

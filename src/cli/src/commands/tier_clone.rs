@@ -12,6 +12,12 @@ pub struct TierClone {
     /// The name of the new topic. An undeleted topic keeps its name by default.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Take the topic that had the name at this restore point.
+    #[arg(long, value_name = "ID")]
+    point: Option<u64>,
+    /// The retention.ms of the new topic, which applies at once; -1 is unlimited. Default: that of the source.
+    #[arg(long, value_name = "MS", allow_negative_numbers = true)]
+    retention_ms: Option<i64>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -20,13 +26,17 @@ pub struct TierClone {
 }
 
 pub async fn run(route: &str, arguments: TierClone) -> Result<(), String> {
-    let names = [
+    let point = arguments.point.map(|id| id.to_string());
+    let retention_ms = arguments.retention_ms.map(|ms| ms.to_string());
+    let parameters = [
         ("topic", Some(arguments.topic.as_str())),
         ("to", arguments.to.as_deref()),
+        ("point", point.as_deref()),
+        ("retention_ms", retention_ms.as_deref()),
     ];
     let report: CloneReport = super::with_spinner(
         "creating the topic from a restore point",
-        arguments.pages.call("POST", route, &names),
+        arguments.pages.call("POST", route, &parameters),
     )
     .await?;
     super::print(&report, arguments.json, |report| {
@@ -38,7 +48,7 @@ pub async fn run(route: &str, arguments: TierClone) -> Result<(), String> {
             report.restore_point.id
         );
         println!(
-            "{} partition(s), {} remote segment(s) shared, {} bytes downloaded. Groups have no committed offsets for it.",
+            "{} partition(s), {} remote segment(s) shared, {} bytes downloaded. Groups have no committed offsets for it, and its retention applies at once (--retention-ms).",
             report.end_offsets.len(),
             report.shared_segments,
             report.downloaded_bytes

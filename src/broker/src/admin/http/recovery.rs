@@ -14,7 +14,7 @@ use strandline_quorum::SubmitError;
 
 use super::access::refused;
 use super::{Pages, not_yet};
-use crate::recovery::{ListedPoint, Recovery, RecoveryError, ScrubMode};
+use crate::recovery::{CloneRequest, ListedPoint, Recovery, RecoveryError, ScrubMode};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()
@@ -23,19 +23,6 @@ pub(super) fn routes() -> Router<Arc<Pages>> {
         .route("/tier/clone", post(clone))
         .route("/tier/undelete", post(undelete))
         .route("/tier/scrub", get(scrub).post(scrub))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Names {
-    topic: String,
-    to: Option<String>,
-}
-
-impl Names {
-    fn to(&self) -> &str {
-        self.to.as_ref().unwrap_or(&self.topic)
-    }
 }
 
 #[derive(Deserialize)]
@@ -69,16 +56,19 @@ async fn finish(State(pages): State<Arc<Pages>>) -> Response {
     .await
 }
 
-async fn clone(State(pages): State<Arc<Pages>>, Query(names): Query<Names>) -> Response {
+async fn clone(State(pages): State<Arc<Pages>>, Query(request): Query<CloneRequest>) -> Response {
     run(&pages, |recovery| async move {
-        recovery.clone_topic(&names.topic, names.to()).await
+        recovery.clone_topic(&request).await
     })
     .await
 }
 
-async fn undelete(State(pages): State<Arc<Pages>>, Query(names): Query<Names>) -> Response {
+async fn undelete(
+    State(pages): State<Arc<Pages>>,
+    Query(request): Query<CloneRequest>,
+) -> Response {
     run(&pages, |recovery| async move {
-        recovery.undelete_topic(&names.topic, names.to()).await
+        recovery.undelete_topic(&request).await
     })
     .await
 }

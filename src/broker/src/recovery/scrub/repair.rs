@@ -115,11 +115,11 @@ impl Step<'_> {
     ) -> Result<String, RecoveryError> {
         if rebuild_in(self.store(), &self.image, entry).await.is_err() {
             let mut keys = page_objects(self.store(), &self.image, entry).await?;
-            keys.retain(|key| key.kind == ObjectKind::Log);
-            keys.sort_by_key(|key| Reverse(key.base_offset));
+            keys.retain(|listed| listed.key.kind == ObjectKind::Log);
+            keys.sort_by_key(|listed| Reverse(listed.key.base_offset));
             let mut later = Vec::new();
             for key in keys {
-                self.repair_unrecorded_side(entry, key, &later).await?;
+                self.repair_unrecorded_side(entry, &key, &later).await?;
                 later.insert(0, key);
             }
             rebuild_in(self.store(), &self.image, entry).await?;

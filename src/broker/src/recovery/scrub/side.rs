@@ -8,6 +8,7 @@ use strandline_log::{AbortedTransaction, ProducerState, encode_transaction_index
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_tiering::lineage::lineage_of;
+use strandline_tiering::manifest::ListedObject;
 use strandline_tiering::restore_point::{ObjectError, read_range};
 use strandline_tiering::side::{SideBuilder, SideObject};
 use strandline_tiering::store::RemoteStore;
@@ -84,13 +85,6 @@ impl TransactionScan {
     }
 }
 
-fn in_first_store(key: ObjectKey) -> ObjectName {
-    ObjectName {
-        store: None,
-        key: key.to_string(),
-    }
-}
-
 impl Step<'_> {
     pub(super) async fn repair_side(&mut self, target: &Target) -> Result<String, RecoveryError> {
         if self.image.feature_level(STRANDLINE_VERSION) < LEVEL_3 {
@@ -120,13 +114,10 @@ impl Step<'_> {
     pub(super) async fn repair_unrecorded_side(
         &mut self,
         page: &RemoteLogSegmentMetadata,
-        key: ObjectKey,
-        later: &[ObjectKey],
+        listed: &ListedObject,
+        later: &[ListedObject],
     ) -> Result<(), RecoveryError> {
-        let object = in_first_store(ObjectKey {
-            kind: ObjectKind::Side,
-            ..key
-        });
+        let (key, object) = (listed.key, listed.sibling(ObjectKind::Side));
         let mut kind = FaultKind::Missing;
         for _ in 0..2 {
             kind = match read_range(self.store(), &object, None).await {
@@ -141,11 +132,11 @@ impl Step<'_> {
         let mut fault = Fault::new(&object, kind);
         let end_offset = later
             .first()
-            .map_or(page.end_offset, |next| next.base_offset);
+            .map_or(page.end_offset, |next| next.key.base_offset);
         fault.affects(&self.image, page.partition, key.base_offset..end_offset);
         fault.note_repair(
             match self
-                .build_unrecorded_side(page, key, end_offset, later)
+                .build_unrecorded_side(page, listed, end_offset, later)
                 .await
             {
                 Ok(side) => self.write_side(&object, side.build()).await,
@@ -159,11 +150,12 @@ impl Step<'_> {
     async fn build_unrecorded_side(
         &mut self,
         page: &RemoteLogSegmentMetadata,
-        key: ObjectKey,
+        listed: &ListedObject,
         least_end: Offset,
-        later: &[ObjectKey],
+        later: &[ListedObject],
     ) -> Result<SideBuilder, RecoveryError> {
-        let (object, mut scan) = (in_first_store(key), TransactionScan::default());
+        let (key, object) = (listed.key, listed.sibling(ObjectKind::Log));
+        let mut scan = TransactionScan::default();
         let length = object_size(self.store(), &object).await?;
         let crc = scan.add_object(self.store(), &object, length).await?;
         let end_offset = scan.end_offset;
@@ -171,17 +163,17 @@ impl Step<'_> {
             return Err(ObjectError::Corrupt(object).into());
         }
         for next in later {
-            if !scan.is_open_below(end_offset) || next.base_offset > scan.end_offset {
+            if !scan.is_open_below(end_offset) || next.key.base_offset > scan.end_offset {
                 break;
             }
-            let object = in_first_store(*next);
+            let object = next.sibling(ObjectKind::Log);
             scan.add_object(
                 self.store(),
                 &object,
                 object_size(self.store(), &object).await?,
             )
             .await?;
-            if scan.first_offset != Some(next.base_offset) {
+            if scan.first_offset != Some(next.key.base_offset) {
                 return Err(ObjectError::Corrupt(object).into());
             }
         }
@@ -191,6 +183,7 @@ impl Step<'_> {
             ..page.clone()
         };
         let extent = Extent {
+            store: object.store,
             key: Some(object.key),
             ..Extent::own(length, crc)
         };

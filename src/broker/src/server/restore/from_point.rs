@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use strandline_metadata::recovery::POINT_KEY;
+use strandline_metadata::recovery::{POINT_INTERVAL, POINT_KEY};
 use strandline_metadata::{
-    ClusterImage, MetadataRecord, TopicImage, UnplacedTopic, UnplacedTopics, decode_image,
-    decode_records,
+    ClusterImage, ConfigResource, MetadataRecord, TopicImage, UnplacedTopic, UnplacedTopics,
+    decode_image, decode_records,
 };
 use strandline_node::config::secret;
 use strandline_security::sealed::unseal;
@@ -128,6 +128,11 @@ impl Restore<'_> {
             }
             chosen.has_secrets = self.add_secrets(&object, &mut chosen.image)?;
             self.verify(&mut chosen).await?;
+            if !self.options.is_read_only {
+                chosen
+                    .warnings
+                    .extend(self.expiry_warnings(&chosen, listed));
+            }
             if let Some(newest) = listed.last().filter(|newest| *newest != key) {
                 chosen.warnings.extend(
                     self.revived_access(&chosen.image, *newest)
@@ -146,6 +151,20 @@ impl Restore<'_> {
             place: self.stores.place().to_owned(),
             reasons,
         })
+    }
+
+    /// The restore points that the new cluster does not keep.
+    fn expiry_warnings(&self, chosen: &Chosen, listed: &[PointKey]) -> Vec<String> {
+        let mut config = self.settings.file();
+        config.dynamic_default = chosen.image.configs(&ConfigResource::Broker(None)).clone();
+        let disabled = (config.number(POINT_INTERVAL) <= 0).then(|| format!("{POINT_INTERVAL} is not set here. Unless the brokers set it, they take no restore points, and all old ones expire"));
+        let newer = listed.iter().filter(|key| **key > chosen.point.key).count();
+        let newer = (newer > 0).then(|| {
+            format!(
+                "{newer} newer restore point(s) can be restored until --finish, which deletes them"
+            )
+        });
+        disabled.into_iter().chain(newer).collect()
     }
 
     /// Returns whether the restore point has secrets, and they are wanted.

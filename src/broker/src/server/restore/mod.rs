@@ -269,7 +269,12 @@ impl Restore<'_> {
         if !objections.is_empty() && !self.options.is_forced && !self.options.is_dry_run {
             return Err(RestoreError::Objections(objections));
         }
-        warnings.extend(objections);
+        let suffix = if self.options.is_forced {
+            ""
+        } else {
+            " (a real restore needs --force)"
+        };
+        warnings.extend(objections.into_iter().map(|objection| objection + suffix));
         Ok(())
     }
 

@@ -1,10 +1,8 @@
 //! Checks the objects of a restore point before anything is changed. The work is bounded, so that the
-//! time of a restore does not grow with the history. A read shows an archived object; a listing does not.
+//! time of a restore does not grow with the history.
 
 use futures::StreamExt;
-use strandline_metadata::ClusterImage;
-use strandline_tiering::restore_point::{BundleId, ObjectError, Run, read_range};
-use strandline_types::{ObjectName, TopicIdPartition};
+use strandline_tiering::restore_point::{BundleCheck, lost_runs, newest_objects, probe};
 
 use super::Restore;
 use super::error::RestoreError;
@@ -20,7 +18,7 @@ const PROBES_AT_ONCE: usize = 32;
 impl Restore<'_> {
     pub(super) async fn verify(&self, chosen: &mut Chosen) -> Result<(), RestoreError> {
         let bundles = chosen.point.runs_by_bundle();
-        let mut objects = newest_objects(&chosen.image);
+        let mut objects = newest_objects(&chosen.image, None, MAX_PROBES + 1);
         if objects.len() > MAX_PROBES
             || chosen
                 .image
@@ -35,23 +33,23 @@ impl Restore<'_> {
         objects.truncate(MAX_PROBES);
         let (all, mut done) = (bundles.len().saturating_add(objects.len()), 0..);
         let mut advance = || (self.progress)(done.next().unwrap_or(all), all);
-        let reads_all = self.options.is_dry_run
-            || chosen.point.bundles.values().sum::<u64>() <= MAX_VERIFIED_BYTES;
-        let checks = bundles.into_iter().map(|(bundle, runs)| async move {
-            let end = runs
-                .iter()
-                .map(|(_, run)| run.range().end)
-                .max()
-                .unwrap_or_default();
-            if !reads_all && self.probe(&bundle.object(), end).await.is_ok() {
-                return Ok(Vec::new());
-            }
-            self.lost_runs(bundle, runs).await
-        });
+        let limit = if self.options.is_dry_run {
+            u64::MAX
+        } else {
+            MAX_VERIFIED_BYTES
+        };
+        let check = BundleCheck::within(chosen.point.bundles.values().sum(), limit);
+        let checks = bundles
+            .into_iter()
+            .map(|(bundle, runs)| lost_runs(&self.stores, bundle, runs, check));
         let mut checks = futures::stream::iter(checks).buffer_unordered(BUNDLES_AT_ONCE);
         while let Some(lost) = checks.next().await {
             advance();
-            for (partition, run) in lost? {
+            let Some(lost) = lost? else { continue };
+            if !self.options.allows_partial {
+                return Err(RestoreError::LostBundle(lost.cause));
+            }
+            for (partition, run) in lost.runs {
                 let Some(tail) = chosen.point.tails.get_mut(&partition) else {
                     continue;
                 };
@@ -61,7 +59,7 @@ impl Restore<'_> {
             }
         }
         let mut probes = futures::stream::iter(&objects)
-            .map(|(object, end)| self.probe(object, *end))
+            .map(|(object, end)| probe(&self.stores, object, *end))
             .buffered(PROBES_AT_ONCE);
         let mut objections = Vec::new();
         while let Some(probed) = probes.next().await {
@@ -77,55 +75,4 @@ impl Restore<'_> {
         }
         self.overrule(objections, &mut chosen.warnings)
     }
-
-    /// Reads the byte before `end`.
-    async fn probe(&self, object: &ObjectName, end: u64) -> Result<(), ObjectError> {
-        read_range(&self.stores, object, Some(end.saturating_sub(1)..end))
-            .await
-            .map(drop)
-    }
-
-    async fn lost_runs(
-        &self,
-        bundle: BundleId,
-        mut runs: Vec<(TopicIdPartition, Run)>,
-    ) -> Result<Vec<(TopicIdPartition, Run)>, RestoreError> {
-        let mut fault = ObjectError::Corrupt(bundle.object());
-        // The network may change the bytes of one read.
-        for _ in 0..2 {
-            match read_range(&self.stores, &bundle.object(), None).await {
-                Ok(bytes) => runs.retain(|(_, run)| run.within(&bytes).is_none()),
-                Err(error) if error.is_loss() => fault = error,
-                Err(error) => return Err(error.into()),
-            }
-            if runs.is_empty() {
-                return Ok(runs);
-            }
-        }
-        if self.options.allows_partial {
-            Ok(runs)
-        } else {
-            Err(RestoreError::LostBundle(fault))
-        }
-    }
-}
-
-/// The objects that the image names directly, each with the end of its bytes: the newest of every partition first.
-fn newest_objects(image: &ClusterImage) -> Vec<(ObjectName, u64)> {
-    let logs = image
-        .remote_logs()
-        .filter(|(partition, _)| image.partition(**partition).is_some());
-    let mut entries: Vec<_> = logs
-        .flat_map(|(_, log)| log.readable().rev().enumerate())
-        .collect();
-    entries.sort_by_key(|(depth, _)| *depth);
-    let objects = entries.into_iter().flat_map(|(_, entry)| {
-        entry.extents().map(|(extent, kind)| {
-            (
-                entry.object_of(extent, kind),
-                extent.offset.saturating_add(extent.length),
-            )
-        })
-    });
-    objects.take(MAX_PROBES + 1).collect()
 }
