@@ -244,3 +244,25 @@ async fn a_page_is_rebuilt_from_side_objects_in_two_stores() {
     assert!(values_of(&broker, "t").await == values);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_length_in_a_head_response_is_no_fault() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[]).await;
+    filled(&broker, "t", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "t").await;
+    s3.inject(
+        "HEAD",
+        ".log",
+        u32::MAX,
+        strandline_tests::Fault::DropBefore,
+    );
+    s3.inject("GET", ".log", 1, strandline_tests::Fault::DropBefore);
+    let report = scrub(&broker, "GET").await;
+    assert_eq!(
+        (report.objects, report.faults.len()),
+        (22, 0),
+        "{report:#?}"
+    );
+    broker.stop().await;
+}

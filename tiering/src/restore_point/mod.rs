@@ -22,8 +22,8 @@ pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_bundles};
 pub use format::{BundleId, PointKey, PointObject, RestorePoint, without_secrets};
 pub use objects::{
-    ObjectError, delete_bundles, delete_points, list_bundles, list_points, read_point, read_range,
-    read_run,
+    ObjectError, delete_bundles, delete_points, list_bundles, list_points, object_size, read_point,
+    read_range, read_run,
 };
 pub use restoring::{clone_of, inherited_points, restored_records};
 pub use tail::{CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs};

@@ -84,6 +84,27 @@ async fn list<T: Ord>(
     Ok(found)
 }
 
+/// A HEAD alone proves no loss, because a proxy may respond in place of the store. The response to a
+/// ranged GET has a `Content-Range`, which such a page lacks.
+pub async fn object_size(stores: &RemoteStore, object: &ObjectName) -> Result<u64, ObjectError> {
+    let (store, path) = stores.locate(object)?;
+    let failed = |error| ObjectError::of(object, &error);
+    if store.reads.head(&path).await.map_err(failed)?.size == 0 {
+        return Ok(0);
+    }
+    let first_byte = GetOptions {
+        range: Some((0..1).into()),
+        ..GetOptions::default()
+    };
+    Ok(store
+        .reads
+        .get_opts(&path, first_byte)
+        .await
+        .map_err(failed)?
+        .meta
+        .size)
+}
+
 /// Reads a range of an object, or all of it. A range beyond the end is corrupt.
 pub async fn read_range(
     stores: &RemoteStore,
@@ -112,11 +133,9 @@ pub async fn read_range(
         Ok(Ok(_)) => Err(ObjectError::Corrupt(object.clone())),
         Ok(Err(error)) => match range {
             Some(range)
-                if store
-                    .reads
-                    .head(&path)
+                if object_size(stores, object)
                     .await
-                    .is_ok_and(|found| found.size < range.end) =>
+                    .is_ok_and(|size| size < range.end) =>
             {
                 Err(ObjectError::Corrupt(object.clone()))
             }

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use object_store::ObjectStoreExt;
 use strandline_tiering::manifest::ManifestPage;
 use strandline_tiering::marker::read_marker;
-use strandline_tiering::restore_point::{ObjectError, read_range};
+use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideObject, replaced_by};
 use strandline_tiering::store::RemoteStore;
 use strandline_tiering::upload::SegmentCheck;
@@ -76,19 +75,6 @@ pub(super) async fn stream(
         sink(&part);
     }
     Ok(crc)
-}
-
-pub(super) async fn object_size(
-    stores: &RemoteStore,
-    object: &ObjectName,
-) -> Result<u64, ObjectError> {
-    let (store, path) = stores.locate(object)?;
-    Ok(store
-        .reads
-        .head(&path)
-        .await
-        .map_err(|error| ObjectError::of(object, &error))?
-        .size)
 }
 
 /// Tells an outage, which ends the step, from an error that concerns one object.

@@ -9,7 +9,7 @@ use strandline_metadata::config::TopicConfig;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_tiering::lineage::lineage_of;
 use strandline_tiering::manifest::ListedObject;
-use strandline_tiering::restore_point::{ObjectError, read_range};
+use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideBuilder, SideObject};
 use strandline_tiering::store::RemoteStore;
 use strandline_tiering::upload::SegmentFiles;
@@ -20,7 +20,7 @@ use strandline_wire::batch::{BatchHeader, EndTransactionMarker, verify_crc};
 
 use super::Step;
 use super::copies::BatchSource;
-use super::inspection::{Target, object_size, stream};
+use super::inspection::{Target, stream};
 use super::report::{Fault, FaultKind};
 use crate::recovery::RecoveryError;
 use crate::remote::{BatchCheck, Claimed, Compacted, state_at};
