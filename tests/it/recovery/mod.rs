@@ -71,7 +71,7 @@ async fn finish(broker: &TestBroker) {
 }
 
 /// The objects in a folder of the bucket, oldest first.
-fn listed(broker: &TestBroker, folder: &str) -> Vec<PathBuf> {
+pub fn listed(broker: &TestBroker, folder: &str) -> Vec<PathBuf> {
     let mut all: Vec<_> = fs::read_dir(broker.path().join("remote").join(folder))
         .into_iter()
         .flatten()

@@ -13,6 +13,7 @@ use strandline_wire::ErrorCode;
 
 use crate::admin::monitoring::sample;
 use crate::cluster::three_brokers::set_configs;
+use crate::recovery::listed;
 use crate::remote::manifest_pages::objects;
 use crate::replica::compaction::{EAGER, read_keys, write};
 use crate::replica::compaction_settings::{ROUNDS, set};
@@ -266,7 +267,9 @@ async fn restore_points_and_the_scrub_follow() {
     .await;
     set(&broker, 4, "", &dynamic(&RECOVERY)).await;
     let first = eventually("a restore point is taken", || async {
-        objects(&broker, "complete").pop()
+        listed(&broker, "restore-points")
+            .into_iter()
+            .find(|path| path.extension().unwrap() == "complete")
     })
     .await;
     eventually("it expires, and the scrub makes a second pass", || async {
