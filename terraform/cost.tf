@@ -7,22 +7,29 @@ locals {
   gb_read_cold  = local.gb_in * var.expected_load.share_of_reads_cold
   several_zones = var.number_of_availability_zones > 1 && local.brokers > 1
 
+  prices = merge(jsondecode(file("${path.module}/prices.json")), { for name, price in var.prices : name => price if price != null })
+
+  # A restore point a minute, with bundles of 16 MB. They keep deleted segments for a day, and new records for an hour.
+  restore_point_puts = local.hours * 60 * (1 + local.brokers) + local.gb_in * 1000 / 16
+  restore_point_gb   = local.gb_in / local.hours * 25
+
   # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/COST.md).
   puts_per_gb = 49
-  gets_per_gb = 239
+  gets_per_gb = 35
 
   monthly_cost = {
-    instances = local.brokers * local.hours * var.prices.instance_hour
+    instances = local.brokers * local.hours * local.prices.instance_hour
     disks = local.brokers * (
-      var.broker_node_storage_info.volume_size * var.prices.disk_gb_month
-      + max(0, var.broker_node_storage_info.iops - 3000) * var.prices.disk_iops_month
-      + max(0, var.broker_node_storage_info.throughput - 125) * var.prices.disk_mbps_month
+      var.broker_node_storage_info.volume_size * local.prices.disk_gb_month
+      + max(0, var.broker_node_storage_info.iops - 3000) * local.prices.disk_iops_month
+      + max(0, var.broker_node_storage_info.throughput - 125) * local.prices.disk_mbps_month
     )
-    bucket   = local.gb_cold * var.prices.bucket_gb_month
-    requests = local.gb_in * local.puts_per_gb / 1000 * var.prices.put_per_1000 + local.gb_read_cold * local.gets_per_gb / 1000 * var.prices.get_per_1000
+    bucket         = local.gb_cold * local.prices.bucket_gb_month
+    requests       = local.gb_in * local.puts_per_gb / 1000 * local.prices.put_per_1000 + local.gb_read_cold * local.gets_per_gb / 1000 * local.prices.get_per_1000
+    restore_points = local.restore_point_puts / 1000 * local.prices.put_per_1000 + local.restore_point_gb * local.prices.bucket_gb_month
     # Every replica but the leader's own crosses zones, and two thirds of what clients write; what consumers read comes
     # from the replica in their zone.
-    cross_zone = local.several_zones ? local.gb_in * (local.replication - 1 + 2 / 3) * 2 * var.prices.cross_zone_gb : 0
-    nat        = var.create_vpc && var.enable_nat_gateway ? local.hours * var.prices.nat_hour : 0
+    cross_zone = local.several_zones ? local.gb_in * (local.replication - 1 + 2 / 3) * 2 * local.prices.cross_zone_gb : 0
+    nat        = var.create_vpc && var.enable_nat_gateway ? local.hours * local.prices.nat_hour : 0
   }
 }

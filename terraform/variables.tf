@@ -230,22 +230,22 @@ variable "expected_load" {
 }
 
 variable "prices" {
-  description = "US dollars, for estimated_monthly_cost; the defaults are list prices of us-east-1 in 2025. Yours differ: set them."
+  description = "US dollars, for estimated_monthly_cost. Each replaces its entry in prices.json, the dated price sheet."
   type = object({
-    instance_hour   = optional(number, 0.1008)
-    disk_gb_month   = optional(number, 0.08)
-    disk_iops_month = optional(number, 0.005)
-    disk_mbps_month = optional(number, 0.04)
-    bucket_gb_month = optional(number, 0.023)
-    put_per_1000    = optional(number, 0.005)
-    get_per_1000    = optional(number, 0.0004)
-    cross_zone_gb   = optional(number, 0.01)
-    nat_hour        = optional(number, 0.045)
+    instance_hour   = optional(number)
+    disk_gb_month   = optional(number)
+    disk_iops_month = optional(number)
+    disk_mbps_month = optional(number)
+    bucket_gb_month = optional(number)
+    put_per_1000    = optional(number)
+    get_per_1000    = optional(number)
+    cross_zone_gb   = optional(number)
+    nat_hour        = optional(number)
   })
   default = {}
 
   validation {
-    condition     = alltrue([for price in values(var.prices) : price >= 0])
+    condition     = alltrue([for price in values(var.prices) : price >= 0 if price != null])
     error_message = "prices must not be negative."
   }
 }

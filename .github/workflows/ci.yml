@@ -39,7 +39,7 @@ jobs:
           - compatibility
           - deployment
           - clouds settings limits linters
-          - chaos namespaces recovery power-loss platform upgrade
+          - chaos namespaces recovery cost power-loss platform upgrade
           - fresh-machine
     steps:
       - uses: actions/checkout@v4

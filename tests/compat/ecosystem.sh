@@ -36,12 +36,6 @@ jvm() {
     exec java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel="${LOG_LEVEL:-warn}" "$@"
 }
 
-# Jars that the pom.xml in ecosystem/$1 names, in $CACHE/$2.
-install_jars() {
-    [ "$CACHE/$2/complete" -nt "$HERE/ecosystem/$1/pom.xml" ] && return
-    rm -rf "${CACHE:?}/$2" && (cd "$HERE/ecosystem/$1" && mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$CACHE/$2") && touch "$CACHE/$2/complete"
-}
-
 # sum_of BOOTSTRAP TOPIC [TIME]: the ends, or other offsets, of its partitions, added up.
 sum_of() {
     "$WORK/tools/kafka-get-offsets.sh" --bootstrap-server "$1" --topic "$2" --time "${3:-latest}" | awk -F: '{n += $3} END {print n + 0}'

@@ -283,3 +283,9 @@ says() {
     "$@" 2>&1 | tee "$WORK/says"
     grep -qE -- "$pattern" "$WORK/says"
 }
+
+# Jars that the pom.xml in ecosystem/$1 names, in $CACHE/$2.
+install_jars() {
+    [ "$CACHE/$2/complete" -nt "$HERE/ecosystem/$1/pom.xml" ] && return
+    rm -rf "${CACHE:?}/$2" && (cd "$HERE/ecosystem/$1" && mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$CACHE/$2") && touch "$CACHE/$2/complete"
+}

@@ -38,6 +38,7 @@ pub fn audit(run: &Run, rng: &mut StdRng) -> Result<()> {
     }
     for node in run.cluster.nodes() {
         auditor.client.check_log_dirs(node)?;
+        auditor.client.count_rewrites(node)?;
     }
     Ok(())
 }

@@ -59,6 +59,8 @@ strandline.remote.store.secret.access.key=secret
 strandline.remote.store.create.bucket=true
 strandline.remote.restore.point.retention.ms=500
 strandline.remote.restore.point.key=key
+strandline.remote.bundle.rewrite.delay.ms=1000
+strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
 ";
 
@@ -67,6 +69,15 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
     // Rolls the internal topics, so that they are compacted too.
     ("log.roll.ms", &["1000", "604800000"]),
     ("group.share.partition.max.record.locks", &["100", "2000"]),
+    ("strandline.remote.bundle.min.partitions", &["1", "1", "8"]),
+    (
+        "strandline.remote.bundle.segment.bytes",
+        &["100000", "16777216"],
+    ),
+    (
+        "log.cleaner.max.compaction.lag.ms",
+        &["2000", "9223372036854775807"],
+    ),
     ("log.index.interval.bytes", &["200", "4096"]),
     ("strandline.remote.chunk.bytes", &["65536", "4194304"]),
     (

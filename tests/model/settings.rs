@@ -147,7 +147,7 @@ const CHANGES: &[Change] = &[
 
 fn random_policy(rng: &mut StdRng) -> CleanupPolicy {
     use CleanupPolicy::{Compact, CompactDelete, Delete};
-    pick(rng, &[Delete, Compact, CompactDelete])
+    pick(rng, &[Delete, Delete, Compact, CompactDelete])
 }
 
 impl TopicSettings {

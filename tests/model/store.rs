@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use anyhow::Result;
+use strandline_types::RemoteLogSegmentMetadata;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::s3::{Fault, S3Server};
@@ -68,13 +69,29 @@ impl Store {
         }
     }
 
-    /// The keys and sizes of a topic's objects, by the topic id as keys have it.
+    /// The keys and sizes of a topic's objects, by the topic id as keys have it. A bundled segment counts as two objects.
     pub fn objects_of(&self, topic_id: &str) -> Vec<(String, usize)> {
-        let prefix = format!("/segments/{topic_id}/");
-        let keys = self.server.keys().into_iter();
-        keys.filter(|key| key.contains(&prefix))
-            .filter_map(|key| self.server.object(&key).map(|object| (key, object.len())))
-            .collect()
+        let mut objects = Vec::new();
+        for key in self.server.keys() {
+            let Some(object) = self.server.object(&key) else {
+                continue;
+            };
+            if key.ends_with(".bundle") {
+                let (body, trailer) = object.split_at(object.len() - 16);
+                let index = &body
+                    [body.len() - u32::from_be_bytes(*trailer.first_chunk().unwrap()) as usize..];
+                for entry in minicbor::decode::<Vec<RemoteLogSegmentMetadata>>(index).unwrap() {
+                    objects.extend(
+                        entry
+                            .extents()
+                            .map(|(extent, kind)| (entry.key(kind), extent.length as usize)),
+                    );
+                }
+            }
+            objects.push((key, object.len()));
+        }
+        objects.retain(|(key, _)| key.contains(&format!("segments/{topic_id}/")));
+        objects
     }
 
     /// Writes the bucket, and the requests in `store.log`, into `directory`.

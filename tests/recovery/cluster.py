@@ -49,6 +49,9 @@ class Cluster:
     def tool(self, name, arguments):
         return sh(f"{STRANDLINE} {name} --bootstrap-server {self.client['bootstrap.servers']} {arguments}")
 
+    def alter(self, topic, configs):
+        self.tool("kafka-configs", f"--alter --entity-type topics --entity-name {topic} --add-config {configs}")
+
     def set_interval(self, ms):
         self.tool("kafka-configs", f"--alter --entity-type brokers --entity-default --add-config {INTERVAL}={ms}")
 
@@ -112,10 +115,11 @@ def in_memory(directory):
     sh(f"mount -t tmpfs tmpfs {directory}")
 
 
-def main(case):
+def main(case, store_in_memory=True):
     machine = Machine(Path(sys.argv[1]))
     # The store must not share the brokers' disk.
-    in_memory(machine.directory / "minio-9000")
+    if store_in_memory:
+        in_memory(machine.directory / "minio-9000")
     machine.start_store()
     try:
         case(machine)

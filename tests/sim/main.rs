@@ -14,6 +14,7 @@ mod nothing_leaves_the_local_log_before_it_is_in_the_bucket;
 mod producers_are_recognised;
 mod replicas_agree_below_the_high_watermark;
 mod restore_points_and_clones_stay_readable;
+mod rewrites_lose_and_revive_nothing;
 mod the_high_watermark_never_moves_back;
 mod tiered;
 mod tiering_deletes_only_what_was_released;

@@ -20,6 +20,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "network",
             "api",
             "coordinators",
+            "usage",
             "recovery",
             "remote",
             "cluster",

@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use object_store::path::Path;
-use strandline_types::{ObjectKey, SEGMENTS, TopicId};
+use strandline_types::{
+    LeaderEpoch, ObjectKey, ObjectKind, SEGMENTS, TopicId, TopicIdPartition, parse_bundle_key,
+};
 use uuid::Uuid;
 
 /// The bucket's part that belongs to this cluster.
@@ -104,6 +106,22 @@ impl KeySpace {
     /// Reads the name of an object that a copy wrote; `None` for others.
     pub fn parse(&self, object: &Path) -> Option<ObjectKey> {
         ObjectKey::parse(&self.key_of(object)?)
+    }
+
+    /// As [`Self::parse`], and also for a segment bundle. The key of a bundle has its id, and no topic.
+    pub(crate) fn parse_upload(&self, object: &Path) -> Option<ObjectKey> {
+        self.parse(object).or_else(|| {
+            Some(ObjectKey {
+                partition: TopicIdPartition {
+                    topic_id: TopicId(Uuid::nil()),
+                    partition: 0,
+                },
+                base_offset: 0,
+                leader_epoch: LeaderEpoch(0),
+                id: parse_bundle_key(&self.key_of(object)?)?,
+                kind: ObjectKind::Log,
+            })
+        })
     }
 }
 

@@ -5,9 +5,12 @@
 //! neither talks to the quorum nor opens a log: callers pass paths, offsets and images, and get bytes, checksums and effects.
 
 mod address;
+pub mod bundle;
 pub mod cache;
 mod chunk_checksums;
 pub mod collector;
+pub mod compaction;
+pub mod cost;
 mod credentials;
 pub mod governor;
 pub mod keys;
@@ -16,6 +19,7 @@ pub mod lineage;
 pub mod machine;
 pub mod manifest;
 pub mod marker;
+pub mod merge;
 pub mod meter;
 pub mod orphans;
 pub mod ownership;
@@ -24,6 +28,7 @@ pub mod reader;
 pub mod reconciliation;
 pub mod restore;
 pub mod restore_point;
+mod sequential;
 pub mod side;
 pub mod store;
 pub mod throttle;

@@ -173,7 +173,7 @@ pub async fn list_prefix(
     let mut objects = store.reads.list(Some(&prefix));
     let mut listing = Listing::EMPTY;
     while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
-        if let Some(key) = store.keys.parse(&object.location) {
+        if let Some(key) = store.keys.parse_upload(&object.location) {
             listing.add(&key, &is_known);
         }
     }

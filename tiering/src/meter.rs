@@ -1,9 +1,12 @@
 //! Counts every request to the object store by operation and result, and the bytes that moved.
 
+mod accounts;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,6 +17,10 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+
+use crate::cost::Traffic;
+
+pub use accounts::Account;
 
 /// A kind of request, by how stores bill it: the first five are PUT class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,10 +73,16 @@ struct Counter {
 #[derive(Debug, Default)]
 pub struct Meter {
     counters: [Counter; 8],
+    accounts: Mutex<BTreeMap<Account, Traffic>>,
 }
 
 impl Meter {
     pub(crate) fn count<T>(&self, operation: Operation, bytes: u64, result: &Result<T>) {
+        self.count_for(Account::Other, operation, bytes, result);
+    }
+
+    fn count_for<T>(&self, account: Account, operation: Operation, bytes: u64, result: &Result<T>) {
+        self.bill(account, operation, if result.is_ok() { bytes } else { 0 });
         let counter = &self.counters[operation as usize];
         match result {
             Ok(_) => {
@@ -122,7 +135,8 @@ impl ObjectStore for MeteredStore {
     ) -> Result<PutResult> {
         let bytes = payload.content_length() as u64;
         let result = self.inner.put_opts(location, payload, options).await;
-        self.meter.count(Operation::Put, bytes, &result);
+        self.meter
+            .count_for(Account::of(location), Operation::Put, bytes, &result);
         result
     }
 
@@ -132,18 +146,30 @@ impl ObjectStore for MeteredStore {
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         let result = self.inner.put_multipart_opts(location, options).await;
-        self.meter.count(Operation::CreateMultipart, 0, &result);
+        self.meter.count_for(
+            Account::of(location),
+            Operation::CreateMultipart,
+            0,
+            &result,
+        );
         let inner = result?;
         Ok(Box::new(MeteredUpload {
+            account: Account::of(location),
             inner,
             meter: self.meter.clone(),
         }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        let has_body = !options.head;
         let result = self.inner.get_opts(location, options).await;
-        let bytes = result.as_ref().map_or(0, |r| r.range.end - r.range.start);
-        self.meter.count(Operation::Get, bytes, &result);
+        let bytes = result
+            .as_ref()
+            .ok()
+            .filter(|_| has_body)
+            .map_or(0, |r| r.range.end - r.range.start);
+        self.meter
+            .count_for(Account::of(location), Operation::Get, bytes, &result);
         result
     }
 
@@ -152,7 +178,8 @@ impl ObjectStore for MeteredStore {
         let bytes = result
             .as_ref()
             .map_or(0, |r| r.iter().map(|b| b.len() as u64).sum());
-        self.meter.count(Operation::Get, bytes, &result);
+        self.meter
+            .count_for(Account::of(location), Operation::Get, bytes, &result);
         result
     }
 
@@ -199,6 +226,7 @@ impl ObjectStore for MeteredStore {
 
 #[derive(Debug)]
 struct MeteredUpload {
+    account: Account,
     inner: Box<dyn MultipartUpload>,
     meter: Arc<Meter>,
 }
@@ -208,17 +236,18 @@ impl MultipartUpload for MeteredUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         let bytes = data.content_length() as u64;
         let part = self.inner.put_part(data);
-        let meter = self.meter.clone();
+        let (meter, account) = (self.meter.clone(), self.account);
         Box::pin(async move {
             let result = part.await;
-            meter.count(Operation::PutPart, bytes, &result);
+            meter.count_for(account, Operation::PutPart, bytes, &result);
             result
         })
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
         let result = self.inner.complete().await;
-        self.meter.count(Operation::CompleteMultipart, 0, &result);
+        self.meter
+            .count_for(self.account, Operation::CompleteMultipart, 0, &result);
         result
     }
 

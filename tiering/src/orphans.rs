@@ -103,7 +103,7 @@ pub async fn find_orphans(
         while let Some(object) = listing.try_next().await? {
             report.objects += 1;
             report.bytes += object.size;
-            let Some(key) = store.keys.parse(&object.location) else {
+            let Some(key) = store.keys.parse_upload(&object.location) else {
                 continue;
             };
             let age = now

@@ -9,7 +9,8 @@ use bytes::{Bytes, BytesMut};
 use futures::future::try_join_all;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, TimestampMs};
 
-use crate::cache::{ChunkCache, FetchError};
+use crate::cache::{ChunkCache, FetchError, RANGE_IDLE};
+use crate::sequential::Cursor;
 use crate::side::{SectionKind, SideObject};
 
 /// The fields of a batch that the reader needs. The caller brings the decoder: this crate does not know Kafka's format.
@@ -28,8 +29,11 @@ pub type DecodeHeader = fn(&[u8]) -> Option<BatchOutline>;
 /// Bytes that a header needs.
 pub const HEADER_BYTES: u64 = 61;
 
-/// Chunks that are fetched ahead of a sequential reader.
-const PREFETCH_CHUNKS: u64 = 3;
+/// The most that is fetched ahead of a sequential reader.
+const MAX_PREFETCH_BYTES: u64 = 64 << 20;
+/// A request covers so many times the bytes that its reader has read, up to the limit.
+const RANGE_GROWTH: u64 = 16;
+const MAX_RANGE_BYTES: u64 = 32 << 20;
 
 /// Whole batches, in order, as slices of chunks; a batch may be cut over two slices.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +93,12 @@ impl RemoteReader {
             batches.push((end, batch));
         }
         let (slices, end, last) = open.whole_batches(start, &batches).await?;
-        self.fetch_ahead(&open, end, next).await;
+        let cursor = self.cache.cursors().advance(
+            segment.partition,
+            offsets.start..last.last_offset + 1,
+            end - start,
+        );
+        self.fetch_ahead(&open, end, cursor, next);
         let aborted = open.side.section(SectionKind::AbortedTransactions);
         Ok(RemoteRecords {
             aborted_transactions: aborted.unwrap_or_default(),
@@ -160,28 +169,53 @@ impl RemoteReader {
         })
     }
 
-    /// Begins the loads that a sequential reader needs next, over the segment's border too.
-    async fn fetch_ahead(
+    /// Begins the loads that a sequential reader needs next, over the segment's border too. Loads as far ahead as the reader
+    /// has come, so a single look-up loads nothing more.
+    fn fetch_ahead(
         &self,
         open: &Open<'_>,
         position: u64,
+        cursor: Cursor,
         next: Option<&RemoteLogSegmentMetadata>,
     ) {
-        let current = position / open.side.chunk_bytes;
-        let chunks = open.segment.log_bytes().div_ceil(open.side.chunk_bytes);
-        for chunk in current..=current + PREFETCH_CHUNKS {
-            if chunk < chunks {
-                self.cache.prefetch(open.segment, &open.side, chunk);
-            } else if let Some(next) = next {
-                let (cache, next) = (self.cache.clone(), next.clone());
-                let ahead = chunk - chunks;
-                // The next segment's side object may have to be fetched first, so this has a task of its own.
-                tokio::spawn(async move {
-                    if let Ok(side) = cache.side(&next).await {
-                        cache.prefetch(&next, &side, ahead);
-                    }
-                });
-            }
+        let chunk_bytes = open.side.chunk_bytes;
+        let loaded = position
+            + cursor
+                .bytes
+                .min(self.cache.prefetch_share(cursor.readers))
+                .min(MAX_PREFETCH_BYTES);
+        // The next read must find a planned request, even without memory for prefetching.
+        let planned = loaded.max(position + cursor.bytes.min(2 * cursor.last_bytes));
+        let is_slow = cursor.bytes.saturating_mul(RANGE_IDLE.as_secs())
+            < chunk_bytes * cursor.began.elapsed().as_secs();
+        let range_bytes = if is_slow {
+            0
+        } else {
+            cursor
+                .bytes
+                .saturating_mul(RANGE_GROWTH)
+                .min(MAX_RANGE_BYTES)
+        };
+        // `before` are the bytes from the start of the open segment to that of `segment`.
+        let prefetch = move |cache: &ChunkCache,
+                             segment: &RemoteLogSegmentMetadata,
+                             side: &Arc<SideObject>,
+                             before: u64| {
+            let [first, loaded, planned] = [position, loaded, planned]
+                .map(|at| at.saturating_sub(before).div_ceil(side.chunk_bytes));
+            (first..planned).for_each(|chunk| cache.plan_range(segment, side, chunk, range_bytes));
+            (first..loaded).for_each(|chunk| cache.prefetch(segment, side, chunk));
+        };
+        prefetch(&self.cache, open.segment, &open.side, 0);
+        let length = open.segment.log_bytes();
+        if let Some(next) = next.filter(|_| planned > length) {
+            let (cache, next) = (self.cache.clone(), next.clone());
+            // The next segment's side object may have to be fetched first, so this has a task of its own.
+            tokio::spawn(async move {
+                if let Ok(side) = cache.side(&next).await {
+                    prefetch(&cache, &next, &side, length);
+                }
+            });
         }
     }
 }

@@ -20,9 +20,9 @@ use thiserror::Error;
 
 use crate::crc32c;
 use crate::upload::PART_BYTES;
-pub use keys::SegmentKeys;
+pub use keys::{KeyHash, SegmentKeys, decode_keys};
 pub use replacement::{is_replacement, replaced_by};
-pub use transactions::SegmentTransactions;
+pub use transactions::{SegmentTransactions, decode_transactions};
 
 const MAGIC: &[u8; 8] = b"STRSIDE1";
 const SECTION_ENTRY_BYTES: usize = 16;

@@ -21,6 +21,7 @@ mod network;
 mod recovery;
 mod remote;
 mod server;
+mod usage;
 
 /// Properties and the typed settings of a process.
 pub mod settings {

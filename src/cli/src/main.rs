@@ -198,6 +198,8 @@ enum TierCommand {
     Clone(commands::tier_clone::TierClone),
     /// Reads every remote segment and restore point, and checks it. Exits with 1 if a fault remains.
     Scrub(commands::tier_scrub::TierScrub),
+    /// Shows the dollars a month of each topic in the cluster, and the changes that would save most.
+    Cost(commands::tier_cost::TierCost),
     /// Measures how fast the bucket of a properties file responds: parallel ranged GETs of the segments that are in it.
     Measure {
         /// The properties file.
@@ -403,6 +405,7 @@ async fn tier(command: TierCommand) -> Result<(), String> {
             commands::tier_clone::run("/tier/undelete", arguments).await
         }
         TierCommand::Clone(arguments) => commands::tier_clone::run("/tier/clone", arguments).await,
+        TierCommand::Cost(arguments) => commands::tier_cost::run(arguments).await,
         TierCommand::Scrub(arguments) => commands::tier_scrub::run(arguments).await,
         TierCommand::Measure {
             config,

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    BrokerEpoch, BrokerId, ObjectName, PartitionId, RemoteLogSegmentMetadata,
+    BrokerEpoch, BrokerId, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
     RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
+use crate::SegmentBundle;
 use crate::config::TIER_KEY;
 pub use crate::partition_image::PartitionImage;
 use crate::prefix_image::PrefixImage;
@@ -121,6 +122,7 @@ pub struct ClusterImage {
     pub(crate) remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
     pub(crate) recovery: Arc<RecoveryImage>,
     shared_objects: Arc<SharedObjects>,
+    pub(crate) bundles: Arc<BTreeMap<RemoteLogSegmentId, SegmentBundle>>,
     pub(crate) prefixes: PrefixImage,
     unplaced: Option<Arc<UnplacedTopics>>,
     /// Deleted topics whose remote data is still to be purged.
@@ -245,7 +247,9 @@ impl ClusterImage {
         let dying = entries.filter(|s| s.state == RemoteLogSegmentState::DeleteSegmentStarted);
         let dying = dying.flat_map(RemoteLogSegmentMetadata::objects);
         let objects = shared.map(|(object, _)| object.clone()).chain(dying);
-        objects.filter(|object| !self.is_shared(object)).collect()
+        objects
+            .filter(|object| !self.is_shared(object) && !object.is_bundle())
+            .collect()
     }
 
     pub fn purging(&self) -> impl Iterator<Item = (&TopicId, &Arc<str>)> {
@@ -336,6 +340,7 @@ impl ClusterImage {
             .chain(unclean_elections)
             .chain(tiering)
             .chain(shared)
+            .chain(self.bundles().cloned().map(MetadataRecord::Bundle))
             .chain(lost)
             .chain(self.prefixes.records())
             .chain(deleted)
@@ -457,6 +462,13 @@ impl ClusterImage {
             }
             MetadataRecord::UnplacedTopics(topics) => self.unplaced = topics.map(Arc::new),
             MetadataRecord::Recovery(record) => self.apply_recovery(*record),
+            MetadataRecord::Bundle(bundle) => {
+                self.prefixes.note_upload(bundle.id);
+                Arc::make_mut(&mut self.bundles).insert(bundle.id, bundle);
+            }
+            MetadataRecord::RemoveBundle(id) => {
+                Arc::make_mut(&mut self.bundles).remove(&id);
+            }
             MetadataRecord::NewestUpload(number) => self.prefixes.raise_newest_upload(number),
             MetadataRecord::RemoteSegment(segment) => {
                 self.prefixes.note_upload(segment.id);

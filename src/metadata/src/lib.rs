@@ -3,6 +3,8 @@
 //! `decide(image, command) -> records` in [`controller`]; `image.apply(record)` in [`image`]. The quorum makes records
 //! durable between the two. Nothing here knows a clock, a socket or a random number: callers bring them.
 
+mod bundles;
+mod compaction;
 pub mod config;
 pub mod controller;
 pub mod features;
@@ -21,6 +23,8 @@ mod snapshot;
 /// The name of the quorum's log: of its topic for Kafka's tools, and of its directory.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
+pub use bundles::{BundleState, SegmentBundle};
+pub use compaction::{CompactionFence, CompactionState, TombstoneExpiry};
 pub use first_start::{FIRST_START, FirstStart};
 pub use image::{
     BrokerImage, ClusterImage, PartitionImage, RemoteLogImage, TieringState, TopicImage,

@@ -110,7 +110,10 @@ impl ClusterImage {
 
 fn retention_differs(one: &BTreeMap<String, String>, other: &BTreeMap<String, String>) -> bool {
     let decides = |(key, _): &(&String, &String)| {
-        key.contains("retention") || key.ends_with("cleanup.policy") || key.starts_with("remote.")
+        key.contains("retention")
+            || key.contains("compaction.lag")
+            || key.ends_with("cleanup.policy")
+            || key.starts_with("remote.")
     };
     one.iter().filter(decides).ne(other.iter().filter(decides))
 }

@@ -13,6 +13,7 @@ use strandline_types::{
 };
 use thiserror::Error;
 
+use crate::SegmentBundle;
 use crate::features::LEVEL_3;
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
@@ -190,6 +191,11 @@ pub enum MetadataRecord {
     /// Restore points, restores and clones.
     #[n(35)]
     Recovery(#[n(0)] Box<RecoveryRecord>),
+    /// Adds a segment bundle, or moves it to its next state.
+    #[n(36)]
+    Bundle(#[n(0)] SegmentBundle),
+    #[n(37)]
+    RemoveBundle(#[n(0)] RemoteLogSegmentId),
 }
 
 impl MetadataRecord {
@@ -230,6 +236,8 @@ impl MetadataRecord {
             | Self::PrefixHistory { .. }
             | Self::NewestUpload(_)
             | Self::UnplacedTopics(_)
+            | Self::Bundle(_)
+            | Self::RemoveBundle(_)
             | Self::Recovery(_) => LEVEL_3,
         }
     }

@@ -9,6 +9,7 @@ use strandline_types::{
 };
 use uuid::Uuid;
 
+use crate::CompactionState;
 use crate::recovery::PartitionOrigin;
 
 /// The committed state of a partition's tiering, which outlives the remote segments.
@@ -23,6 +24,8 @@ pub struct TieringState {
     /// The end of the segments that disabling has released. Below it, each replica has only what local retention left.
     #[n(2)]
     pub released_end_offset: Offset,
+    #[n(3)]
+    pub compaction: Option<CompactionState>,
 }
 
 /// The remote segments of one partition, in every state, by base offset and attempt. A page stands for the segments that it

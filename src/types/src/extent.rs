@@ -200,6 +200,17 @@ impl ObjectKey {
     }
 }
 
+impl RemoteLogSegmentId {
+    /// The id that a segment of `source` has in a clone, or in a clone of a clone.
+    pub fn in_clone(self, source: TopicId, clone: TopicId) -> Self {
+        let (high, low) = self.0.as_u64_pair();
+        Self(Uuid::from_u64_pair(
+            high,
+            low ^ source.0.as_u64_pair().1 ^ clone.0.as_u64_pair().1,
+        ))
+    }
+}
+
 impl RemoteLogSegmentMetadata {
     /// The key of an object that this copy writes.
     pub fn key(&self, kind: ObjectKind) -> String {
@@ -254,9 +265,7 @@ impl RemoteLogSegmentMetadata {
                 }
             }
         }
-        let (high, low) = self.id.0.as_u64_pair();
-        let difference = self.partition.topic_id.0.as_u64_pair().1 ^ topic_id.0.as_u64_pair().1;
-        entry.id = RemoteLogSegmentId(Uuid::from_u64_pair(high, low ^ difference));
+        entry.id = self.id.in_clone(self.partition.topic_id, topic_id);
         entry.partition.topic_id = topic_id;
         entry
     }

@@ -7,6 +7,7 @@
 pub mod acl;
 mod base64_id;
 mod buffers;
+mod bundle;
 pub mod cbor;
 mod coded;
 pub mod delegation_token;
@@ -27,6 +28,7 @@ mod topic_name;
 
 pub use base64_id::{base64_id, parse_base64_id};
 pub use buffers::{BufferPool, PooledBuffer};
+pub use bundle::parse_bundle_key;
 pub use extent::{
     Contents, Extent, ObjectKey, ObjectKind, ObjectName, OldestSegment, PageSummary, SEGMENTS,
 };

@@ -157,6 +157,11 @@ impl RemoteLogSegmentMetadata {
         self.page().map_or(1, |page| u64::from(page.segments))
     }
 
+    /// The time from which the entry's age is counted.
+    pub fn newest_record_ms(&self) -> TimestampMs {
+        crate::newest_record_ms(self.max_timestamp_ms, self.event_timestamp_ms)
+    }
+
     /// Whether readers may read the segment.
     pub fn is_readable(&self) -> bool {
         self.state == RemoteLogSegmentState::CopySegmentFinished

@@ -108,6 +108,12 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
         let mut store = store.lock().expect("no holder panics");
         store.requests.push((method.clone(), whole.clone()));
         store.regions.extend(signed_region(&request));
+        if let Some(class) = request.headers().get("x-amz-storage-class") {
+            *store
+                .storage_classes
+                .entry(class.to_str().unwrap().to_owned())
+                .or_default() += 1;
+        }
         if store
             .access_key_id
             .as_ref()

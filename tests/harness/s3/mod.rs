@@ -35,6 +35,7 @@ struct Store {
     most_at_once: usize,
     requests: Vec<(Method, String)>,
     regions: BTreeSet<String>,
+    storage_classes: BTreeMap<String, usize>,
     /// The only access key id that is accepted, and then only without a session token.
     access_key_id: Option<String>,
 }
@@ -176,6 +177,11 @@ impl S3Server {
                 m.as_str() == method && path.contains(part)
             })
             .count()
+    }
+
+    /// The number of requests that have named each storage class.
+    pub fn storage_classes(&self) -> BTreeMap<String, usize> {
+        self.lock().storage_classes.clone()
     }
 
     /// The regions that signatures were made for.

@@ -18,12 +18,12 @@ use crate::replica::compaction_settings::set;
 use crate::server::restore::{error_of, lose_disk, run, serve};
 use crate::*;
 
-const INTERVAL: &str = "strandline.remote.restore.point.interval.ms";
-const RETENTION: &str = "strandline.remote.restore.point.retention.ms";
+pub const INTERVAL: &str = "strandline.remote.restore.point.interval.ms";
+pub const RETENTION: &str = "strandline.remote.restore.point.retention.ms";
 
 /// After the first one, restore points are taken only on request.
-const ON_REQUEST: (&str, &str) = (INTERVAL, "3600000");
-const TOPIC_RESOURCE: i8 = 2;
+pub const ON_REQUEST: (&str, &str) = (INTERVAL, "3600000");
+pub const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 
 /// The status and the JSON body. Each of `headers` ends its line.
@@ -44,14 +44,14 @@ async fn request(address: &str, line: &str, headers: &str) -> (u16, Value) {
     )
 }
 
-async fn post(broker: &TestBroker, path: &str) -> Value {
+pub async fn post(broker: &TestBroker, path: &str) -> Value {
     let (status, body) = request(&broker.http_address(), &format!("POST {path}"), "").await;
     assert_eq!(status, 200, "{path}: {body}");
     body
 }
 
 /// Returns the id.
-async fn take_point(address: &str) -> u64 {
+pub async fn take_point(address: &str) -> u64 {
     eventually("a restore point is complete", || async {
         let (_, point) = request(address, "POST /tier/restore-points", "").await;
         point["id"].as_u64().filter(|_| point["complete"] == true)
@@ -59,7 +59,7 @@ async fn take_point(address: &str) -> u64 {
     .await
 }
 
-async fn finish(broker: &TestBroker) {
+pub async fn finish(broker: &TestBroker) {
     eventually("the restore is finished", || async {
         (request(&broker.http_address(), "POST /tier/restore/finish", "")
             .await
@@ -83,7 +83,7 @@ pub fn listed(broker: &TestBroker, folder: &str) -> Vec<PathBuf> {
 }
 
 /// Waits until the partition has a leader.
-async fn offset_of(broker: &TestBroker, topic: &str, timestamp: i64) -> i64 {
+pub async fn offset_of(broker: &TestBroker, topic: &str, timestamp: i64) -> i64 {
     eventually("the leader responds", || async {
         broker
             .client()
@@ -95,14 +95,14 @@ async fn offset_of(broker: &TestBroker, topic: &str, timestamp: i64) -> i64 {
     .await
 }
 
-async fn wait_for_offset(broker: &TestBroker, topic: &str, timestamp: i64, least: i64) {
+pub async fn wait_for_offset(broker: &TestBroker, topic: &str, timestamp: i64, least: i64) {
     eventually("the offset is reached", || async {
         (offset_of(broker, topic, timestamp).await >= least).then_some(())
     })
     .await;
 }
 
-async fn values_of(broker: &TestBroker, topic: &str) -> Vec<Bytes> {
+pub async fn values_of(broker: &TestBroker, topic: &str) -> Vec<Bytes> {
     read_all(
         &mut broker.client().await,
         topic,
@@ -111,7 +111,7 @@ async fn values_of(broker: &TestBroker, topic: &str) -> Vec<Bytes> {
     .await
 }
 
-async fn filled(
+pub async fn filled(
     broker: &TestBroker,
     topic: &str,
     configs: &[(&str, &str)],
@@ -122,7 +122,7 @@ async fn filled(
     produce(&mut client, topic, count, 200).await
 }
 
-async fn lose(broker: &mut TestBroker) {
+pub async fn lose(broker: &mut TestBroker) {
     broker.stop().await;
     lose_disk(broker);
 }

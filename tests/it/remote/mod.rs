@@ -1,9 +1,12 @@
 //! Tiered storage.
 
+pub(crate) mod bundles;
 pub(crate) mod cold_lineage;
 pub(crate) mod cold_owner;
 pub(crate) mod cold_side_objects;
+pub(crate) mod compaction;
 pub(crate) mod containers;
+pub(crate) mod cost;
 pub(crate) mod disk_cache;
 pub(crate) mod leader_epochs;
 pub(crate) mod manifest_pages;

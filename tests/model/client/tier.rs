@@ -54,6 +54,26 @@ impl Client<'_> {
         })
     }
 
+    /// Shows in the summary whether the seeds reach the rewrites of remote segments.
+    pub fn count_rewrites(&self, node: crate::cluster::NodeId) -> Result<()> {
+        let page = http(self.run.cluster.http_address(node), "GET", "/metrics")?;
+        for (metric, name) in [
+            (
+                "compaction_written_bytes",
+                "(brokers that compacted remote segments)",
+            ),
+            ("merged_bytes", "(brokers that merged bundled segments)"),
+        ] {
+            if page.lines().any(|line| {
+                line.starts_with(&format!("strandline_remote_{metric}_total"))
+                    && !line.ends_with(" 0")
+            }) {
+                self.run.count(name);
+            }
+        }
+        Ok(())
+    }
+
     /// One attempt to get the bytes of the readable remote segments from the leader's status page.
     pub fn remote_bytes(&mut self, topic: TopicId) -> Result<usize> {
         let (leader, _) = self.leader(topic)?;

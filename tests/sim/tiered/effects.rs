@@ -78,6 +78,8 @@ impl Cluster {
             rules: self.rules,
             owns_prefix: true,
             store_id: None,
+            is_being_rewritten: false,
+            bundling: None,
             is_being_cleaned: node.process.is_cleaning,
             cleaning: self.scenario.is_compacted.then_some(CleaningProgress {
                 cleaned_offset: disk.cleaned_offset,
@@ -235,6 +237,7 @@ impl Cluster {
                 let page = self.bucket.page(entry.id).cloned();
                 return Ok(page.map_or(Outcome::PageLost, Outcome::Page));
             }
+            Action::AddToBundle(_) => unreachable!("the partition is alone"),
             Action::RebuildPage(entry) => panic!("no page is lost: {entry:?}"),
         }
         Ok(Outcome::Done)
@@ -397,6 +400,7 @@ impl Cluster {
                                 u64::from(self.bucket.objects.remove(&id).is_some());
                         }
                     }
+                    Garbage::Bundle(_) => unreachable!("the partition is alone"),
                     Garbage::Topic { id, .. } => self.bucket.purge(&node.image, *id),
                 }
                 node.process.garbage.push((garbage, true));

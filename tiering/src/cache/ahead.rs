@@ -37,6 +37,16 @@ impl ReadAhead {
         true
     }
 
+    pub fn contains(&self, key: &ChunkKey) -> bool {
+        self.unread
+            .lock()
+            .is_ok_and(|unread| unread.chunks.contains_key(key))
+    }
+
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes
+    }
+
     /// The chunk was read, dropped, or could not be had.
     pub fn end(&self, key: &ChunkKey) {
         let mut unread = self.unread.lock().expect("no holder panics");

@@ -193,6 +193,10 @@ impl DiskCache {
         !index.chunks.contains_key(&key) && index.bytes.saturating_add(bytes) <= index.allowed_bytes
     }
 
+    pub(super) fn contains(&self, key: ChunkKey) -> bool {
+        self.index().chunks.contains_key(&key)
+    }
+
     /// Writes a chunk in the background; drops it when the disk does not keep up.
     pub fn put(self: &Arc<Self>, key: ChunkKey, bytes: Bytes, threads: &Handle) {
         let Ok(permit) = self.writes.clone().try_acquire_owned() else {

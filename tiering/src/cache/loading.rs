@@ -240,12 +240,7 @@ impl Inner {
         }
         self.stats.misses.fetch_add(1, Ordering::Relaxed);
         let pieces = self.locate(segment, ObjectKind::Log, start..end)?;
-        let _permit = self
-            .loads
-            .acquire()
-            .await
-            .expect("the semaphore is never closed");
-        self.throttle.acquire(end - start).await;
+
         let check = |bytes, found| {
             if found == wanted {
                 return Ok(bytes);
@@ -257,7 +252,17 @@ impl Inner {
                 wanted,
             })
         };
-        let bytes = self.get_checked(&pieces, check).await?;
+        let bytes = if let Some(bytes) = self.ranges.take(key).await {
+            bytes
+        } else {
+            let _permit = self
+                .loads
+                .acquire()
+                .await
+                .expect("the semaphore is never closed");
+            self.throttle.acquire(end - start).await;
+            self.get_checked(&pieces, check).await?
+        };
         if let Some(disk) = &self.disk
             && self.fetched.insert(key)
         {

@@ -1,4 +1,4 @@
-//! Chunks of remote segments: in memory, below it on disk, below that one shared ranged GET per chunk.
+//! Chunks of remote segments: in memory, below it on disk, below that a shared ranged GET.
 //!
 //! Bytes that arrive damaged are fetched again before they count as damaged ([`loading`]).
 //! A chunk is loaded once, however many readers ask for it; a reader that stops waiting does not stop the load.
@@ -11,6 +11,7 @@
 mod ahead;
 mod disk;
 mod loading;
+mod ranges;
 mod recent;
 mod space;
 
@@ -29,10 +30,12 @@ use tokio_util::task::TaskTracker;
 
 use ahead::ReadAhead;
 pub use disk::{DiskCache, DiskCacheError};
+pub(crate) use ranges::RANGE_IDLE;
 use recent::RecentKeys;
 
 use crate::governor::Governor;
 use crate::manifest::ManifestPage;
+use crate::sequential::Cursors;
 use crate::side::{SideError, SideObject};
 use crate::store::RemoteStore;
 use crate::throttle::Throttle;
@@ -109,6 +112,8 @@ struct Inner {
     sides: Cache<RemoteLogSegmentId, Arc<SideObject>>,
     pages: Cache<RemoteLogSegmentId, Arc<ManifestPage>>,
     ahead: Arc<ReadAhead>,
+    ranges: ranges::OpenRanges,
+    cursors: Cursors,
     buffers: BufferPool,
     disk: Option<Arc<DiskCache>>,
     loads: Semaphore,
@@ -174,6 +179,8 @@ impl ChunkCache {
                 sides,
                 pages,
                 ahead,
+                ranges: ranges::OpenRanges::new(),
+                cursors: Cursors::new(),
                 buffers: BufferPool::new(SPARE_BUFFERS, PART_BYTES),
                 disk,
                 loads: Semaphore::new(CONCURRENT_LOADS),
@@ -274,6 +281,31 @@ impl ChunkCache {
         {
             drop(self.start_load(segment, side, chunk));
         }
+    }
+
+    /// Has one request cover the chunks within `range_bytes` from this one, whenever those are loaded.
+    pub(crate) fn plan_range(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        side: &Arc<SideObject>,
+        chunk: u64,
+        range_bytes: u64,
+    ) {
+        if !self.inner.ahead.contains(&(segment.id, chunk)) {
+            self.inner.open_range(segment, side, chunk, range_bytes);
+        }
+    }
+
+    pub(crate) fn cursors(&self) -> &Cursors {
+        &self.inner.cursors
+    }
+
+    /// The bytes that each of so many readers may prefetch. A chunk waits for its reader while twice as many are loaded or
+    /// read, and must not be evicted meanwhile.
+    pub(crate) fn prefetch_share(&self, readers: u64) -> u64 {
+        (self.inner.ahead.limit_bytes() / 3)
+            .checked_div(readers)
+            .unwrap_or(0)
     }
 
     fn start_load(

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use object_store::path::Path;
+use strandline_metadata::SegmentBundle;
 use strandline_types::RemoteLogSegmentMetadata;
 
 use super::schedule::is_unfinished;
+use crate::restore_point::ObjectError;
 use crate::store::{RemoteStore, describe};
 use crate::upload::PART_BYTES;
 
@@ -68,7 +70,11 @@ pub async fn delete_entries(
     let mut by_store: BTreeMap<Option<String>, Vec<(usize, Path)>> = BTreeMap::new();
     // One failure is enough to know that the store is not answering.
     let mut abort_error = None;
-    for (position, entry) in entries.iter().enumerate() {
+    for (position, entry) in entries
+        .iter()
+        .enumerate()
+        .filter(|(_, entry)| entry.bundle().is_none())
+    {
         for (extent, kind) in entry.extents() {
             let name = entry.object_of(extent, kind);
             let Some(store) = stores.named(name.store.as_deref()) else {
@@ -110,4 +116,16 @@ pub async fn delete_entries(
     }
     let result = |position| errors.remove(&position).map_or(Ok(()), Err);
     (0..entries.len()).map(result).collect()
+}
+
+pub async fn delete_bundle(
+    stores: &RemoteStore,
+    bundle: &SegmentBundle,
+) -> Result<(), ObjectError> {
+    let object = bundle.object();
+    let (store, path) = stores.locate(&object)?;
+    delete_all(store, vec![path])
+        .await
+        .map(drop)
+        .map_err(|error| ObjectError::of(&object, &error))
 }

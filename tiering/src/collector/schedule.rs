@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use strandline_metadata::ClusterImage;
-use strandline_metadata::controller::Command;
+use strandline_metadata::controller::{BundleCommand, Command};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
+use strandline_metadata::{BundleState, ClusterImage, SegmentBundle};
 use strandline_types::{
     BrokerId, MonotonicMs, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
     TopicId, TopicIdPartition,
@@ -27,6 +27,7 @@ const MAX_BORROWED_PAUSE_MS: i64 = 3_600_000;
 pub enum Garbage {
     /// The objects that an entry in `DeleteSegmentStarted` names.
     Entry(Box<RemoteLogSegmentMetadata>),
+    Bundle(SegmentBundle),
     /// The prefix of a deleted topic.
     Topic {
         id: TopicId,
@@ -39,6 +40,7 @@ pub enum Garbage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Entry(RemoteLogSegmentId),
+    Bundle(RemoteLogSegmentId),
     Topic { id: TopicId, is_borrowed: bool },
 }
 
@@ -52,6 +54,7 @@ impl Garbage {
     fn key(&self) -> Key {
         match self {
             Self::Entry(entry) => Key::Entry(entry.id),
+            Self::Bundle(bundle) => Key::Bundle(bundle.id),
             &Self::Topic {
                 id, is_borrowed, ..
             } => Key::Topic { id, is_borrowed },
@@ -61,6 +64,7 @@ impl Garbage {
     fn may_be_written(&self) -> bool {
         match self {
             Self::Entry(entry) => is_unfinished(entry),
+            Self::Bundle(bundle) => bundle.state == BundleState::Abandoned,
             Self::Topic {
                 has_unfinished_uploads,
                 ..
@@ -75,6 +79,7 @@ impl Garbage {
                 ..*entry
             }),
             Self::Topic { id, .. } => Command::TopicPurged(id),
+            Self::Bundle(bundle) => BundleCommand::Forget(bundle.id).into(),
         }
     }
 }
@@ -137,9 +142,15 @@ impl Collector {
                 None,
             )
         });
+        let bundles = image.bundles().filter(|bundle| {
+            bundle.is_garbage() && is_own(None) && !image.recovery().pauses_retention()
+        });
         let before = std::mem::take(&mut self.times);
         let mut due = Vec::new();
-        for (key, entry) in entries.chain(topics) {
+        for (key, entry) in entries
+            .chain(topics)
+            .chain(bundles.map(|bundle| (Key::Bundle(bundle.id), None)))
+        {
             let times = before.get(&key).copied().unwrap_or(Times {
                 first_seen: now,
                 chosen: now,
@@ -156,6 +167,7 @@ impl Collector {
             self.times.get_mut(&key)?.chosen = now;
             self.pause(key, now, MAX_RETRY_PAUSE_MS);
             match key {
+                Key::Bundle(id) => image.bundle(id).cloned().map(Garbage::Bundle),
                 Key::Entry(_) => Some(Garbage::Entry(Box::new(without_borrowed(&pins, entry?)))),
                 Key::Topic { id, is_borrowed } => Some(Garbage::Topic {
                     id,
@@ -198,7 +210,7 @@ impl Collector {
 fn without_borrowed(pins: &Pins<'_>, entry: &RemoteLogSegmentMetadata) -> RemoteLogSegmentMetadata {
     let mut own = entry.clone();
     for object in entry.objects() {
-        if pins.is_of_source(entry.partition.topic_id, &object) {
+        if object.is_bundle() || pins.is_of_source(entry.partition.topic_id, &object) {
             own.forget_object(&object);
         }
     }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use strandline_metadata::controller::Command;
+use strandline_metadata::controller::{Command, TierRequest};
 use strandline_types::{
     LeaderEpoch, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs,
 };
@@ -135,6 +135,8 @@ pub enum Action {
     /// As `Commit`, once the broker has room for another upload. The room is kept for the upload that follows.
     Announce(Box<Command>),
     UploadSegment(Box<RemoteLogSegmentMetadata>),
+    /// Uploads and commits these segments in the next bundle. Each request is a `FinishUpload` that still lacks its extents.
+    AddToBundle(Vec<TierRequest>),
     UploadPage(Box<RemoteLogSegmentMetadata>, Arc<ManifestPage>),
     ReadPage(Box<RemoteLogSegmentMetadata>),
     /// Reads the segments of a lost page from their side objects.

@@ -13,6 +13,7 @@ use strandline_types::{
 
 use super::takeover::start_after_disabling;
 use super::{Action, LogChange};
+use crate::bundle::BundleRules;
 use crate::lineage::{LocalLog, agreed_end_offset};
 use crate::planner::{CleaningProgress, LocalSegment, TierRules};
 
@@ -63,6 +64,10 @@ pub struct Observation {
     pub store_id: Option<String>,
     /// The log cleaner is at work on this log.
     pub is_being_cleaned: bool,
+    /// Remote compaction or a merge is at work, and may have announced a segment. Must be newer than `image`.
+    pub is_being_rewritten: bool,
+    /// `None` if the broker leads too few partitions that could share a bundle with this one.
+    pub bundling: Option<BundleRules>,
     /// Of a compacted topic.
     pub cleaning: Option<CleaningProgress>,
     /// Manifest pages that readers have found missing or damaged.

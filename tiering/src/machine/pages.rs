@@ -118,6 +118,9 @@ fn begin(
         });
         return Ok(None);
     }
+    if seen.is_being_rewritten {
+        return Ok(None);
+    }
     let mut candidates = readable.as_slice();
     let (entries, segments) = 'plan: loop {
         let Some(run) = plan_page(candidates) else {

@@ -46,7 +46,7 @@ pub(super) fn finish_deletions(
     let abandoned = remote.segments().find(|entry| {
         entry.state == RemoteLogSegmentState::CopySegmentStarted && !uploads.contains(entry.id)
     });
-    if let Some(entry) = abandoned {
+    if let Some(entry) = abandoned.filter(|_| !seen.is_being_rewritten) {
         return Ok(seen.commit(TierAction::AbandonUpload(entry.id)));
     }
     let mut pages = remote.segments().filter(|entry| entry.page().is_some());

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use rand::rngs::SmallRng;
-use strandline_metadata::controller::TierAction;
+use strandline_metadata::controller::{TierAction, TierRequest};
 use strandline_metadata::features::LEVEL_3;
 use strandline_types::{
     Contents, EpochStart, Extent, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
@@ -16,6 +16,8 @@ use crate::planner::{LocalSegment, cleaned_limit, plan_copy};
 
 /// Uploads of one partition that are in progress at once.
 const MAX_UPLOADS: usize = 8;
+/// Segments of one partition in one bundle.
+const MAX_BUNDLED: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -121,7 +123,8 @@ impl Uploads {
         if !has_room || !seen.manages_tier() || seen.is_being_cleaned {
             return Ok(None);
         }
-        let Some(sealed) = self.next_segment(seen, now) else {
+        let waiting = self.next_segments(seen, now);
+        let Some(sealed) = waiting.first() else {
             return Ok(None);
         };
         if self.queue.is_empty()
@@ -133,8 +136,33 @@ impl Uploads {
         if seen.required_log_start().is_some() && !self.queue.is_empty() {
             return Ok(None);
         }
+        let sizes: Vec<_> = waiting.iter().map(|sealed| sealed.segment.bytes).collect();
+        if seen.level() >= LEVEL_3
+            && self.queue.is_empty()
+            && seen.bundling.is_some_and(|rules| rules.takes(&sizes))
+        {
+            let leader = (seen.broker_id, seen.replica.leader_epoch);
+            // Segments behind a hole may have their copies already.
+            let copied = seen.remote().highest_remote_offset();
+            let count = if sealed.segment.end_offset > copied {
+                MAX_BUNDLED
+            } else {
+                1
+            };
+            let request = |sealed| {
+                TierRequest::new(
+                    &seen.image,
+                    seen.partition,
+                    leader,
+                    TierAction::FinishUpload(started(seen, sealed, new_id(ids), now)),
+                )
+            };
+            return Ok(Some(Action::AddToBundle(
+                waiting.iter().take(count).map(request).collect(),
+            )));
+        }
         let id = seen.image.next_segment_id(new_id(ids).0);
-        let entry = started(seen, &sealed, id, now);
+        let entry = started(seen, sealed, id, now);
         if let Some(Action::Commit(command)) = seen.commit(TierAction::StartUpload(entry.clone())) {
             effects.push(Effect::Run(
                 Task::Upload(entry.id),
@@ -166,7 +194,7 @@ impl Uploads {
         self.queue.retain(|u| u.is_waiting() || !u.is_cancelled);
     }
 
-    fn next_segment(&self, seen: &Observation, now: TimestampMs) -> Option<Sealed> {
+    fn next_segments(&self, seen: &Observation, now: TimestampMs) -> Vec<Sealed> {
         let queued = self.queue.back().map(|upload| upload.entry.end_offset);
         let from = match queued {
             Some(end) => seen
@@ -185,11 +213,14 @@ impl Uploads {
             .min(cleaned_end(seen, last_copied, now));
         let (segments, active) = (seen.segments(), seen.replica.active_bytes);
         let plans = plan_copy(&segments, active, last_copied, limit, &seen.rules, now);
-        let base_offset = plans.first()?.base_offset;
-        let mut sealed = seen.replica.sealed.iter();
-        sealed
-            .find(|s| s.segment.base_offset == base_offset)
+        let base_offset = plans.first().map(|plan| plan.base_offset);
+        seen.replica
+            .sealed
+            .iter()
+            .skip_while(|s| Some(s.segment.base_offset) != base_offset)
+            .take(plans.len())
             .copied()
+            .collect()
     }
 }
 

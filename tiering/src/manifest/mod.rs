@@ -99,7 +99,7 @@ impl ManifestPage {
     }
 
     /// Segments that the entry has not given out yet.
-    fn left(&self, entry: &RemoteLogSegmentMetadata) -> &[RemoteLogSegmentMetadata] {
+    pub fn left(&self, entry: &RemoteLogSegmentMetadata) -> &[RemoteLogSegmentMetadata] {
         let given = |s: &RemoteLogSegmentMetadata| s.base_offset < entry.base_offset;
         let first = self.segments.partition_point(given);
         self.segments.get(first..).unwrap_or_default()

@@ -51,6 +51,7 @@ impl Run {
         // A page that is more than half full would leave the few behind it that still fit alone.
         let is_full = entry.page().is_some() && entry.segment_count() > PAGE_SEGMENTS / 2;
         let fits = !entry.is_gap()
+            && entry.bundle().is_none()
             && !is_full
             && goes_on
             && self.segments + entry.segment_count() <= PAGE_SEGMENTS

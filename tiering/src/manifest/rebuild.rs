@@ -14,6 +14,7 @@ use thiserror::Error;
 
 use super::ManifestPage;
 use crate::crc32c;
+use crate::planner::distinct_bytes;
 use crate::side::{SectionKind, SideError, SideObject, replaced_by};
 use crate::store::{RemoteStore, describe};
 
@@ -109,7 +110,41 @@ pub async fn rebuild_in(
     {
         *segment = segment.borrowed_by(topic_id);
     }
+    drop_other_versions(entry, &mut segments);
     ManifestPage::covering(entry, segments)
+}
+
+/// The bucket may have both the inputs and the output of a rewrite, as orphans or for a clone. The page's size tells
+/// which of them it had.
+fn drop_other_versions(
+    entry: &RemoteLogSegmentMetadata,
+    segments: &mut Vec<RemoteLogSegmentMetadata>,
+) {
+    let replaces = |new: &RemoteLogSegmentMetadata, old: &RemoteLogSegmentMetadata| {
+        new.id.upload_number() > old.id.upload_number()
+            && new.base_offset <= old.base_offset
+            && new.end_offset >= old.end_offset
+    };
+    if segments.len() as u64 <= entry.segment_count() {
+        return;
+    }
+    segments.sort_by_key(|segment| (segment.base_offset, segment.id));
+    let outputs: Vec<_> = segments
+        .iter()
+        .filter(|old| !segments.iter().any(|new| replaces(new, old)))
+        .cloned()
+        .collect();
+    let inputs = segments
+        .iter()
+        .filter(|new| !segments.iter().any(|old| replaces(new, old)))
+        .cloned()
+        .collect();
+    if let Some(fitting) = [outputs, inputs]
+        .into_iter()
+        .find(|some| distinct_bytes(some, entry.base_offset) == entry.log_bytes())
+    {
+        *segments = fitting;
+    }
 }
 
 /// The log objects and side objects that may belong to the page of `entry`.
@@ -132,7 +167,13 @@ pub async fn page_objects(
     for (owner, own_end) in owners(image, entry.partition) {
         keys.extend(
             list_objects(store, owner, entry.base_offset..end.min(own_end), |key| {
-                log.find(key.id).is_some()
+                log.find(key.id.in_clone(owner.topic_id, entry.partition.topic_id))
+                    .is_some()
+                    || owner != entry.partition
+                        && log
+                            .origin()
+                            .source
+                            .is_some_and(|source| !source.may_lend(key.base_offset, key.id))
             })
             .await?,
         );

@@ -27,6 +27,7 @@ pub struct SegmentHistory {
     /// Each ends where it leaves `lineage`.
     segments: Vec<(RemoteLogSegmentMetadata, SegmentCondition)>,
     diverged: Vec<Range<Offset>>,
+    is_compacted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +61,11 @@ impl SegmentHistory {
         }
     }
 
+    /// Each offset then comes from its newest upload. An older one may have a value whose tombstone is gone.
+    pub fn note_compaction(&mut self) {
+        self.is_compacted = true;
+    }
+
     /// Covers the offsets with the fewest segments. `new_id` names the gaps.
     pub fn finish(mut self, mut new_id: impl FnMut() -> RemoteLogSegmentId) -> SalvagedLog {
         self.segments
@@ -71,13 +77,36 @@ impl SegmentHistory {
         self.segments
             .retain(|(_, condition)| *condition != SegmentCondition::Unreadable);
         let (mut rest, mut log) = (self.segments.into_iter().peekable(), SalvagedLog::default());
+        let mut begun = Vec::new();
         while at < self.end_offset {
-            let begun =
-                std::iter::from_fn(|| rest.next_if(|(segment, _)| segment.base_offset <= at));
-            let longest = begun.max_by_key(|(segment, condition)| (segment.end_offset, *condition));
-            if let Some((segment, _)) = longest.filter(|(segment, _)| segment.end_offset > at) {
+            begun.extend(std::iter::from_fn(|| {
+                rest.next_if(|(segment, _)| segment.base_offset <= at)
+            }));
+            begun.retain(|(segment, _)| segment.end_offset > at);
+            let version = |segment: &RemoteLogSegmentMetadata| {
+                self.is_compacted.then(|| segment.id.upload_number())
+            };
+            // Readers take the segment that begins later, so an older one must not begin within a newer one.
+            let hides = |segment: &RemoteLogSegmentMetadata| {
+                segment.base_offset < at && version(segment) < log.entries.last().and_then(version)
+            };
+            let best = begun.iter().max_by_key(|(segment, condition)| {
+                (
+                    !hides(segment),
+                    version(segment),
+                    segment.end_offset,
+                    *condition,
+                )
+            });
+            if let Some((segment, _)) = best {
+                if let Some(last) = log.entries.last_mut()
+                    && version(last) < version(segment)
+                    && last.base_offset < segment.base_offset
+                {
+                    last.end_offset = segment.base_offset;
+                }
                 at = segment.end_offset;
-                log.entries.push(segment);
+                log.entries.push(segment.clone());
                 continue;
             }
             let end_offset = rest

@@ -12,4 +12,4 @@ mod inventory;
 
 pub use claim::{RestoreClaim, StoreHandover, read_claims};
 pub use history::{SalvagedLog, SegmentCondition, SegmentHistory};
-pub use inventory::{ListedUpload, list_uploads};
+pub use inventory::{Inventory, ListedUpload, list_uploads};

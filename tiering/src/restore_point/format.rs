@@ -15,8 +15,8 @@ use super::tail::{Run, Tail};
 use crate::crc32c;
 
 const MAGIC: &[u8; 8] = b"STRPNT01";
-pub(super) const POINTS: &str = "restore-points";
-pub(super) const BUNDLES: &str = "bundles";
+pub(crate) const POINTS: &str = "restore-points";
+pub(crate) const BUNDLES: &str = "bundles";
 
 /// Upload numbers have 48 bits, and a restore needs room above the last one.
 const MAX_ID: u64 = 1 << 47;

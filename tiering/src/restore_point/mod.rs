@@ -20,10 +20,12 @@ mod tail;
 pub use attempt::{Capture, Draft, PauseReport, is_opted_out};
 pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_bundles};
+pub(crate) use format::{BUNDLES, POINTS};
 pub use format::{BundleId, PointKey, PointObject, RestorePoint, without_secrets};
+pub(crate) use objects::read_checked;
 pub use objects::{
     ObjectError, delete_bundles, delete_points, list_bundles, list_points, object_size, read_point,
-    read_range, read_run,
+    read_range, read_run, stored_bytes,
 };
 pub use restoring::{clone_of, inherited_points, restored_records};
 pub use tail::{CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs};

@@ -65,6 +65,22 @@ pub async fn list_bundles(store: &RemoteStore) -> Result<Vec<BundleId>, MarkerEr
     list(store, BUNDLES, BundleId::parse).await
 }
 
+/// The bytes of all restore points, and of all their bundles.
+pub async fn stored_bytes(store: &RemoteStore) -> Result<(u64, u64), MarkerError> {
+    let sum = async |prefix: Path| {
+        store
+            .reads
+            .list(Some(&prefix))
+            .try_fold(0, async |sum, object| Ok(object.size.saturating_add(sum)))
+            .await
+            .map_err(|e| failed(&prefix, e))
+    };
+    Ok((
+        sum(store.keys.named(POINTS)).await?,
+        sum(store.keys.named(BUNDLES)).await?,
+    ))
+}
+
 async fn list<T: Ord>(
     store: &RemoteStore,
     folder: &str,
@@ -145,7 +161,7 @@ pub async fn read_range(
 }
 
 /// Bytes count as corrupt only at the second read, because the network may have changed them.
-async fn read_checked<T>(
+pub(crate) async fn read_checked<T>(
     store: &RemoteStore,
     object: ObjectName,
     range: Option<Range<u64>>,

@@ -124,6 +124,7 @@ pub fn clone_of(
                 }),
                 source: Some(CloneSource {
                     topic_id: source.id,
+                    newest_upload: Some(image.newest_upload()),
                     remote_end_offset: remote.highest_remote_offset().saturating_add(1),
                     end_offset: tail.end_offset,
                 }),

@@ -30,9 +30,8 @@ pub struct SegmentKeys {
 
 impl SegmentKeys {
     pub fn new(topic: TopicId, base_offset: Offset) -> Self {
-        let (first, second) = topic.0.as_u64_pair();
         Self {
-            hash_key: [first.swap_bytes(), second.swap_bytes()],
+            hash_key: hash_key(topic),
             base_offset,
             entries: Some(Vec::new()),
         }
@@ -69,6 +68,44 @@ impl SegmentKeys {
         });
         Some(entries.into_flattened().into())
     }
+}
+
+/// The hash of a key within its topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyHash(u64, u64);
+
+impl KeyHash {
+    pub fn of(topic: TopicId, key: &[u8]) -> Self {
+        Self::from_bytes(sip_hash(hash_key(topic), key))
+    }
+
+    fn from_bytes(bytes: [u8; 16]) -> Self {
+        let hash = u128::from_be_bytes(bytes);
+        Self((hash >> 64) as u64, hash as u64)
+    }
+}
+
+/// The hash and the offset of each record in a section, and whether it is a tombstone.
+pub fn decode_keys(
+    section: &[u8],
+    base_offset: Offset,
+) -> impl Iterator<Item = (KeyHash, Offset, bool)> {
+    section
+        .as_chunks::<ENTRY_BYTES>()
+        .0
+        .iter()
+        .map(move |&[hash @ .., a, b, c, d]| {
+            let delta = u32::from_be_bytes([a, b, c, d]);
+            (
+                KeyHash::from_bytes(hash),
+                base_offset.saturating_add((delta & !TOMBSTONE).into()),
+                delta & TOMBSTONE != 0,
+            )
+        })
+}
+
+fn hash_key(topic: TopicId) -> [u64; 2] {
+    <[u64; 2]>::from(topic.0.as_u64_pair()).map(u64::swap_bytes)
 }
 
 fn sip_hash([first, second]: [u64; 2], key: &[u8]) -> [u8; 16] {

@@ -15,6 +15,20 @@ const ABSENT: i64 = -1;
 
 type Entry = [i64; 5];
 
+/// For each transaction of a section: the producer id, the offset of its first record, and that of its marker.
+pub fn decode_transactions(
+    section: &[u8],
+) -> impl Iterator<Item = (i64, Option<Offset>, Option<Offset>)> {
+    section.as_chunks().0.as_chunks().0.iter().map(|entry| {
+        let [producer_id, first, _, marker, _]: Entry = entry.map(i64::from_be_bytes);
+        (
+            producer_id,
+            (first != ABSENT).then_some(first),
+            (marker != ABSENT).then_some(marker),
+        )
+    })
+}
+
 /// Gathers the transactions of one segment.
 #[derive(Debug, Default)]
 pub struct SegmentTransactions {

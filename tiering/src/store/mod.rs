@@ -14,6 +14,7 @@ mod lying;
 mod pool;
 mod probe;
 mod proof;
+mod range_stream;
 mod s3;
 mod said;
 mod timeouts;
@@ -34,6 +35,7 @@ use thiserror::Error;
 pub use crate::credentials::KeyReader;
 use crate::keys::KeySpace;
 use crate::meter::{Meter, MeteredStore};
+use crate::upload::LogOptions;
 pub use bucket::OpenUpload;
 use bucket::{Bucket, BucketApi};
 pub use config::RemoteStoreConfig;
@@ -42,6 +44,7 @@ use deletes::Deletes;
 use environment::Environment;
 use proof::Way;
 pub use proof::{Copies, Proof};
+pub use range_stream::RangeStream;
 pub use said::{describe, one_line};
 pub(crate) use said::{is_transient, is_unknown_upload};
 pub(crate) use timeouts::{COMPLETION, limit_of};
@@ -128,6 +131,7 @@ pub struct RemoteStore {
     at_variable: Option<Arc<RemoteStoreConfig>>,
     /// Further stores, by their ids: segments may lie there.
     others: Arc<BTreeMap<String, RemoteStore>>,
+    pub(crate) log_options: LogOptions,
 }
 
 /// The clients of a bucket in one of the clouds, before they are metered.
@@ -238,6 +242,7 @@ impl RemoteStore {
             creates_bucket: false,
             at_variable: None,
             others: Arc::default(),
+            log_options: LogOptions::default(),
         }
     }
 

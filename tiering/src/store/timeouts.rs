@@ -5,7 +5,7 @@ use std::time::Duration;
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 
 use super::certificates;
-use crate::upload::PART_BYTES;
+use crate::bundle::BUNDLE_BYTES;
 
 /// A call that moves bytes has this long, and a second for each [`SLOWEST_BYTES_PER_SECOND`] on top. A slower
 /// call does not move.
@@ -33,7 +33,7 @@ impl Timeouts {
     /// Of uploads. An attempt has the time of the largest part; what fails for long is the caller's to try again.
     pub(super) fn uploads() -> Self {
         Self {
-            request: limit_of(PART_BYTES as u64),
+            request: limit_of(BUNDLE_BYTES),
             retries: 6,
             retry_for: Duration::from_secs(60),
         }

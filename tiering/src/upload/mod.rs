@@ -12,6 +12,7 @@
 
 mod memory;
 mod named;
+mod options;
 mod proving;
 mod source;
 
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{Attributes, MultipartUpload, ObjectStore, PutPayload};
 use strandline_types::{
     Contents, EpochStart, Extent, ObjectKind, ObjectName, RemoteLogSegmentMetadata,
     RemoteLogSegmentState, TimestampMs,
@@ -30,9 +31,10 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::side::{SectionKind, SideBuilder};
-use crate::store::{COMPLETION, RemoteStore, describe, is_unknown_upload, limit_of};
+use crate::store::{COMPLETION, Proof, RemoteStore, describe, is_unknown_upload, limit_of};
 use crate::throttle::Throttle;
 pub use memory::{CopyMemory, Room};
+pub(crate) use options::LogOptions;
 use proving::prove;
 use source::{LogDone, LogSource};
 
@@ -160,19 +162,10 @@ impl Uploader {
         let (client, proof) = store.copies.client();
         let source = LogSource::open(&files.log, self.chunk_bytes, check)?;
         let log_key = store.keys.object(&started.key(ObjectKind::Log));
-        let log = self.upload_log(client, &log_key, source).await?;
+        let log = self.upload_log((client, proof), &log_key, source).await?;
         let proved = prove(store, &log_key, (log.bytes, log.crc32c), proof);
         self.until_stop(proved).await?;
-        let mut finished = RemoteLogSegmentMetadata {
-            segment_leader_epochs: log.walked.segment_leader_epochs.clone(),
-            max_timestamp_ms: log.walked.max_timestamp_ms,
-            state: RemoteLogSegmentState::CopySegmentFinished,
-            contents: Contents::Segment {
-                log: vec![self.own_extent(log.bytes, log.crc32c)],
-                side: Vec::new(),
-            },
-            ..started.clone()
-        };
+        let mut finished = self.finished(started, &log.walked, (log.bytes, log.crc32c));
         let described = files.describes_itself.then_some(&finished);
         let side = build_side(
             files,
@@ -230,6 +223,25 @@ impl Uploader {
         }
     }
 
+    /// The entry without its side object.
+    fn finished(
+        &self,
+        started: &RemoteLogSegmentMetadata,
+        walked: &Walked,
+        (length, crc): (u64, u32),
+    ) -> RemoteLogSegmentMetadata {
+        RemoteLogSegmentMetadata {
+            segment_leader_epochs: walked.segment_leader_epochs.clone(),
+            max_timestamp_ms: walked.max_timestamp_ms,
+            state: RemoteLogSegmentState::CopySegmentFinished,
+            contents: Contents::Segment {
+                log: vec![self.own_extent(length, crc)],
+                side: Vec::new(),
+            },
+            ..started.clone()
+        }
+    }
+
     fn own_extent(&self, length: u64, crc32c: u32) -> Extent {
         Extent {
             store: self.store_id.clone(),
@@ -252,21 +264,22 @@ impl Uploader {
 
     async fn upload_log(
         &self,
-        client: &Arc<dyn ObjectStore>,
+        (client, proof): (&Arc<dyn ObjectStore>, Proof),
         key: &Path,
-        source: LogSource,
+        mut source: LogSource,
     ) -> Result<LogDone, UploadError> {
-        if source.length <= PART_BYTES as u64 {
+        source.part_bytes = self.store.log_options.part_bytes;
+        if source.length <= source.part_bytes {
             let sent = async {
                 self.throttle.acquire(source.length).await;
                 let _room = self.memory.room(source.length).await;
                 let (source, part) = source.next_part().await?;
-                put(client, key, part).await?;
+                put(client, key, part, self.log_attributes(proof)).await?;
                 source.finish()
             };
             return self.until_stop(sent).await;
         }
-        let create = client.put_multipart(key);
+        let create = client.put_multipart_opts(key, self.log_attributes(proof).into());
         let create = moving("create multipart upload", key, 0, create);
         let mut upload = self.until_stop(create).await?;
         let sent = async {
@@ -331,9 +344,14 @@ impl Uploader {
     }
 }
 
-async fn put(client: &Arc<dyn ObjectStore>, key: &Path, bytes: Bytes) -> Result<(), UploadError> {
+async fn put(
+    client: &Arc<dyn ObjectStore>,
+    key: &Path,
+    bytes: Bytes,
+    attributes: Attributes,
+) -> Result<(), UploadError> {
     let length = bytes.len() as u64;
-    let put = client.put(key, bytes.into());
+    let put = client.put_opts(key, bytes.into(), attributes.into());
     moving("put object", key, length, put).await.map(|_| ())
 }
 

@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use object_store::Attributes;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
 use super::proving::prove;
 use super::source::LogSource;
 use super::{SegmentCheck, SegmentFiles, UploadError, Uploader, build_side, put};
+use crate::chunk_checksums::ChunkChecksums;
 use crate::crc32c;
 use crate::side::SideBuilder;
 use crate::store::RemoteStore;
@@ -25,7 +27,12 @@ impl Uploader {
         let sent = (bytes.len() as u64, crc32c(&bytes));
         self.until_stop(async {
             self.throttle.acquire(sent.0).await;
-            put(client, &key, bytes).await?;
+            let attributes = if object.is_bundle() {
+                self.log_attributes(proof)
+            } else {
+                Attributes::new()
+            };
+            put(client, &key, bytes, attributes).await?;
             prove(store, &key, sent, proof).await.map(|()| sent)
         })
         .await
@@ -43,7 +50,7 @@ impl Uploader {
         let key = store.keys.object(&object.key);
         let log = self
             .upload_log(
-                client,
+                (client, proof),
                 &key,
                 LogSource::open(file, self.chunk_bytes, check)?,
             )
@@ -78,6 +85,37 @@ impl Uploader {
             Some(&described),
             topic,
         )
+    }
+
+    /// Checks a segment that is in memory. Returns the entry and the side object that a plain upload would give it.
+    pub fn describe(
+        &self,
+        started: &RemoteLogSegmentMetadata,
+        log: &[u8],
+        files: &SegmentFiles,
+        mut check: Box<dyn SegmentCheck>,
+        topic: Option<&str>,
+    ) -> Result<(RemoteLogSegmentMetadata, Bytes), UploadError> {
+        let walked =
+            check
+                .check(log)
+                .and_then(|()| check.finish())
+                .map_err(|(position, reason)| UploadError::Corrupt {
+                    path: files.log.clone(),
+                    position,
+                    reason,
+                })?;
+        let mut chunks = ChunkChecksums::new(self.chunk_bytes);
+        chunks.update(log);
+        let entry = self.finished(started, &walked, (log.len() as u64, crc32c(log)));
+        let side = build_side(
+            files,
+            &walked,
+            (self.chunk_bytes, &chunks.finish()),
+            Some(&entry),
+            topic,
+        )?;
+        Ok((entry, side.build()))
     }
 
     pub(super) fn store_named(&self, id: Option<&str>) -> Result<&RemoteStore, UploadError> {

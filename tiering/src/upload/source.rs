@@ -23,6 +23,7 @@ pub(super) struct LogSource {
     path: PathBuf,
     file: File,
     pub(super) length: u64,
+    pub(super) part_bytes: u64,
     position: u64,
     digest: crc_fast::Digest,
     chunks: ChunkChecksums,
@@ -45,6 +46,7 @@ impl LogSource {
             path: path.to_path_buf(),
             file,
             length,
+            part_bytes: PART_BYTES as u64,
             position: 0,
             digest: crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi),
             chunks: ChunkChecksums::new(chunk_bytes),
@@ -59,7 +61,7 @@ impl LogSource {
     pub(super) fn next_part_bytes(&self) -> u64 {
         self.length
             .saturating_sub(self.position)
-            .min(PART_BYTES as u64)
+            .min(self.part_bytes)
     }
 
     pub(super) async fn next_part(mut self) -> Result<(Self, Bytes), UploadError> {

@@ -43,6 +43,7 @@ pub(crate) fn page(home: &Home) -> String {
     ];
     if home.has_cold_tier {
         pages.push(("/tier/status", "the remote segments of each partition"));
+        pages.push(("/tier/usage", "the bytes and requests of each topic"));
         pages.push(("/tier/restore-points", "the restore points in the bucket"));
         pages.push((
             "/tier/orphans",

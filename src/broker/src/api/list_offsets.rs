@@ -14,7 +14,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use strandline_log::LogView;
 use strandline_metadata::ClusterImage;
 use strandline_replica::cleaner::CleaningRequest;
-use strandline_replica::partition::{Partition, Reach};
+use strandline_replica::partition::Partition;
 use strandline_replica::{Freshness, LeaderClaim};
 use strandline_replica::{last_copied_offset, local_log};
 use strandline_tiering::machine::start_after_disabling;
@@ -147,7 +147,7 @@ fn find_first_dirty(
     {
         request.receive(&partition);
     }
-    Ok((partition.cleaned.get(Reach::Whole).unwrap_or(0), -1, -1))
+    Ok((partition.first_dirty_offset(), -1, -1))
 }
 
 async fn find_offset(

@@ -50,6 +50,8 @@ pub enum RecoveryError {
     #[error(transparent)]
     Upload(#[from] UploadError),
     #[error(transparent)]
+    Rewrite(#[from] crate::remote::RemoteLogError),
+    #[error(transparent)]
     Fetch(#[from] FetchError),
     #[error(transparent)]
     Rebuild(#[from] RebuildError),

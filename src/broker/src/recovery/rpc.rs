@@ -15,12 +15,15 @@ use strandline_wire::ApiKey;
 use super::Recovery;
 use super::bundles::Uploaded;
 use super::error::RecoveryError;
+use crate::remote::BrokerUsage;
 
 const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
 const TAG: i32 = 10_001;
 
 /// The deadline of requests that do not hold up appends.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One pause for one restore point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -55,6 +58,8 @@ pub(super) enum Request {
     ReadLog(#[n(0)] TopicIdPartition, #[n(1)] Offset),
     #[n(6)]
     RebuildPage(#[n(0)] RemoteLogSegmentId),
+    #[n(7)]
+    Usage,
 }
 
 #[derive(Clone, Encode, Decode)]
@@ -69,6 +74,8 @@ pub(super) enum Response {
     Uploaded(#[n(0)] Uploaded),
     #[n(4)]
     Batches(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(5)]
+    Usage(#[n(0)] BrokerUsage),
 }
 
 fn to_bytes(message: &impl Encode<()>) -> Bytes {
@@ -100,6 +107,16 @@ impl Recovery {
         {
             Response::Failed(reason) => Err(RecoveryError::Broker(broker, reason)),
             response => Ok(response),
+        }
+    }
+
+    pub async fn usage_of(
+        self: &Arc<Self>,
+        broker: BrokerId,
+    ) -> Result<BrokerUsage, RecoveryError> {
+        match self.call(broker, Request::Usage, USAGE_TIMEOUT).await? {
+            Response::Usage(usage) => Ok(usage),
+            _ => Err(RecoveryError::Broker(broker, "unexpected response".into())),
         }
     }
 
@@ -143,6 +160,13 @@ impl Recovery {
                             .unwrap_or_default()
                             .into(),
                     ));
+                }
+                Request::Usage => {
+                    return Ok(Response::Usage(BrokerUsage::measure(
+                        &self.node,
+                        &self.partitions,
+                        &self.tier,
+                    )));
                 }
                 Request::RebuildPage(page) => self.tier.rebuild_page(page),
             }

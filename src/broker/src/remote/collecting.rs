@@ -4,15 +4,18 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use strandline_metadata::ClusterImage;
+use strandline_metadata::controller::{BundleCommand, Command};
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
-    Collector, Garbage, collecting_broker, delete_entries, purge_topic,
+    Collector, Garbage, collecting_broker, delete_bundle, delete_entries, purge_topic,
 };
 use strandline_types::{BrokerId, ObjectName, TopicId};
 
+use super::error::RemoteLogError;
 use super::ownership::confirmed_image;
 use super::passes::{RemoteLogManager, StepError};
 
@@ -23,14 +26,21 @@ const PURGES: usize = 4;
 /// A large topic holds up other garbage no longer than this; its deletion continues in the next round.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMITS: usize = 8;
+/// Bundles are released once in so many intervals, because each deletion writes a generation.
+const BUNDLE_INTERVALS: usize = 10;
 
 impl RemoteLogManager {
     /// Never returns. Garbage is gathered for an interval, because each batch costs requests of its own.
     pub(super) async fn collect_garbage(&self) {
         let (mut collector, mut lines) = (Collector::default(), LogLimit::default());
         let node = BrokerId(self.node.id());
-        loop {
+        for interval in (0..BUNDLE_INTERVALS).cycle() {
             retention_is_due(&self.node, &self.partitions, true).await;
+            if interval == 0
+                && let Err(error) = self.release_bundles().await
+            {
+                tracing::debug!(%error, "no bundle was released");
+            }
             loop {
                 let image = self.node.quorum.image();
                 let is_own = |partition| collecting_broker(&image, partition) == Some(node);
@@ -50,6 +60,14 @@ impl RemoteLogManager {
         }
     }
 
+    async fn release_bundles(&self) -> Result<(), RemoteLogError> {
+        let image = self.node.quorum.image();
+        if self.cleans_up(&image) && !image.unneeded_bundles().is_empty() {
+            self.commit(BundleCommand::ReleaseUnneeded.into()).await?;
+        }
+        Ok(())
+    }
+
     /// Deletes a batch; returns the errors.
     async fn collect(
         &self,
@@ -64,17 +82,31 @@ impl RemoteLogManager {
             refused.map(|(_, error)| error.clone())
         };
         let mut results = Vec::new();
-        let (mut entries, mut topics) = (Vec::new(), Vec::new());
+        let (mut entries, mut topics, mut bundles) = (Vec::new(), Vec::new(), Vec::new());
         for garbage in batch {
             match (refusal(&garbage), garbage) {
                 (Some(error), garbage) => results.push((garbage, Err(error))),
                 (None, Garbage::Entry(entry)) => entries.push(entry),
+                (None, Garbage::Bundle(bundle)) => bundles.push(bundle),
                 (None, topic @ Garbage::Topic { id, .. }) => topics.push((topic, id)),
             }
         }
         let released: Vec<_> = entries.iter().map(|entry| &**entry).collect();
         let deleted = delete_entries(&self.tier.store, &released).await;
         results.extend(entries.into_iter().map(Garbage::Entry).zip(deleted));
+        let deletions = futures::stream::iter(bundles).map(|bundle| async move {
+            let deleted = delete_bundle(&self.tier.store, &bundle).await;
+            (
+                Garbage::Bundle(bundle),
+                deleted.map_err(|error| error.to_string()),
+            )
+        });
+        results.extend(
+            deletions
+                .buffer_unordered(COMMITS)
+                .collect::<Vec<_>>()
+                .await,
+        );
         let purges = futures::stream::iter(topics)
             .map(|(topic, id)| async move { (topic, self.purge(image, id).await) });
         results.extend(purges.buffer_unordered(PURGES).collect::<Vec<_>>().await);
@@ -90,7 +122,8 @@ impl RemoteLogManager {
                 Err(error) => errors.push(error),
             }
         }
-        let commits = futures::stream::iter(commands).map(|command| self.commit(command));
+        let commits =
+            futures::stream::iter(batched(image, commands)).map(|command| self.commit(command));
         let committed: Vec<_> = commits.buffer_unordered(COMMITS).collect().await;
         errors.extend(
             committed
@@ -144,6 +177,23 @@ impl RemoteLogManager {
 fn lies_in(garbage: &Garbage, store: Option<&str>) -> bool {
     match garbage {
         Garbage::Entry(entry) => entry.extents().any(|(e, _)| e.store.as_deref() == store),
+        Garbage::Bundle(bundle) => bundle.store.as_deref() == store,
         Garbage::Topic { .. } => true,
     }
+}
+
+/// From level 3 on, one command forgets all entries.
+fn batched(image: &ClusterImage, mut commands: Vec<Command>) -> Vec<Command> {
+    let mut entries = Vec::new();
+    commands.retain(|command| match command {
+        Command::UpdateRemoteSegment(entry)
+            if image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 =>
+        {
+            entries.push((entry.partition, entry.base_offset, entry.id));
+            false
+        }
+        _ => true,
+    });
+    commands.extend((!entries.is_empty()).then_some(Command::ForgetSegments(entries)));
+    commands
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
+use strandline_metadata::config::storage_class;
 use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
 use strandline_replica::partition::Partition;
 use strandline_tiering::upload::SegmentFiles;
@@ -20,6 +21,23 @@ impl RemoteLogManager {
         partition: &Arc<Partition>,
         started: &RemoteLogSegmentMetadata,
     ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
+        let (files, check) = self.find_segment(partition, started).await?;
+        let topic = &partition.topic_partition.topic;
+        let uploader = self
+            .tier
+            .uploader
+            .with_storage_class(storage_class(self.node.quorum.image().topic_configs(topic)));
+        Ok(uploader
+            .upload_named(started, &files, check, Some(topic))
+            .await?)
+    }
+
+    /// The files of a sealed local segment, and the check of its batches.
+    pub(super) async fn find_segment(
+        &self,
+        partition: &Partition,
+        started: &RemoteLogSegmentMetadata,
+    ) -> Result<(SegmentFiles, Box<BatchCheck>), RemoteLogError> {
         let (base, end) = (started.base_offset, started.end_offset);
         let found = partition.run(move |owned| {
             let log = owned.log();
@@ -31,8 +49,6 @@ impl RemoteLogManager {
         let (sealed, lineage, view) = found.ok_or(RemoteLogError::SegmentGone(base))?;
         let (config, image) = (partition.config(), self.node.quorum.image());
         let level = image.feature_level(STRANDLINE_VERSION);
-        let topic = image.topic_by_id(started.partition.topic_id);
-        let topic = topic.map(|topic| topic.name.clone());
         drop(image);
         let aborted = aborted_transactions(&view, started).await?;
         drop(view);
@@ -54,9 +70,7 @@ impl RemoteLogManager {
                 aborted,
             }),
         }));
-        let uploader = &self.tier.uploader;
-        let upload = uploader.upload_named(started, &files, check, topic.as_deref());
-        upload.await.map_err(Into::into)
+        Ok((files, check))
     }
 }
 

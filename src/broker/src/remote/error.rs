@@ -14,7 +14,7 @@ use tokio::task::JoinError;
 
 /// The step is tried again after each of these.
 #[derive(Debug, Error)]
-pub(super) enum RemoteLogError {
+pub enum RemoteLogError {
     #[error("the broker stops")]
     Stopping,
     #[error("the partition was deleted")]
@@ -27,6 +27,15 @@ pub(super) enum RemoteLogError {
     NoTail(u64),
     #[error("the restored records are not flushed yet")]
     NotFlushed,
+    #[error("the leader, the settings or the owner of the prefix has changed")]
+    Overtaken,
+    #[error("remote segment {0} is corrupt: {1}")]
+    Corrupt(RemoteLogSegmentId, String),
+    /// The error of a bundle, for each of its partitions.
+    #[error(transparent)]
+    Bundle(std::sync::Arc<Self>),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
     #[error(transparent)]
     Object(#[from] ObjectError),
     #[error("page {0} is lost: {1}")]

@@ -1,6 +1,6 @@
 //! Runs the state machine of one partition (`tiering::machine`) and executes its effects. Nothing here decides.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -31,23 +31,33 @@ impl RemoteLogManager {
     /// Returns when the machine is idle and its inbox is empty, or the replica or the broker has stopped.
     pub(super) async fn run_machine(&self, partition: &Arc<Partition>, wake: &Notify) {
         let mut machine = PartitionMachine::new(rand::random());
-        let mut actions = FuturesUnordered::new();
+        let (mut actions, mut finished) = (FuturesUnordered::new(), VecDeque::new());
         // A round of cleaning would replace the files while they are read.
         let mut claim = None;
         loop {
-            let (event, mut slot) = match self.take_due(partition, machine.is_idle()) {
-                None => return,
-                Some(due) if !due.is_empty() => (Event::Due(due), None),
-                Some(_) => tokio::select! {
+            let (event, mut slot) = if let Some(done) = finished.pop_front() {
+                done
+            } else {
+                match self.take_due(partition, machine.is_idle()) {
+                    None => return,
+                    Some(due) if !due.is_empty() => (Event::Due(due), None),
+                    Some(_) => tokio::select! {
                     Some(done) = actions.next() => done,
-                    () = wake.notified() => continue,
-                },
+                    () = wake.notified() => continue, },
+                }
             };
             let may_upload = matches!(event, Event::Due(_)) || machine.may_upload();
             if claim.is_none() && may_upload && partition.is_leader() {
                 claim = self.cleaner.claim(partition);
             }
-            let seen = self.observe(partition, claim.is_none()).await;
+            // An action that is not polled keeps its place in the shard's mailbox, for which the observation waits too.
+            let mut observing = std::pin::pin!(self.observe(partition, claim.is_none()));
+            let seen = loop {
+                tokio::select! {
+                    seen = &mut observing => break seen,
+                    Some(done) = actions.next() => finished.push_back(done),
+                }
+            };
             let Some(seen) = seen.filter(|_| !self.tier.uploader.stop.is_cancelled()) else {
                 break;
             };
@@ -107,7 +117,7 @@ impl RemoteLogManager {
             Action::UploadSegment(started) => {
                 let span = tracing::debug_span!("upload", segment = %started.id, base_offset = started.base_offset);
                 let upload = async {
-                    let uploaded = self.upload_segment(partition, &started).await;
+                    let uploaded = Box::pin(self.upload_segment(partition, &started)).await;
                     match &uploaded {
                         Ok(_) => tracing::debug!("the segment is uploaded"),
                         Err(error) => tracing::debug!(%error, "the upload failed"),
@@ -117,6 +127,10 @@ impl RemoteLogManager {
                 let finished = upload.instrument(span).await?;
                 Ok(Outcome::Uploaded(Box::new(finished)))
             }
+            Action::AddToBundle(requests) => self
+                .add_to_bundle(partition, requests)
+                .await
+                .map(|()| Outcome::Done),
             Action::UploadPage(mut entry, page) => {
                 let uploaded = self.tier.uploader.upload_page(&mut entry, page.encode());
                 uploaded.await?;

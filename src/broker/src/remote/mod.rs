@@ -1,6 +1,9 @@
 //! The cold tier at run time: reads for fetches, and the tasks that execute the effects of `tiering::machine`.
 
 mod back_off;
+mod broker_usage;
+mod bundle_writer;
+mod bundling;
 mod cache_reserve;
 mod collecting;
 mod copy_slots;
@@ -13,7 +16,9 @@ mod pages;
 mod passes;
 mod prefix_keeper;
 mod replica;
+mod rewrite;
 pub mod salvage;
+mod scratch;
 mod sections;
 mod segment_check;
 mod state;
@@ -45,10 +50,14 @@ use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
 use self::copy_slots::CopySlots;
+pub use broker_usage::BrokerUsage;
+pub use bundle_writer::{BundleWriter, member_id};
 pub use cache_reserve::keep_cache_out_of_reserve;
+pub use error::RemoteLogError;
 pub use opening::{OpenTierError, open_tier};
 pub use ownership::{OwnershipError, cluster_of, recheck};
 pub use passes::RemoteLogManager;
+pub use scratch::{Scratch, ScratchUse};
 pub use sections::{Claimed, Compacted};
 pub use segment_check::BatchCheck;
 pub use state::{RemoteStateReader, state_at};
@@ -73,11 +82,15 @@ pub struct Tier {
     pub reader: RemoteReader,
     pub uploader: Uploader,
     pub status: TierStatus,
+    pub opened: std::time::Instant,
     pub threads: BackgroundThreads,
     pub governor: Arc<Governor>,
     /// Reads by consumers that failed, and steps of copying and deleting.
     pub failed_reads: AtomicU64,
     pub failed_steps: AtomicU64,
+    pub rewrites: rewrite::RewriteStats,
+    /// Held while a bundle is written.
+    bundle_turn: tokio::sync::Mutex<()>,
     read_throttle: Arc<Throttle>,
     copy_slots: CopySlots,
     read_lines: Mutex<LogLimit<TopicIdPartition>>,
@@ -151,10 +164,13 @@ impl Tier {
             uploader: uploader(store.clone(), config, copies),
             store,
             status: TierStatus::default(),
+            opened: std::time::Instant::now(),
             threads,
             governor,
             failed_reads: AtomicU64::new(0),
             failed_steps: AtomicU64::new(0),
+            rewrites: rewrite::RewriteStats::default(),
+            bundle_turn: tokio::sync::Mutex::default(),
             read_throttle: reads,
             copy_slots: CopySlots::new(config.number(COPIERS)),
             read_lines: Mutex::default(),

@@ -181,6 +181,7 @@ async fn list(
         let image = quorum.image();
         let log = image.remote_log(key.partition);
         log.is_some_and(|log| log.get(key.base_offset, key.id).is_some() || log.holds(key))
+            || image.bundle(key.id).is_some()
     };
     let is_unnecessary = async {
         while !check.can_skip_listing(&quorum.image().prefix_view(id)) {

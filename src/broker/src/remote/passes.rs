@@ -22,7 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Tier;
 use super::back_off::BackOff;
+use super::bundling::BundleQueue;
 use super::executor::Inbox;
+use super::rewrite::Rewriting;
 use super::sweeping::SWEEP_INTERVAL;
 
 /// Steps that failed, and changes of the metadata, are gathered for this long, so that many make one pass.
@@ -38,6 +40,8 @@ pub struct RemoteLogManager {
     pub(super) partitions: Arc<PartitionManager>,
     pub(super) cleaner: Arc<LogCleaner>,
     pub(super) tier: Arc<Tier>,
+    pub(super) bundles: BundleQueue,
+    pub(super) rewriting: Rewriting,
     state: Mutex<State>,
     wake: Arc<Notify>,
 }
@@ -71,6 +75,8 @@ impl RemoteLogManager {
         tier: Arc<Tier>,
     ) -> Self {
         Self {
+            bundles: BundleQueue::new(&node.config()),
+            rewriting: Rewriting::default(),
             node,
             partitions,
             cleaner,
@@ -87,6 +93,12 @@ impl RemoteLogManager {
         let mut work = JoinSet::new();
         let manager = self.clone();
         work.spawn(async move { manager.collect_garbage().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.upload_bundles().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.compact_segments().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.merge_segments().await });
         let mut images = self.node.quorum.subscribe();
         let mut pass = Pass::All;
         let mut began = monotonic();
@@ -161,6 +173,11 @@ impl RemoteLogManager {
             .retain(|p| !p.is_offline() && (pass != Pass::Urgent && is_tiered(p) || is_urgent(p)));
         if pass == Pass::All {
             let known: HashSet<_> = partitions.iter().map(|p| &p.topic_partition).collect();
+            self.bundles.count_leaders(&image, &partitions);
+            self.tier
+                .store
+                .meter
+                .retain_topics(|id| image.topic_by_id(id).is_some());
             self.tier.status.retain(|tp| known.contains(tp));
             self.lock().back_off.retain(|(tp, _)| known.contains(tp));
         }
@@ -209,7 +226,7 @@ impl RemoteLogManager {
     }
 
     /// Whether this broker does the work that belongs to no partition: the first live broker does.
-    fn cleans_up(&self, image: &ClusterImage) -> bool {
+    pub(super) fn cleans_up(&self, image: &ClusterImage) -> bool {
         let first = image.live_brokers().next();
         first.is_some_and(|b| b.id.0 == self.node.id())
     }
@@ -245,7 +262,7 @@ impl RemoteLogManager {
     }
 
     /// The shortest and the longest delay, and a factor around 1.
-    fn back_off_bounds(&self) -> ((i64, i64), f64) {
+    pub(super) fn back_off_bounds(&self) -> ((i64, i64), f64) {
         let config = self.node.config();
         let base_ms = config.number("remote.log.manager.task.retry.backoff.ms");
         let most_ms = config.number("remote.log.manager.task.retry.backoff.max.ms");

@@ -24,14 +24,17 @@ fn rules(config: &TopicConfig) -> TierRules {
             -1
         }
     };
+    // A tombstone must reach the bucket within `max.compaction.lag.ms`.
+    let has_deadline = config.cleanup_policy.compact && config.max_compaction_lag_ms < i64::MAX;
+    let copy_lag = |lag| if has_deadline { 0 } else { lag };
     TierRules {
         retention_ms: total(config.retention_ms),
         retention_bytes: total(config.retention_bytes),
         local_retention_ms: config.local_retention_ms,
         local_retention_bytes: config.local_retention_bytes,
         copy_disabled: config.remote_log_copy_disable,
-        copy_lag_ms: config.remote_copy_lag_ms,
-        copy_lag_bytes: config.remote_copy_lag_bytes,
+        copy_lag_ms: copy_lag(config.remote_copy_lag_ms),
+        copy_lag_bytes: copy_lag(config.remote_copy_lag_bytes),
     }
 }
 
@@ -91,6 +94,14 @@ impl RemoteLogManager {
             owns_prefix: self.tier.is_owned(),
             store_id: self.tier.uploader.store_id.clone(),
             is_being_cleaned,
+            is_being_rewritten: self.rewriting.contains(partition),
+            bundling: partition
+                .is_leader()
+                .then(|| {
+                    self.bundles
+                        .rules_for_uploads(&self.node.quorum.image(), partition)
+                })
+                .flatten(),
             cleaning: (config.cleanup_policy.compact).then(|| self.cleaning_progress(partition)),
             lost_pages: self.tier.lost_pages().clone(),
         };

@@ -47,6 +47,9 @@ pub struct PartitionTierStatus {
     /// The last released entry whose objects this broker's garbage collector failed to delete.
     #[serde(skip)]
     undeleted: Option<(RemoteLogSegmentId, Failure)>,
+    /// Of remote compaction and of merges, by the name of the work.
+    #[serde(skip)]
+    rewrites: BTreeMap<&'static str, Failure>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -73,6 +76,22 @@ impl PartitionTierStatus {
         }
     }
 
+    /// `failure` has the error and the delay of the next attempt.
+    pub(super) fn note_rewrite(&mut self, work: &'static str, failure: Option<(String, i64)>) {
+        self.rewrites.remove(work);
+        self.rewrites.extend(failure.map(|(error, delay_ms)| {
+            (
+                work,
+                Failure {
+                    error: format!("{work}: {error}"),
+                    at_ms: now_ms(),
+                    next_try_ms: now_ms().saturating_add(delay_ms),
+                },
+            )
+        }));
+        self.show_last();
+    }
+
     fn show_local(&mut self, partition: &Partition) {
         let view = partition.view();
         self.leads = partition.is_leader();
@@ -83,7 +102,9 @@ impl PartitionTierStatus {
 
     fn show_last(&mut self) {
         let undeleted = self.undeleted.iter().map(|(_, failure)| failure);
-        let failures = undeleted.chain(self.failing.values());
+        let failures = undeleted
+            .chain(self.rewrites.values().filter(|_| self.leads))
+            .chain(self.failing.values());
         let last = failures.max_by_key(|failure| failure.at_ms);
         self.last_error = last.map(|failure| failure.error.clone());
         self.last_error_ms = last.map(|failure| failure.at_ms);

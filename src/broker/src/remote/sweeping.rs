@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
-use strandline_metadata::ClusterImage;
+use strandline_metadata::{ClusterImage, SegmentBundle};
 use strandline_node::Node;
 use strandline_tiering::known::KnownObjects;
 use strandline_tiering::orphans::{
@@ -140,6 +140,7 @@ async fn confirm_all(node: &Node, tier: &Tier) -> Result<Arc<ClusterImage>, Owne
 
 fn known_objects(image: &ClusterImage) -> KnownObjects {
     let entries = image.remote_logs().flat_map(|(_, log)| log.segments());
-    KnownObjects::new(entries, image.shared_objects().keys())
+    let bundles: Vec<_> = image.bundles().map(SegmentBundle::object).collect();
+    KnownObjects::new(entries, image.shared_objects().keys().chain(&bundles))
         .with_purging(image.purging().map(|(id, _)| *id))
 }

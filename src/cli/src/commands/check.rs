@@ -7,6 +7,7 @@ use strandline_broker::settings::{
 };
 use strandline_broker::{check_start, cluster_of, security_warnings};
 use strandline_metadata::config::ConfigSource;
+use strandline_tiering::cost::PriceSheet;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::RemoteStore;
 
@@ -21,6 +22,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
     for line in check_start(&settings).map_err(|e| e.to_string())? {
         println!("{line}");
     }
+    PriceSheet::of_broker(&settings.file())?;
     let security = security_warnings(&settings);
     if let Some(error) = security.iter().find(|warning| warning.is_error) {
         return Err(error.text.clone());

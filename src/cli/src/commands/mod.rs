@@ -10,6 +10,7 @@ pub mod help_files;
 mod restore_report;
 pub mod server;
 pub mod tier_clone;
+pub mod tier_cost;
 pub mod tier_measure;
 pub mod tier_orphans;
 pub mod tier_restore;

@@ -88,21 +88,9 @@ fn table(partitions: &[PartitionTierStatus], now_ms: i64) -> String {
             lag(duration(p.copy_lag_ms)),
         ]);
     }
-    let mut widths = [0; 8];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.len().max(*width);
-        }
-    }
     let mut text = String::new();
-    for (number, row) in rows.iter().enumerate() {
-        for (column, (cell, width)) in row.iter().zip(widths).enumerate() {
-            if column == 0 {
-                text.push_str(&format!("{cell:<width$}"));
-            } else {
-                text.push_str(&format!("  {cell:>width$}"));
-            }
-        }
+    for (number, line) in aligned(&rows).enumerate() {
+        text.push_str(&line);
         text.push('\n');
         let partition = number.checked_sub(1).and_then(|n| partitions.get(n));
         if let Some((p, error)) = partition.and_then(|p| Some((p, p.last_error.as_ref()?))) {
@@ -118,8 +106,35 @@ fn table(partitions: &[PartitionTierStatus], now_ms: i64) -> String {
     text
 }
 
+/// The lines of a table: the first column at the left, and the others at the right.
+pub(super) fn aligned(rows: &[impl AsRef<[String]>]) -> impl Iterator<Item = String> {
+    let columns = 0..rows.first().map_or(0, |head| head.as_ref().len());
+    let widths: Vec<_> = columns
+        .map(|column| {
+            rows.iter()
+                .filter_map(|row| Some(row.as_ref().get(column)?.len()))
+                .max()
+                .unwrap_or(0)
+        })
+        .collect();
+    rows.iter().map(move |row| {
+        row.as_ref()
+            .iter()
+            .zip(&widths)
+            .enumerate()
+            .map(|(column, (cell, width))| {
+                if column == 0 {
+                    format!("{cell:<width$}")
+                } else {
+                    format!("  {cell:>width$}")
+                }
+            })
+            .collect()
+    })
+}
+
 /// As people write it: `850 ms`, `12 s`, `3 min 20 s`, `2 h 5 min`, `3 d 4 h`.
-fn duration(ms: i64) -> String {
+pub(super) fn duration(ms: i64) -> String {
     let seconds = ms / 1000;
     match seconds {
         0 => format!("{ms} ms"),

@@ -53,6 +53,10 @@ impl Filter<'_> {
         let snapshot = load_snapshot(&path)?.unwrap_or_default();
         self.open_in_snapshots
             .extend(snapshot.open_transactions().map(|(id, _)| id));
+        if index == 0 && segment.base_offset > self.round.view.log_start_offset {
+            self.transactions
+                .note_remote_data(self.open_in_snapshots.iter().copied());
+        }
         self.transactions.begin_segment(self.round.view, index)
     }
 

@@ -64,6 +64,11 @@ impl Transactions {
         }
     }
 
+    /// Notes producers whose open transactions have records in remote segments, so that their markers stay.
+    pub fn note_remote_data(&mut self, producers: impl Iterator<Item = i64>) {
+        self.committed.extend(producers);
+    }
+
     /// Notes a batch of data. Returns whether its transaction was aborted.
     pub fn note_data(&mut self, header: &BatchHeader) -> bool {
         self.begin_until(header.last_offset());

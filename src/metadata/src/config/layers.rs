@@ -284,7 +284,7 @@ pub fn describe_resource(
 }
 
 /// The effective value of a topic key.
-pub(crate) fn topic_value(
+pub fn topic_value(
     key: &str,
     overrides: &BTreeMap<String, String>,
     broker: &BrokerConfig,

@@ -10,6 +10,7 @@ mod listener_key;
 mod offset_reset;
 mod protection;
 mod ranges;
+mod storage_class;
 mod topic;
 mod without_effect;
 
@@ -21,13 +22,17 @@ pub use def::{
 };
 pub use document::document;
 pub use documentation::documentation;
-pub(crate) use layers::topic_value;
+
 pub use layers::{
     BrokerConfig, ConfigEntry, ConfigSource, ConfigSynonym, describe_resource, describe_topic,
+    topic_value,
 };
 pub use listener_key::{broker_or_listener_def, without_listener};
 pub use offset_reset::{OffsetReset, parse_duration};
 pub use protection::reason_without_protection;
+pub use storage_class::{
+    STORAGE_CLASS_KEY, parse_storage_class, storage_class, storage_classes, upload_store_url,
+};
 pub use topic::{
     CleanupPolicy, TIER_BY_DEFAULT, TIER_KEY, ThrottledReplicas, TopicConfig,
     validate_topic_configs,

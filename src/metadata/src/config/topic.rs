@@ -6,6 +6,7 @@ use strandline_types::BrokerId;
 
 use super::def::{ConfigType, topic_def};
 use super::layers::{BrokerConfig, topic_value};
+use super::storage_class::{STORAGE_CLASS_KEY, parse_storage_class, upload_store_url};
 
 /// Gives a topic its cold tier.
 pub const TIER_KEY: &str = "remote.storage.enable";
@@ -184,6 +185,9 @@ pub fn validate_topic_configs(
             ));
         }
         def.validate(value)?;
+        if name == STORAGE_CLASS_KEY {
+            parse_storage_class(value, &upload_store_url(broker))?;
+        }
     }
     let config = TopicConfig::resolve(overrides, broker);
     let was_remote =

@@ -3,6 +3,7 @@
 //! can take a request and hand it to the active controller.
 
 mod brokers;
+mod bundles;
 mod client_metrics;
 mod clones;
 mod configs;
@@ -18,6 +19,7 @@ mod remote;
 mod remote_pages;
 mod remote_store;
 mod restore;
+mod rewrites;
 mod security;
 mod shared_objects;
 mod standing;
@@ -32,11 +34,12 @@ use minicbor::{Decode, Encode};
 use strandline_types::acl::{Acl, AclFilter};
 use strandline_types::delegation_token::DelegationToken;
 use strandline_types::{
-    BrokerEpoch, BrokerId, NewGeneration, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId,
-    TopicIdPartition, TopicPartition,
+    BrokerEpoch, BrokerId, NewGeneration, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    TopicId, TopicIdPartition, TopicPartition,
 };
 use thiserror::Error;
 
+pub use bundles::BundleCommand;
 pub use clones::{ClonedPartition, NewClone};
 pub use configs::{ConfigChange, ConfigOperation};
 pub use partitions::{ElectionKind, IsrChange, imbalanced_partitions};
@@ -50,8 +53,9 @@ pub(crate) use remote_store::parse_store_value;
 pub use remote_store::{
     KnownRemoteStore, RemoteStoreStep, other_remote_stores, prefix_command, remote_store_key,
 };
+pub use rewrites::Replacement;
 pub use security::ScramChange;
-pub use tiering::{TierAction, TierRequest, tier_command};
+pub use tiering::{TierAction, TierRequest, leads_tier, tier_command, tiering_epoch};
 pub use topics::NewTopic;
 
 use crate::config::BrokerConfig;
@@ -254,6 +258,12 @@ pub enum Command {
     /// A step of disaster recovery. Level 3.
     #[n(44)]
     Recovery(#[n(0)] Box<RecoveryCommand>),
+    /// Level 3.
+    #[n(45)]
+    Bundle(#[n(0)] Box<BundleCommand>),
+    /// The objects of these released entries, each given with its base offset, are deleted. Level 3.
+    #[n(46)]
+    ForgetSegments(#[n(0)] Vec<(TopicIdPartition, Offset, RemoteLogSegmentId)>),
 }
 
 /// The records to commit, and the answer to the command's sender after the commit.
@@ -465,6 +475,8 @@ fn decide_at_any_level(
         Command::AlterQuotas(changes) => quotas::alter_quotas(image, &changes)?,
         Command::SetVoter { node_id, votes } => vec![MetadataRecord::Voter { node_id, votes }],
         Command::Recovery(command) => recovery::decide(image, context, *command)?,
+        Command::Bundle(command) => return bundles::decide(image, *command),
+        Command::ForgetSegments(entries) => remote::forget_segments(image, entries),
         Command::Tier(request) => tiering::decide(image, *request)?,
         Command::AbandonCopy { partition, id } => remote::abandon_copy(image, partition, id)?,
         Command::CutRemoteLog(cut) => remote::cut_remote_log(image, &cut)?,

@@ -63,6 +63,20 @@ pub(super) fn update_remote_segment(
     Ok(names.into_records())
 }
 
+pub(super) fn forget_segments(
+    image: &ClusterImage,
+    entries: Vec<(TopicIdPartition, Offset, RemoteLogSegmentId)>,
+) -> Vec<MetadataRecord> {
+    entries
+        .into_iter()
+        .filter_map(|(partition, base_offset, id)| {
+            let known = image.remote_log(partition)?.get(base_offset, id)?;
+            (known.state == RemoteLogSegmentState::DeleteSegmentStarted && known.page().is_none())
+                .then_some(MetadataRecord::RemoveRemoteSegment { partition, id })
+        })
+        .collect()
+}
+
 /// Abandons an unfinished copy; its objects are deleted next.
 pub(super) fn abandon_copy(
     image: &ClusterImage,

@@ -66,7 +66,10 @@ pub(super) fn add_page(
 }
 
 /// A page whose segments have other entries: only its own object is left to delete.
-fn without_segments(page: &RemoteLogSegmentMetadata, at_ms: TimestampMs) -> MetadataRecord {
+pub(super) fn without_segments(
+    page: &RemoteLogSegmentMetadata,
+    at_ms: TimestampMs,
+) -> MetadataRecord {
     let own = page.page().map(|page| page.extent.clone());
     MetadataRecord::RemoteSegment(RemoteLogSegmentMetadata {
         state: RemoteLogSegmentState::DeleteSegmentStarted,

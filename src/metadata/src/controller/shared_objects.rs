@@ -11,6 +11,7 @@ use strandline_types::{
 };
 
 use super::Refusal;
+use crate::BundleState;
 use crate::image::{ClusterImage, SharedObjects};
 use crate::record::MetadataRecord;
 
@@ -68,6 +69,13 @@ impl<'a> Names<'a> {
     /// names them.
     pub fn add(&mut self, entry: &RemoteLogSegmentMetadata) -> Result<(), Refusal> {
         let topic_id = entry.partition.topic_id;
+        if entry
+            .bundle()
+            .and_then(|id| self.image.bundle(id))
+            .is_some_and(|bundle| bundle.state == BundleState::Started)
+        {
+            return Ok(());
+        }
         let objects = entry.objects().into_iter();
         for object in objects.filter(|o| !is_written_by(entry, o)) {
             if !self.is_shared(&object) {
@@ -122,11 +130,11 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Whether the entry's objects are all its own, and no other entry names one of them.
+/// Whether no count of names includes the entry: its objects are all its own, or lie in a bundle.
 pub(super) fn is_unshared(image: &ClusterImage, entry: &RemoteLogSegmentMetadata) -> bool {
     let is_own =
         |o: &ObjectName| is_written_by(entry, o) && !image.shared_objects().contains_key(o);
-    entry.objects().iter().all(is_own)
+    entry.bundle().is_some() || entry.objects().iter().all(is_own)
 }
 
 /// Whether the entry's own copy writes the object.

@@ -1,6 +1,6 @@
 //! The decisions of tiered storage at `strandline.version` 3. Every request of a leader carries its leader epoch and the
 //! partition's tiering epoch. A readable segment is released only below the committed log start offset, by disabling
-//! tiering, or by the truncation after an unclean election.
+//! tiering, by the truncation after an unclean election, or together with its replacement.
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
@@ -10,11 +10,13 @@ use strandline_types::{
 
 use super::remote::{RemoteLogCut, abandon_copy, check_leader, check_lineage, cut_remote_log};
 use super::remote_pages::{NewPage, TakenFromPage, add_page, take_from_page};
+use super::rewrites::{Replacement, dirty_from, expand_page, finish_round, replace};
 use super::shared_objects::{Names, is_unshared};
 use super::{Command, Refusal};
 use crate::features::{LEVEL_3, STRANDLINE_VERSION};
 use crate::image::{ClusterImage, RemoteLogImage, TieringState, TopicImage};
 use crate::record::MetadataRecord;
+use crate::{CompactionFence, CompactionState};
 
 /// Below level 3 each released entry takes a record, and one decision holds no more than this. Leaders release the rest.
 const MAX_RELEASE_RECORDS: usize = 20_000;
@@ -62,13 +64,66 @@ pub enum TierAction {
     ReleaseFromPage(#[n(0)] TakenFromPage),
     #[n(8)]
     Truncate(#[n(0)] RemoteLogCut),
+    /// Announces the objects of a segment that is to replace others.
+    #[n(9)]
+    StartRewrite(#[n(0)] RemoteLogSegmentMetadata),
+    #[n(10)]
+    Replace(#[n(0)] Replacement),
+    /// A page's entry, and all segments that it has not given out.
+    #[n(11)]
+    ExpandPage(
+        #[n(0)] RemoteLogSegmentMetadata,
+        #[n(1)] Vec<RemoteLogSegmentMetadata>,
+    ),
+    #[n(12)]
+    FinishCompaction(#[n(0)] CompactionFence, #[n(1)] CompactionState),
+}
+
+pub fn tiering_epoch(image: &ClusterImage, partition: TopicIdPartition) -> i32 {
+    state_of(image, partition).unwrap_or_default().epoch
+}
+
+/// Whether a broker still leads a tiered partition, in this leader epoch and this tiering epoch.
+pub fn leads_tier(
+    image: &ClusterImage,
+    partition: TopicIdPartition,
+    (broker_id, leader_epoch): (BrokerId, LeaderEpoch),
+    epoch: i32,
+) -> bool {
+    check_leader(image, partition, broker_id, leader_epoch).is_ok()
+        && image.is_tiered(partition.topic_id)
+        && tiering_epoch(image, partition) == epoch
+}
+
+impl TierRequest {
+    /// `image` is the one on which the leader has decided.
+    pub fn new(
+        image: &ClusterImage,
+        partition: TopicIdPartition,
+        (broker_id, leader_epoch): (BrokerId, LeaderEpoch),
+        action: TierAction,
+    ) -> Self {
+        Self {
+            partition,
+            broker_id,
+            leader_epoch,
+            tiering_epoch: tiering_epoch(image, partition),
+            action,
+        }
+    }
+}
+
+impl From<TierRequest> for Command {
+    fn from(request: TierRequest) -> Self {
+        Self::Tier(Box::new(request))
+    }
 }
 
 fn is_fenced(image: &ClusterImage) -> bool {
     image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
 }
 
-fn state_of(image: &ClusterImage, partition: TopicIdPartition) -> Option<TieringState> {
+pub(super) fn state_of(image: &ClusterImage, partition: TopicIdPartition) -> Option<TieringState> {
     image.remote_state(partition)?.tiering()
 }
 
@@ -81,20 +136,19 @@ pub fn tier_command(
     action: TierAction,
 ) -> Option<Command> {
     if is_fenced(image) {
-        return Some(Command::Tier(Box::new(TierRequest {
-            partition,
-            broker_id,
-            leader_epoch,
-            tiering_epoch: state_of(image, partition).unwrap_or_default().epoch,
-            action,
-        })));
+        return Some(TierRequest::new(image, partition, (broker_id, leader_epoch), action).into());
     }
     Some(match action {
         TierAction::StartUpload(entry) | TierAction::FinishUpload(entry) => {
             Command::UpdateRemoteSegment(entry)
         }
         TierAction::AbandonUpload(id) => Command::AbandonCopy { partition, id },
-        TierAction::StartPage(_) | TierAction::AdvanceLogStart(_) => return None,
+        TierAction::StartPage(_)
+        | TierAction::StartRewrite(_)
+        | TierAction::Replace(_)
+        | TierAction::ExpandPage(..)
+        | TierAction::FinishCompaction(..)
+        | TierAction::AdvanceLogStart(_) => return None,
         TierAction::FinishPage(new) => Command::AddPage(new),
         TierAction::Release {
             below,
@@ -157,14 +211,24 @@ pub(super) fn decide(
     }
     let is_tiered = image.is_tiered(partition.topic_id);
     match request.action {
-        TierAction::StartUpload(entry) | TierAction::StartPage(entry) if !is_tiered => Err(
-            Refusal::Fenced(format!("tiering of {} is disabled", entry.partition)),
-        ),
+        TierAction::StartUpload(entry)
+        | TierAction::StartRewrite(entry)
+        | TierAction::StartPage(entry)
+            if !is_tiered =>
+        {
+            Err(Refusal::Fenced(format!(
+                "tiering of {} is disabled",
+                entry.partition
+            )))
+        }
         TierAction::StartUpload(entry) => {
             check_upload(image, &log, &entry)?;
             start(&log, entry)
         }
-        TierAction::StartPage(entry) => start(&log, entry),
+        TierAction::StartRewrite(entry) | TierAction::StartPage(entry) => start(&log, entry),
+        TierAction::Replace(replacement) => replace(image, &log, replacement),
+        TierAction::ExpandPage(page, segments) => expand_page(image, &log, &page, segments),
+        TierAction::FinishCompaction(fence, state) => finish_round(image, partition, &fence, state),
         TierAction::FinishUpload(entry) => finish(image, &log, entry),
         TierAction::AbandonUpload(id) if is_started(&log, id) => abandon_copy(image, partition, id),
         TierAction::FinishPage(new) if is_started(&log, new.page.id) => add_page(image, &new),
@@ -201,7 +265,13 @@ pub(super) fn decide(
             }
             take_from_page(image, &taken)
         }
-        TierAction::Truncate(cut) => cut_remote_log(image, &cut),
+        TierAction::Truncate(cut) => {
+            let mut records = cut_remote_log(image, &cut)?;
+            if state.compaction.is_some() {
+                records.extend(dirty_from(image, partition, cut.from));
+            }
+            Ok(records)
+        }
     }
 }
 
@@ -219,12 +289,12 @@ fn check_expired(
     )))
 }
 
-fn is_started(log: &RemoteLogImage, id: RemoteLogSegmentId) -> bool {
+pub(super) fn is_started(log: &RemoteLogImage, id: RemoteLogSegmentId) -> bool {
     let known = log.find(id);
     known.is_some_and(|known| known.state == RemoteLogSegmentState::CopySegmentStarted)
 }
 
-fn not_started(id: RemoteLogSegmentId) -> Refusal {
+pub(super) fn not_started(id: RemoteLogSegmentId) -> Refusal {
     Refusal::Fenced(format!("the upload {id} is not in progress"))
 }
 
@@ -267,6 +337,9 @@ fn finish(
     }
     let mut names = Names::new(image);
     names.add(&entry)?;
+    if let Some(record) = dirty_from(image, entry.partition, base) {
+        names.push(record);
+    }
     names.push(MetadataRecord::RemoteSegment(entry));
     Ok(names.into_records())
 }
@@ -337,6 +410,7 @@ fn disable(
     let state = TieringState {
         epoch: before.epoch.saturating_add(1),
         released_end_offset: before.released_end_offset.max(end),
+        compaction: None,
         ..before
     };
     names.push(MetadataRecord::ReleaseRemoteSegments { partition });

@@ -4,36 +4,45 @@
 //! only those of a retained restore point. So an object that has no pin never gets one.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use strandline_types::{
-    Mutant, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata, TopicId,
-    TopicIdPartition, is_mutant,
+    Mutant, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata, TopicId, TopicIdPartition,
+    is_mutant,
 };
 
 use super::record::CloneSource;
-use crate::ClusterImage;
+use crate::{ClusterImage, RemoteLogImage};
 
 pub struct Pins<'a> {
     image: &'a ClusterImage,
-    /// By source partition: each clone, and the end of the offsets that it has borrowed.
-    clones: BTreeMap<TopicIdPartition, Vec<(TopicIdPartition, Offset)>>,
+    /// By source partition.
+    clones: BTreeMap<TopicIdPartition, Vec<Borrower<'a>>>,
+}
+
+#[derive(Clone, Copy)]
+struct Borrower<'a> {
+    partition: TopicIdPartition,
+    /// Released entries count too, because restore points and further clones may need them.
+    log: &'a RemoteLogImage,
+    source: CloneSource,
 }
 
 impl<'a> Pins<'a> {
     pub fn of(image: &'a ClusterImage) -> Self {
         let mut clones = BTreeMap::<_, Vec<_>>::new();
-        for (clone, log) in image.remote_logs() {
-            if let Some(CloneSource {
-                topic_id,
-                remote_end_offset,
-                ..
-            }) = log.origin.source
-            {
+        for (&partition, log) in image.remote_logs() {
+            if let Some(source) = log.origin.source {
                 clones
-                    .entry(TopicIdPartition { topic_id, ..*clone })
+                    .entry(TopicIdPartition {
+                        topic_id: source.topic_id,
+                        ..partition
+                    })
                     .or_default()
-                    .push((*clone, remote_end_offset));
+                    .push(Borrower {
+                        partition,
+                        log,
+                        source,
+                    });
             }
         }
         Self { image, clones }
@@ -41,16 +50,28 @@ impl<'a> Pins<'a> {
 
     /// Whether the objects of a released entry must stay.
     pub fn holds_entry(&self, entry: &RemoteLogSegmentMetadata) -> bool {
+        let was_readable = !entry
+            .extents()
+            .any(|(extent, kind)| kind == ObjectKind::Side && extent.length == 0);
         let released_after = self
             .image
             .remote_state(entry.partition)
-            .and_then(|log| log.released_after.get(&entry.id));
-        // A truncation may have shortened the entry, so a clone may read beyond its end.
+            .and_then(|log| log.released_after.get(&entry.id))
+            .filter(|_| was_readable);
+        let kind = if is_page_object(entry) {
+            ObjectKind::Page
+        } else {
+            ObjectKind::Log
+        };
         self.is_in_point(released_after.copied(), entry.id.upload_number())
-            || self.borrowed(entry.partition).is_some_and(|offsets| {
-                entry.base_offset < offsets.end
-                    && (entry.base_offset >= offsets.start || is_page_object(entry))
-            })
+            || was_readable
+                && self.is_in_clone(ObjectKey {
+                    partition: entry.partition,
+                    base_offset: entry.base_offset,
+                    leader_epoch: entry.leader_epoch,
+                    id: entry.id,
+                    kind,
+                })
     }
 
     /// Whether a restore point needs a deleted topic.
@@ -60,19 +81,27 @@ impl<'a> Pins<'a> {
 
     /// Whether a clone needs any object of a topic.
     pub fn is_borrowed(&self, topic: TopicId) -> bool {
-        self.clones
+        let may_be_foreign = |entry: &RemoteLogSegmentMetadata| {
+            entry.extents().any(|(extent, _)| extent.key.is_some())
+        };
+        let mut clones = self
+            .clones
             .keys()
-            .any(|source| source.topic_id == topic && self.borrowed(*source).is_some())
+            .filter(|source| source.topic_id == topic)
+            .flat_map(|source| self.borrowers(*source));
+        clones.any(|clone| {
+            clone
+                .log
+                .segments()
+                .take_while(|entry| entry.base_offset < clone.source.remote_end_offset)
+                .any(may_be_foreign)
+        })
     }
 
     /// Whether the purge of a topic must leave an object.
     pub fn holds_object(&self, topic: TopicId, object: &ObjectName) -> bool {
-        let is_borrowed = |key: ObjectKey| {
-            self.borrowed(key.partition).is_some_and(|offsets| {
-                key.kind == ObjectKind::Page || offsets.contains(&key.base_offset)
-            })
-        };
-        self.is_of_source(topic, object) || ObjectKey::parse(&object.key).is_some_and(is_borrowed)
+        self.is_of_source(topic, object)
+            || ObjectKey::parse(&object.key).is_some_and(|key| self.is_in_clone(key))
     }
 
     /// Whether `topic_id` is a clone that has borrowed the object. Only the source's release deletes it.
@@ -98,26 +127,49 @@ impl<'a> Pins<'a> {
                 && !is_mutant(Mutant::IgnoreRestorePoints)
     }
 
-    /// The base offsets of the segments that clones name. A clone's released entries count, because
-    /// restore points and further clones may need them.
-    fn borrowed(&self, source: TopicIdPartition) -> Option<Range<Offset>> {
-        let (mut open, mut all) = (self.clones.get(&source)?.clone(), None::<Range<Offset>>);
-        while let Some((clone, end)) = open.pop() {
-            if self.image.topic_by_id(clone.topic_id).is_none() && !self.holds_topic(clone.topic_id)
-            {
-                let further = self.clones.get(&clone).into_iter().flatten();
-                open.extend(further.map(|(next, own_end)| (*next, end.min(*own_end))));
-                continue;
-            }
-            let first = self
-                .image
-                .remote_log(clone)
-                .and_then(|log| log.segments().find(|entry| !is_page_object(entry)));
-            if let Some(start) = first
-                .map(|entry| entry.base_offset)
-                .filter(|start| *start < end)
-            {
-                all = Some(all.map_or(start..end, |all| all.start.min(start)..all.end.max(end)));
+    /// Whether a clone has an entry for the object, or a page that may name it. A truncated page names segments behind its end.
+    fn is_in_clone(&self, key: ObjectKey) -> bool {
+        self.borrowers(key.partition).into_iter().any(
+            |Borrower {
+                 partition,
+                 log,
+                 source,
+             }| {
+                let id = key.id.in_clone(key.partition.topic_id, partition.topic_id);
+                if key.kind == ObjectKind::Page {
+                    return log.find(id).is_some();
+                }
+                let mut before = log
+                    .segments()
+                    .take_while(|entry| entry.base_offset <= key.base_offset);
+                log.get(key.base_offset, id).is_some()
+                    || source.may_lend(key.base_offset, key.id)
+                        && before.any(|entry| entry.page().is_some())
+            },
+        )
+    }
+
+    /// The clones of a deleted clone take its place.
+    fn borrowers(&self, source: TopicIdPartition) -> Vec<Borrower<'a>> {
+        let (mut open, mut all) = (
+            self.clones.get(&source).cloned().unwrap_or_default(),
+            Vec::new(),
+        );
+        while let Some(clone) = open.pop() {
+            let topic = clone.partition.topic_id;
+            if self.image.topic_by_id(topic).is_some() || self.holds_topic(topic) {
+                all.push(clone);
+            } else {
+                open.extend(
+                    self.clones
+                        .get(&clone.partition)
+                        .into_iter()
+                        .flatten()
+                        .map(|next| Borrower {
+                            source: clone.source,
+                            ..*next
+                        }),
+                );
             }
         }
         all

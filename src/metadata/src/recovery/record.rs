@@ -183,4 +183,17 @@ pub struct CloneSource {
     /// Producers wrote the records below this offset to the source.
     #[n(2)]
     pub end_offset: Offset,
+    /// The clone borrows no later upload, such as a segment that the source has compacted since.
+    #[n(3)]
+    pub newest_upload: Option<u64>,
+}
+
+impl CloneSource {
+    /// Whether a manifest page of the clone may hold this segment of the source.
+    pub fn may_lend(&self, base_offset: Offset, id: RemoteLogSegmentId) -> bool {
+        base_offset < self.remote_end_offset
+            && self
+                .newest_upload
+                .is_none_or(|newest| id.upload_number() <= newest)
+    }
 }

@@ -39,6 +39,9 @@ pub struct TopicCounters {
     pub bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
     pub messages_in: AtomicU64,
+    /// The parts of `bytes_out` for consumers with `client.rack`.
+    pub bytes_to_own_rack: AtomicU64,
+    pub bytes_to_other_racks: AtomicU64,
 }
 
 impl Metrics {
@@ -57,6 +60,11 @@ impl Metrics {
     }
 
     pub fn fetched(&self, topic: &TopicKey, bytes: u64) {
+        self.fetched_between(topic, bytes, None);
+    }
+
+    /// `racks` are those of the consumer and of this broker, if both are known.
+    pub fn fetched_between(&self, topic: &TopicKey, bytes: u64, racks: Option<(&str, &str)>) {
         let name = match topic {
             TopicKey::Name(_) => topic.name().map(Into::into),
             TopicKey::Id(id) => self
@@ -68,9 +76,16 @@ impl Metrics {
         };
         if let Some(name) = name {
             let name: Arc<str> = name;
-            self.topic(&name)
-                .bytes_out
-                .fetch_add(bytes, Ordering::Relaxed);
+            let counters = self.topic(&name);
+            counters.bytes_out.fetch_add(bytes, Ordering::Relaxed);
+            if let Some((consumer, own)) = racks {
+                let counter = if consumer == own {
+                    &counters.bytes_to_own_rack
+                } else {
+                    &counters.bytes_to_other_racks
+                };
+                counter.fetch_add(bytes, Ordering::Relaxed);
+            }
         }
     }
 

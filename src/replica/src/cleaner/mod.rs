@@ -1,7 +1,7 @@
 //! The log cleaner at run time (`log.cleaner.*`): which logs are compacted next, within which limits.
 //!
 //! Every replica compacts its own log; `strandline_log::Cleaner` has the work on one of them. The dirtiest log comes first. A log that
-//! cannot be cleaned is left alone for a while, and says why. Segments with a copy in the cold tier stay as they are. Read next: `replicated.rs` (when a tombstone may go),
+//! cannot be cleaned is left alone for a while, and says why. Uploaded segments follow the remote ones (`uploaded.rs`). Read next: `replicated.rs` (when a tombstone may go),
 //! `gaps.rs` (replicas that were away), `expired.rs` (tombstones of an idle log).
 //!
 //! A round removes records, so it relies only on settings and replicas that the controller has confirmed after the round was planned.
@@ -10,6 +10,7 @@ mod expired;
 mod gaps;
 mod replicated;
 mod round;
+mod uploaded;
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -259,6 +260,15 @@ async fn due(cleaning: &LogCleaner) -> Vec<Work> {
     let mut compacted = Vec::new();
     for partition in partitions {
         if !cleaning.is_left_alone(&partition) {
+            let compacted_remotely = cleaning
+                .node
+                .quorum
+                .image()
+                .compaction(partition.id())
+                .cleaned_offset;
+            if compacted_remotely > partition.first_dirty_offset() {
+                partition.cleaned.request(compacted_remotely);
+            }
             let requested = requested_offset(&partition).await;
             compacted.push((partition, requested));
         }
@@ -299,24 +309,56 @@ fn plan_work(
     now: TimestampMs,
 ) -> Option<Work> {
     let rules = rules(&partition.config());
-    let (reach, copied_end) = cleanable(image, &partition);
-    let cleaned = partition.cleaned.get(reach);
+    let (usual, copied_end) = cleanable(image, &partition);
     // A log that cannot be read says so to its readers.
-    let view = partition.view().behind_copies(copied_end).ok()?;
-    let log = view.to_clean(cleaned, &rules).ok()?;
-    let plan = plan_cleaning(&log, &rules, now);
-    let plan = plan.or_else(|| plan_cleaning_below(&log, &rules, requested?, now));
-    let (plan, expired_offset) = if let Some(plan) = plan {
-        (plan, None)
-    } else {
-        // No tombstone is removed from a topic with remote segments.
-        let cleaned = cleaned.filter(|_| reach == Reach::Whole)?;
-        let horizons = partition.cleaned.horizons().clone();
-        let Some(horizons) = horizons else {
-            return Some(Work::FindHorizons(partition));
-        };
-        let expired = horizons.first_expired(now).filter(|at| *at < cleaned)?;
-        (plan_removal(&log, &rules, now), Some(expired))
+    let whole = || {
+        partition
+            .view()
+            .to_clean(partition.cleaned.get(Reach::Whole), &rules)
+            .ok()
+    };
+    let log = partition
+        .view()
+        .behind_copies(copied_end)
+        .ok()?
+        .to_clean(partition.cleaned.get(usual), &rules)
+        .ok()?;
+    let remote = image.compaction(partition.id());
+    let (requested, removal_limit) = match usual {
+        Reach::Whole => (requested, Offset::MAX),
+        Reach::BehindCopies => (
+            requested.min(Some(remote.cleaned_offset)),
+            remote.removed_offset,
+        ),
+    };
+    let by_request =
+        requested.and_then(|offset| plan_cleaning_below(&whole()?, &rules, offset, now));
+    let (plan, reach, expired_offset) = match (plan_cleaning(&log, &rules, now), by_request) {
+        (Some(plan), _) if usual == Reach::Whole => (plan, usual, None),
+        (_, Some(plan)) => (plan, Reach::Whole, None),
+        (Some(plan), None) => (plan, usual, None),
+        (None, None) => {
+            let cleaned = partition
+                .cleaned
+                .get(Reach::Whole)
+                .filter(|_| removal_limit > 0)?;
+            let horizons = partition.cleaned.horizons().clone();
+            let Some(horizons) = horizons else {
+                return Some(Work::FindHorizons(partition));
+            };
+            let expired = horizons
+                .first_expired(now)
+                .filter(|at| *at < cleaned.min(removal_limit))?;
+            (
+                plan_removal(&whole()?, &rules, now),
+                Reach::Whole,
+                Some(expired),
+            )
+        }
+    };
+    let plan = CleaningPlan {
+        removal_limit,
+        ..plan
     };
     Some(Work::Clean(Due {
         partition,

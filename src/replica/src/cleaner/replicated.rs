@@ -42,7 +42,7 @@ pub(super) async fn set_removal_limits(
     let mut asked = BTreeMap::<BrokerId, Vec<Asked>>::new();
     for one in due.iter_mut() {
         one.plan.removal_limit = match one.reach {
-            Reach::Whole => one.plan.first_dirty_offset,
+            Reach::Whole => one.plan.first_dirty_offset.min(one.plan.removal_limit),
             // The cold tier may have older values of any key.
             Reach::BehindCopies => 0,
         };
@@ -92,7 +92,7 @@ pub(super) fn drop_limits_of_changed_replicas(
 }
 
 /// Where the dirty parts of a broker's replicas begin, as far as the broker answers.
-async fn first_dirty_offsets(
+pub(super) async fn first_dirty_offsets(
     cleaning: &LogCleaner,
     broker: BrokerId,
     partitions: Vec<Asked>,

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::LogCleaner;
+
 use super::{Due, cleanable};
 use crate::partition::{Partition, PartitionError, Reach};
 
@@ -60,10 +61,16 @@ pub(super) async fn clean(
         return Outcome::NotNow;
     }
     // Since the plan, copies may have been made, or the cold tier switched on or off.
-    let (reach_now, copied_end) = cleanable(&cleaning.node.quorum.image(), &partition);
-    if reach_now != reach {
-        return Outcome::NotNow;
-    }
+    let image = cleaning.node.quorum.image();
+    let remote = image.compaction(partition.id());
+    let follows_remote = plan.stays_from <= remote.cleaned_offset.max(plan.first_dirty_offset)
+        && plan.removal_limit <= remote.removed_offset;
+    let copied_end = match cleanable(&image, &partition) {
+        (reach_now, copied_end) if reach_now == reach => copied_end,
+        (Reach::BehindCopies, _) if follows_remote => 0,
+        _ => return Outcome::NotNow,
+    };
+    drop(image);
     // Producers and records of one moment: the last batch of each producer stays.
     let taken = partition.run(|owned| {
         owned.flush_until = owned.log().high_watermark();

@@ -1,6 +1,6 @@
 //! How far the log cleaner has come in a replica.
 //!
-//! A round leaves segments with a copy in the cold tier alone, so they keep values that newer records have replaced. Such a round
+//! An ordinary round leaves segments with a copy in the cold tier alone, so they keep values that newer records have replaced. Such a round
 //! counts only while the cold tier lasts. Otherwise a later round would remove a tombstone and leave its value.
 
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -51,7 +51,7 @@ impl CleanedOffsets {
     }
 
     pub fn set(&self, reach: Reach, offset: Offset) {
-        self.behind_copies.store(offset, Ordering::Release);
+        self.behind_copies.fetch_max(offset, Ordering::AcqRel);
         if reach == Reach::Whole {
             self.whole.store(offset, Ordering::Release);
         }

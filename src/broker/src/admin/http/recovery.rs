@@ -1,4 +1,4 @@
-//! The routes of restore points, clones and scrubs. Each POST changes something.
+//! The routes of restore points, clones, scrubs and usage. Each POST changes something.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strandline_metadata::recovery::{POINT_INTERVAL, PointRequest};
 use strandline_quorum::SubmitError;
+use strandline_tiering::cost::PriceSheet;
 
 use super::access::refused;
 use super::{Pages, not_yet};
@@ -20,6 +21,7 @@ pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()
         .route("/tier/restore-points", get(list).post(create))
         .route("/tier/restore/finish", post(finish))
+        .route("/tier/usage", get(usage))
         .route("/tier/clone", post(clone))
         .route("/tier/undelete", post(undelete))
         .route("/tier/scrub", get(scrub).post(scrub))
@@ -34,6 +36,19 @@ struct ScrubQuery {
 
 async fn list(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move { Ok(recovery.list_points()) }).await
+}
+
+async fn usage(State(pages): State<Arc<Pages>>) -> Response {
+    let address = pages
+        .broker
+        .get()
+        .and_then(|broker| broker.listeners.address_for_clients());
+    run(&pages, |recovery| async move {
+        let prices =
+            PriceSheet::of_broker(&recovery.node.config()).map_err(RecoveryError::Unavailable)?;
+        Ok(crate::usage::measure(&recovery, prices, address.unwrap_or_default()).await)
+    })
+    .await
 }
 
 async fn create(State(pages): State<Arc<Pages>>) -> Response {

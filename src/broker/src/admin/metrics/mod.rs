@@ -11,6 +11,7 @@ mod memory;
 mod page;
 mod partitions;
 mod prefixes;
+mod prices;
 mod process;
 mod quorum;
 mod recovery;
@@ -46,6 +47,7 @@ pub async fn render(broker: &Observed) -> String {
     quorum::render(&mut page, &broker.node.quorum);
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
+        prices::render(&mut page, &broker.node).await;
         prefixes::render(&mut page, &tier.store, &broker.node.metrics);
     }
     if let Some(recovery) = &broker.recovery {

@@ -109,6 +109,21 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
             "Steps of copying, deleting and retention that failed and are tried again.",
             &tier.failed_steps,
         ),
+        (
+            "strandline_remote_compaction_rounds_total",
+            "Rounds of remote compaction.",
+            &tier.rewrites.rounds,
+        ),
+        (
+            "strandline_remote_compaction_written_bytes_total",
+            "Bytes of segments that remote compaction has written.",
+            &tier.rewrites.compacted_bytes,
+        ),
+        (
+            "strandline_remote_merged_bytes_total",
+            "Bytes of bundled segments that were merged or moved.",
+            &tier.rewrites.merged_bytes,
+        ),
     ] {
         page.family(name, "counter", help);
         page.sample(name, &[], value.load(Ordering::Relaxed));

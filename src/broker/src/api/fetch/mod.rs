@@ -91,6 +91,17 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
         .map(|r| (r.visit.slot, r.visit.topic, r.answer));
     let answers = answers.collect();
     let (session_id, answers) = context.finish(answers);
+    let racks = match &reader {
+        Reader::Consumer {
+            rack: Some(rack), ..
+        } => call
+            .services
+            .node
+            .config()
+            .get("broker.rack")
+            .map(|own| (rack, own)),
+        _ => None,
+    };
     let mut read_bytes = 0;
     let mut topics: Vec<(TopicKey, Vec<FetchPartitionResponse>)> = Vec::new();
     for (topic, answer) in answers {
@@ -104,7 +115,13 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
             let counter = &metrics.replication_bytes_out;
             counter.fetch_add(bytes, Ordering::Relaxed);
         } else if bytes > 0 {
-            metrics.fetched(&topic, bytes);
+            metrics.fetched_between(
+                &topic,
+                bytes,
+                racks
+                    .as_ref()
+                    .map(|(rack, own)| (rack.as_str(), own.as_str())),
+            );
         }
         match topics.last_mut() {
             Some((last, partitions)) if *last == topic => partitions.push(answer),

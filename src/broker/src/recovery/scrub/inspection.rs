@@ -121,6 +121,20 @@ async fn check(store: &RemoteStore, target: &Target) -> Result<Option<Finding>, 
     }
     // This second read also shows whether the network had changed the bytes.
     let size = object_size(store, &object).await?;
+    if object.is_bundle() {
+        let kind = if size < end {
+            FaultKind::Truncated
+        } else {
+            FaultKind::Corrupt
+        };
+        let is_intact =
+            size >= end && stream(store, &object, extent.range(), |_| ()).await? == extent.crc32c;
+        return Ok((!is_intact).then(|| Finding {
+            target: target.clone(),
+            fault: Fault::new(&object, kind),
+            foreign: None,
+        }));
+    }
     let is_log = target.kind == ObjectKind::Log;
     let mut batches = is_log.then(batch_check);
     let mut kept = Vec::new();

@@ -11,8 +11,10 @@
 //! | `points` | walks restore points and bundles |
 //! | `copies` | finds the same batches in replicas, bundles and remote segments |
 //! | `repair` | writes log objects again, and has pages rebuilt |
+//! | `bundled` | replaces a faulty segment of a segment bundle |
 //! | `side` | rebuilds a side object from its log object |
 
+mod bundled;
 mod copies;
 mod inspection;
 mod points;

@@ -5,12 +5,11 @@
 //! first copied to `quarantine/<length>-<checksum>`, where the repair of its own key finds it.
 
 use std::cmp::Reverse;
-use std::fs::File;
 use std::io::Write;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
+use strandline_metadata::config::storage_class;
 use strandline_tiering::manifest::{page_objects, rebuild_in};
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore_point::ObjectError;
@@ -20,22 +19,9 @@ use super::Step;
 use super::inspection::{Finding, Target, batch_check, stream};
 use crate::recovery::RecoveryError;
 use crate::recovery::rpc::{CALL_TIMEOUT, Request};
-use crate::remote::recheck;
+use crate::remote::{Scratch, ScratchUse, recheck};
 
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Holds one segment, and is removed when dropped.
-pub(super) struct Scratch {
-    pub path: PathBuf,
-    file: File,
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // The next repair replaces a file that stays.
-        let _ = std::fs::remove_file(&self.path);
-    }
-}
 
 fn quarantined(beside: &ObjectName, (length, crc): (u64, u32)) -> ObjectName {
     ObjectName {
@@ -52,6 +38,9 @@ impl Step<'_> {
             foreign,
         } in findings.iter_mut()
         {
+            if target.entry.bundle().is_some() {
+                continue;
+            }
             if target.extent.offset > 0
                 || target.entry.extents().count() > 2
                 || self.image.is_shared(&target.object())
@@ -74,6 +63,9 @@ impl Step<'_> {
                     continue;
                 }
                 fault.note_repair(match kind {
+                    _ if target.entry.bundle().is_some() => {
+                        Box::pin(self.repair_bundled(&target.entry)).await
+                    }
                     ObjectKind::Log => self.repair_log(target).await,
                     _ => self.repair_side(target).await,
                 });
@@ -176,7 +168,11 @@ impl Step<'_> {
 
     async fn upload(&self, object: &ObjectName, scratch: &Scratch) -> Result<(), RecoveryError> {
         self.check_writable(object).await?;
-        let uploader = &self.recovery.tier.uploader;
+        let topic = ObjectKey::parse(&object.key)
+            .and_then(|key| self.image.topic_by_id(key.partition.topic_id));
+        let uploader = self.recovery.tier.uploader.with_storage_class(
+            topic.and_then(|topic| storage_class(self.image.topic_configs(&topic.name))),
+        );
         Ok(Box::pin(uploader.upload_file(object, &scratch.path, Box::new(batch_check()))).await?)
     }
 
@@ -192,18 +188,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn scratch(&self, length: u64) -> Result<Scratch, RecoveryError> {
-        let directories = self.recovery.partitions.log_dirs.dirs.iter();
-        let directory = directories
-            .max_by_key(|directory| directory.space.available_bytes())
-            .filter(|directory| directory.space.take(length));
-        let directory = directory.ok_or_else(|| {
-            RecoveryError::Unavailable(format!("no log directory has {length} bytes free"))
-        })?;
-        let path = directory.path.join(".scrub-segment");
-        Ok(Scratch {
-            file: File::create(&path)?,
-            path,
-        })
+    pub(super) fn scratch(&self, length: u64) -> Result<Scratch, RecoveryError> {
+        let scratch = Scratch::create(&self.recovery.partitions, ScratchUse::Scrub)?;
+        Ok(scratch.reserve(length).map(|()| scratch)?)
     }
 }

@@ -23,14 +23,14 @@ use super::copies::BatchSource;
 use super::inspection::{Target, stream};
 use super::report::{Fault, FaultKind};
 use crate::recovery::RecoveryError;
-use crate::remote::{BatchCheck, Claimed, Compacted, state_at};
+use crate::remote::{BatchCheck, Claimed, Compacted, Scratch, state_at};
 
 const INDEX_INTERVAL_BYTES: u64 = 4096;
 const SOURCE: &str = "its log object";
 
 /// Follows the transactions in a stream of batches.
 #[derive(Default)]
-struct TransactionScan {
+pub(super) struct TransactionScan {
     producers: ProducerState,
     aborted: Vec<AbortedTransaction>,
     first_offset: Option<Offset>,
@@ -41,7 +41,7 @@ struct TransactionScan {
 }
 
 impl TransactionScan {
-    fn add(&mut self, bytes: &[u8]) {
+    pub fn add(&mut self, bytes: &[u8]) {
         if self.is_corrupt {
             return;
         }
@@ -204,12 +204,40 @@ impl Step<'_> {
         log: &Target,
         scan: TransactionScan,
     ) -> Result<SideBuilder, RecoveryError> {
-        let (entry, object, tier) = (&log.entry, log.object(), &self.recovery.tier);
-        let aborted = self.aborted_transactions(entry, scan).await?;
+        let (entry, object) = (&log.entry, log.object());
         let (scratch, crc) = self.download(&object, log.extent.length).await?;
         let key = ObjectKey::parse(&object.key)
             .filter(|_| crc == log.extent.crc32c)
             .ok_or(ObjectError::Corrupt(object))?;
+        // The object describes the upload that wrote the segment, also where a clone repairs it.
+        let uploaded = RemoteLogSegmentMetadata {
+            id: key.id,
+            partition: key.partition,
+            leader_epoch: key.leader_epoch,
+            contents: Contents::Segment {
+                log: vec![Extent {
+                    key: None,
+                    ..log.extent.clone()
+                }],
+                side: Vec::new(),
+            },
+            ..entry.clone()
+        };
+        self.derive_side(entry, &uploaded, &scratch, scan).await
+    }
+
+    /// The side object of `entry`, whose batches `scratch` has and `scan` has read. The object describes itself as `uploaded`.
+    pub(super) async fn derive_side(
+        &mut self,
+        entry: &RemoteLogSegmentMetadata,
+        uploaded: &RemoteLogSegmentMetadata,
+        scratch: &Scratch,
+        scan: TransactionScan,
+    ) -> Result<SideBuilder, RecoveryError> {
+        let (tier, aborted) = (
+            &self.recovery.tier,
+            self.aborted_transactions(entry, scan).await?,
+        );
         let remote = self
             .image
             .remote_log(entry.partition)
@@ -217,7 +245,7 @@ impl Step<'_> {
             .unwrap_or_default();
         let topic = self
             .image
-            .topic_by_id(key.partition.topic_id)
+            .topic_by_id(uploaded.partition.topic_id)
             .map(|topic| &*topic.name);
         let is_compacted = topic.is_some_and(|name| {
             TopicConfig::resolve(self.image.topic_configs(name), &self.recovery.node.config())
@@ -246,27 +274,13 @@ impl Step<'_> {
             producers_before,
             producers_after: None,
             compacted: is_compacted.then_some(Compacted {
-                topic_id: key.partition.topic_id,
+                topic_id: uploaded.partition.topic_id,
                 aborted,
             }),
         });
-        // The object describes the upload that wrote the segment, also where a clone repairs it.
-        let uploaded = RemoteLogSegmentMetadata {
-            id: key.id,
-            partition: key.partition,
-            leader_epoch: key.leader_epoch,
-            contents: Contents::Segment {
-                log: vec![Extent {
-                    key: None,
-                    ..log.extent.clone()
-                }],
-                side: Vec::new(),
-            },
-            ..entry.clone()
-        };
         Ok(tier
             .uploader
-            .side_sections(&uploaded, &files, Box::new(check), topic)
+            .side_sections(uploaded, &files, Box::new(check), topic)
             .await?)
     }
 

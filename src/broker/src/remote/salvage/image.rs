@@ -1,13 +1,13 @@
 //! The topics of a salvaged cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::features::founding_levels;
 use strandline_metadata::{
     ClusterImage, ConfigResource, MetadataRecord, TieringState, UnplacedTopic, UnplacedTopics,
 };
-use strandline_types::TopicIdPartition;
+use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};
 
 use super::scan::Salvage;
 
@@ -51,6 +51,17 @@ pub fn first_image(
                 .for_each(|entry| image.apply(MetadataRecord::RemoteSegment(entry)));
         }
     }
+    // The other bundles stay as orphans, like all objects that the salvage does not use.
+    let used: BTreeSet<_> = image
+        .remote_logs()
+        .flat_map(|(_, log)| log.segments())
+        .filter_map(RemoteLogSegmentMetadata::bundle)
+        .collect();
+    salvage
+        .bundles
+        .into_iter()
+        .filter(|bundle| used.contains(&bundle.id))
+        .for_each(|bundle| image.apply(MetadataRecord::Bundle(bundle)));
     image.apply(MetadataRecord::UnplacedTopics(Some(unplaced)));
     image
 }

@@ -106,9 +106,9 @@ async fn inspect_once(
     if let Contents::Segment { log, side } = &mut segment.contents {
         *side = side_extent.into_iter().collect();
         // The new cluster may know the store by another id.
-        log.iter_mut()
-            .chain(side)
-            .for_each(|extent| extent.store.clone_from(&upload.store));
+        for extent in log {
+            *extent = upload.extent(ObjectKind::Log, extent.crc32c);
+        }
     }
     let section = |kind| side.as_ref()?.section(kind);
     let lineages = section(SectionKind::LeaderEpochs).and_then(|text| decode_leader_epochs(&text));
@@ -152,12 +152,17 @@ async fn read_side(
         Some(bytes) => bytes,
     };
     let mut bytes = Vec::new();
-    read(stores, upload.object(ObjectKind::Side), length, |part| {
-        bytes.extend_from_slice(part);
-        Ok(())
-    })
+    read(
+        stores,
+        upload.object(ObjectKind::Side),
+        upload.extent(ObjectKind::Side, 0).range(),
+        |part| {
+            bytes.extend_from_slice(part);
+            Ok(())
+        },
+    )
     .await?;
-    let extent = Extent::own(length, strandline_tiering::crc32c(&bytes));
+    let extent = upload.extent(ObjectKind::Side, strandline_tiering::crc32c(&bytes));
     let is_own = |segment: RemoteLogSegmentMetadata| {
         let has_own_log = matches!(&segment.contents, Contents::Segment { log, .. } if matches!(log.as_slice(), [Extent { key: None, offset: 0, .. }]));
         has_own_log
@@ -187,12 +192,17 @@ async fn walk_log(
         ..Claimed::default()
     });
     let (mut checked, mut crc) = (Ok(()), 0);
-    let written_ms = read(stores, upload.object(ObjectKind::Log), length, |part| {
-        if checked.is_ok() {
-            (checked, crc) = (check.check(part), crc32c::crc32c_append(crc, part));
-        }
-        Ok(())
-    })
+    let written_ms = read(
+        stores,
+        upload.object(ObjectKind::Log),
+        upload.extent(ObjectKind::Log, 0).range(),
+        |part| {
+            if checked.is_ok() {
+                (checked, crc) = (check.check(part), crc32c::crc32c_append(crc, part));
+            }
+            Ok(())
+        },
+    )
     .await?;
     let walked = match checked.and_then(|()| check.finish()) {
         Ok(walked) => walked,
@@ -214,11 +224,11 @@ async fn walk_log(
     Ok(Ok((segment, check)))
 }
 
-/// Hands all `length` bytes of an object to `sink`. Returns the time at which the object was written.
+/// Hands a range of an object to `sink`. Returns the time at which the object was written.
 pub(super) async fn read(
     stores: &RemoteStore,
     object: ObjectName,
-    length: u64,
+    range: std::ops::Range<u64>,
     mut sink: impl FnMut(&[u8]) -> Result<(), SalvageError>,
 ) -> Result<i64, SalvageError> {
     let changed = || SalvageError::Changed(object.clone());
@@ -230,9 +240,9 @@ pub(super) async fn read(
         },
     };
     let store = stores.named(object.store.as_deref()).ok_or_else(changed)?;
-    let (path, mut at, mut written_ms) = (store.keys.object(&object.key), 0, 0);
-    while at < length {
-        let end = at.saturating_add(RANGE_BYTES).min(length);
+    let (path, mut at, mut written_ms) = (store.keys.object(&object.key), range.start, 0);
+    while at < range.end {
+        let end = at.saturating_add(RANGE_BYTES).min(range.end);
         let options = GetOptions {
             range: Some(GetRange::Bounded(at..end)),
             ..GetOptions::default()

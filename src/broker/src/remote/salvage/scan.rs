@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use futures::StreamExt;
 use serde::Serialize;
-use strandline_tiering::restore::{ListedUpload, SalvagedLog, SegmentHistory};
+use strandline_metadata::SegmentBundle;
+use strandline_tiering::restore::{Inventory, SalvagedLog, SegmentHistory};
 use strandline_tiering::store::RemoteStore;
 use strandline_tiering::upload::CopyMemory;
-use strandline_types::{LeaderEpoch, PartitionId, RemoteLogSegmentId, TimestampMs, TopicId};
+use strandline_types::{
+    LeaderEpoch, PartitionId, RemoteLogSegmentId, TimestampMs, TopicId, parse_bundle_key,
+};
 use uuid::Uuid;
 
 use super::inspection::inspect;
@@ -24,6 +27,7 @@ pub struct Salvage {
     pub unusable: Vec<UnusableObject>,
     pub highest_leader_epoch: LeaderEpoch,
     pub newest_upload: u64,
+    pub bundles: Vec<SegmentBundle>,
 }
 
 #[derive(Default)]
@@ -58,7 +62,11 @@ pub struct UnusableObject {
 /// `progress` gets the number of inspected uploads, and that of all.
 pub async fn scan(
     stores: &RemoteStore,
-    uploads: &[ListedUpload],
+    Inventory {
+        uploads,
+        bundles,
+        corrupt,
+    }: &Inventory,
     progress: &dyn Fn(usize, usize),
 ) -> Result<Salvage, SalvageError> {
     let memory = &CopyMemory::new(MEMORY_BYTES);
@@ -92,7 +100,24 @@ pub async fn scan(
             .or_default()
             .add(segment, &found.lineage, condition);
     }
-    for (partition, history) in histories {
+    salvage.bundles.clone_from(bundles);
+    for object in corrupt {
+        salvage.newest_upload = salvage
+            .newest_upload
+            .max(parse_bundle_key(&object.key).map_or(0, RemoteLogSegmentId::upload_number));
+        salvage.unusable.push(UnusableObject {
+            object: object.to_string(),
+            reason: "the index of the bundle is corrupt".into(),
+        });
+    }
+    for (partition, mut history) in histories {
+        if salvage
+            .topics
+            .get(&partition.topic_id)
+            .is_some_and(|topic| topic.was_compacted)
+        {
+            history.note_compaction();
+        }
         let log = history.finish(|| RemoteLogSegmentId(Uuid::new_v4()));
         salvage
             .topics

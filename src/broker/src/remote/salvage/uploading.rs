@@ -67,7 +67,7 @@ async fn upload_again(
     let mut file = File::create(scratch).map_err(failed)?;
     for (extent, _) in entry.extents() {
         let object = entry.object_of(extent, ObjectKind::Log);
-        read(&uploader.store, object, extent.length, |part| {
+        read(&uploader.store, object, extent.range(), |part| {
             file.write_all(part).map_err(failed)
         })
         .await?;

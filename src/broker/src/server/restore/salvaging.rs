@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use strandline_metadata::UnplacedTopics;
 use strandline_metadata::recovery::RecoveryImage;
-use strandline_tiering::restore::{ListedUpload, RestoreClaim, list_uploads};
+use strandline_tiering::restore::{Inventory, RestoreClaim, list_uploads};
 use strandline_tiering::restore_point::{PointKey, inherited_points};
 use strandline_tiering::throttle::Throttle;
 
@@ -82,7 +82,7 @@ impl Restore<'_> {
         Ok(report)
     }
 
-    async fn scan(&self, uploads: &[ListedUpload]) -> Result<Salvage, RestoreError> {
+    async fn scan(&self, uploads: &Inventory) -> Result<Salvage, RestoreError> {
         let mut salvage = salvage::scan(&self.stores, uploads, self.progress).await?;
         if salvage.topics.is_empty() {
             return Err(match salvage.unusable.first().cloned() {

@@ -174,6 +174,7 @@ fn a_request_of_an_earlier_epoch_is_refused() {
     set_tiering(&mut image, true);
     assert!(run(&mut image, late).is_err());
     let expected = TieringState {
+        compaction: None,
         epoch: 1,
         log_start_offset: 0,
         released_end_offset: 10,

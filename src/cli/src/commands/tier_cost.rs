@@ -1,0 +1,171 @@
+//! `strandline tier cost`: dollars a month for each topic.
+
+use std::path::PathBuf;
+
+use indicatif::DecimalBytes;
+use strandline_tiering::cost::{ClusterUsage, CostReport, WhatIf};
+
+use super::tier_status::{aligned, duration};
+use crate::http_get::Pages;
+
+/// Below this period, the report warns of its rates.
+const SHORT_PERIOD_SECONDS: f64 = 86_400.0;
+
+#[derive(clap::Args)]
+pub struct TierCost {
+    /// Only this topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// Price other settings, and change nothing: retention.ms, retention.bytes, local.retention.ms,
+    /// local.retention.bytes, remote.storage.enable, strandline.remote.storage.class.
+    #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::parse)]
+    what_if: Option<WhatIf>,
+    /// A JSON file whose entries replace those of the broker's price sheet.
+    #[arg(long, value_name = "FILE")]
+    prices: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pages: Pages,
+}
+
+pub async fn run(arguments: TierCost) -> Result<(), String> {
+    let mut usage: ClusterUsage = arguments.pages.call("GET", "/tier/usage", &[]).await?;
+    if let Some(path) = &arguments.prices {
+        usage.prices = usage
+            .prices
+            .with_file(path)
+            .map_err(|reason| format!("--prices {reason}"))?;
+    }
+    let report = CostReport::new(
+        &usage,
+        arguments.topic.as_deref(),
+        arguments.what_if.unwrap_or_default(),
+    )?;
+    super::print(&report, arguments.json, print_report)
+}
+
+fn print_report(report: &CostReport) {
+    println!(
+        "US dollars a month. Prices: {} ({}).",
+        report.prices_date, report.prices_source
+    );
+    println!(
+        "Sizes are current. Rates are measured since each broker's start, a period of at least {}.",
+        duration((report.period_seconds * 1000.0) as i64)
+    );
+    if report.period_seconds < SHORT_PERIOD_SECONDS {
+        println!(
+            "The period is under a day, so requests, traffic and projections may be far from a month's."
+        );
+    }
+    report
+        .missing
+        .iter()
+        .for_each(|reason| println!("warning: the report is partial: {reason}"));
+    println!();
+    aligned(&rows(report)).for_each(|line| println!("{}", line.trim_end()));
+    println!("\nPROJECTED is the total once the topic has filled its retention, or after a year.");
+    if !report.what_if.is_empty() {
+        let current = report.other_dollars_per_month
+            + report
+                .topics
+                .iter()
+                .map(|topic| topic.current_dollars_per_month)
+                .sum::<f64>();
+        println!(
+            "The table has the settings of --what-if: {} instead of {}. Nothing was changed.",
+            dollars(report.dollars_per_month),
+            dollars(current)
+        );
+    } else if !report.savings.is_empty() {
+        println!("\nThe largest projected savings, each on its own:");
+        for saving in &report.savings {
+            println!(
+                "  ${} on {}: {}\n    {}",
+                dollars(saving.dollars_per_month),
+                saving.topic,
+                saving.effect,
+                saving.command
+            );
+        }
+    }
+}
+
+fn rows(report: &CostReport) -> Vec<Vec<String>> {
+    let head = [
+        "TOPIC",
+        "REMOTE BYTES",
+        "LOCAL DISK",
+        "REMOTE STORAGE",
+        "REQUESTS",
+        "RESTORE POINTS",
+        "CROSS-ZONE",
+        "TOTAL",
+        "WITHOUT TIERING",
+        "PROJECTED",
+    ];
+    let row = |name: &str, bytes: u64, amounts: &[f64]| {
+        [name.to_owned(), DecimalBytes(bytes).to_string()]
+            .into_iter()
+            .chain(amounts.iter().copied().map(dollars))
+            .collect()
+    };
+    let other = report.other_dollars_per_month;
+    let (mut rows, mut sums) = (
+        vec![head.map(str::to_owned).to_vec()],
+        [0.0, 0.0, 0.0, 0.0, 0.0, other, 0.0, other],
+    );
+    for topic in &report.topics {
+        let amounts = [
+            topic.dollars.parts().as_slice(),
+            &[
+                topic.dollars_per_month,
+                topic.dollars_per_month_without_tiering,
+                topic.projected_dollars_per_month,
+            ],
+        ]
+        .concat();
+        sums.iter_mut()
+            .zip(&amounts)
+            .for_each(|(sum, amount)| *sum += amount);
+        rows.push(row(&topic.topic, topic.remote_bytes, &amounts));
+    }
+    if other > 0.0 {
+        rows.push(
+            [
+                "(no topic)",
+                "",
+                "",
+                "",
+                "",
+                "",
+                "",
+                &dollars(other),
+                "",
+                &dollars(other),
+            ]
+            .map(str::to_owned)
+            .to_vec(),
+        );
+    }
+    rows.push(row(
+        "(total)",
+        report
+            .topics
+            .iter()
+            .map(|topic| topic.remote_bytes)
+            .fold(0, u64::saturating_add),
+        &sums,
+    ));
+    rows
+}
+
+fn dollars(amount: f64) -> String {
+    if amount > 0.0 && amount < 0.01 {
+        format!("{amount:.4}")
+    } else {
+        format!("{amount:.2}")
+    }
+}

@@ -1,0 +1,74 @@
+"""Counts the requests to MinIO by their price class, and looks into the bucket."""
+
+import collections
+import contextlib
+import socket
+import threading
+
+import boto3
+from cluster import ENDPOINT, Cluster
+from machine import KEY
+
+BLOCK = 1 << 20
+
+
+class Proxy:
+    def __init__(self):
+        self.counts, self.is_down, self.lock = collections.Counter(), False, threading.Lock()
+        self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
+        threading.Thread(target=self.serve, args=[socket.create_server(("127.0.0.1", 9001))], daemon=True).start()
+
+    def cluster(self, machine, size, properties=""):
+        cluster = Cluster(machine, size, properties)
+        for node in cluster.nodes:
+            node.config.write_text(node.config.read_text().replace(ENDPOINT, "http://127.0.0.1:9001"))
+        return cluster.start()
+
+    def objects(self, folder=""):
+        pages = self.store.get_paginator("list_objects_v2").paginate(Bucket="bucket", Prefix=f"prefix/{folder}")
+        return {item["Key"]: item["Size"] for page in pages for item in page.get("Contents", [])}
+
+    def has(self, text):
+        try:
+            return any(text in self.store.get_object(Bucket="bucket", Key=key)["Body"].read() for key in self.objects())
+        except self.store.exceptions.NoSuchKey:
+            return self.has(text)
+
+    def serve(self, listener):
+        while True:
+            client, server = listener.accept()[0], socket.create_connection(("127.0.0.1", 9000))
+            for forward, source, sink in [(self.requests, client, server), (responses, server, client)]:
+                threading.Thread(target=relay, args=[forward, source, sink], daemon=True).start()
+
+    def requests(self, client, server):
+        stream = client.makefile("rb")
+        while (head := stream.readline()) and not self.is_down:
+            (method, target, _), length = head.decode().split(), 0
+            while (line := stream.readline()).strip():
+                head += line
+                length += int(line.split(b":")[1]) if line.lower().startswith(b"content-length:") else 0
+            with self.lock:
+                self.counts[price_class(method, target)] += 1
+            server.sendall(head + line)
+            while length and (block := stream.read(min(length, BLOCK))):
+                server.sendall(block)
+                length -= len(block)
+
+
+def price_class(method, target):
+    if method == "DELETE" or "?delete" in target:
+        return "free"
+    return "put" if method in ("PUT", "POST") or "list-type=" in target or "uploads" in target else "get"
+
+
+def responses(server, client):
+    while block := server.recv(BLOCK):
+        client.sendall(block)
+
+
+def relay(forward, source, sink):
+    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    with contextlib.suppress(OSError):
+        forward(source, sink)
+    with contextlib.suppress(OSError):
+        sink.shutdown(socket.SHUT_RDWR)

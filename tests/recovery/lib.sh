@@ -1,0 +1,17 @@
+# shellcheck shell=bash
+# Runs the Python cases beside the sourcing script, each with MinIO in private namespaces.
+# shellcheck source=/dev/null
+source "$(dirname "${BASH_SOURCE[0]}")/../compat/lib.sh"
+VENV=$CACHE/python-recovery
+install_minio || exit 1
+[ -e "$VENV/complete" ] || { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q confluent-kafka boto3 && touch "$VENV/complete"; } || exit 1
+export MINIO=$CACHE/bin/minio STRANDLINE=${STRANDLINE:-$ROOT/target/debug/strandline} LOAD=${LOAD:-$ROOT/target/debug/load}
+export PYTHONPATH=$ROOT/tests/namespaces:$ROOT/tests/recovery PYTHONDONTWRITEBYTECODE=1
+
+run_case() {
+    # The end of a PID namespace ends all its processes.
+    check "$*" timeout 3000 unshare --net --mount --uts --pid --fork --kill-child --mount-proc \
+        "$VENV/bin/python" "$(dirname "$0")/$1.py" "$WORK/case" "${@:2}"
+    grep '^measured: ' "$WORK/out" | sed 's/^/        /'
+    rm -rf "$WORK/case"
+}

@@ -1,0 +1,148 @@
+//! The price sheet, in US dollars. Terraform reads the same file.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use strandline_metadata::config::BrokerConfig;
+
+const BUILT_IN: &str = include_str!("../../../terraform/prices.json");
+const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_PRICE: f64 = 1e12;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PriceSheet {
+    pub date: String,
+    pub source: String,
+    pub instance_hour: f64,
+    pub disk_gb_month: f64,
+    pub disk_iops_month: f64,
+    pub disk_mbps_month: f64,
+    /// These three are the prices of the bucket's default class.
+    pub bucket_gb_month: f64,
+    pub put_per_1000: f64,
+    pub get_per_1000: f64,
+    /// Charged in each of the two zones.
+    pub cross_zone_gb: f64,
+    pub nat_hour: f64,
+    pub storage_classes: BTreeMap<String, ClassPrices>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClassPrices {
+    pub gb_month: f64,
+    pub put_per_1000: f64,
+    pub get_per_1000: f64,
+    pub retrieval_gb: f64,
+    pub minimum_days: f64,
+    pub minimum_object_bytes: f64,
+    pub objects_per_1000_month: f64,
+}
+
+impl PriceSheet {
+    /// The built-in prices, with those of `strandline.cost.prices.file`. Reads the file.
+    pub fn of_broker(config: &BrokerConfig) -> Result<Self, String> {
+        const KEY: &str = "strandline.cost.prices.file";
+        let built_in: Self = serde_json::from_str(BUILT_IN).map_err(|error| error.to_string())?;
+        match config.get(KEY).filter(|path| !path.is_empty()) {
+            Some(path) => built_in
+                .with_file(Path::new(&path))
+                .map_err(|reason| format!("{KEY}: {reason}")),
+            None => Ok(built_in),
+        }
+    }
+
+    pub fn with_file(&self, path: &Path) -> Result<Self, String> {
+        let mut text = String::new();
+        let read =
+            File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
+        let base = Self {
+            source: format!("{}, over the prices of {}", path.display(), self.date),
+            date: "undated".into(),
+            ..self.clone()
+        };
+        read.map_err(|error| error.to_string())
+            .and_then(|_| base.with_text(&text))
+            .map_err(|reason| format!("{}: {reason}", path.display()))
+    }
+
+    /// Replaces the entries that a JSON object has. An error names the line or the key.
+    pub(super) fn with_text(&self, text: &str) -> Result<Self, String> {
+        let mut sheet = serde_json::to_value(self).map_err(|error| error.to_string())?;
+        replace(
+            &mut sheet,
+            serde_json::from_str(text.trim_start_matches('\u{feff}'))
+                .map_err(|error| format!("invalid JSON: {error}"))?,
+            "",
+        )?;
+        serde_json::from_value(sheet).map_err(|error| error.to_string())
+    }
+
+    pub fn class(&self, name: Option<&str>) -> ClassPrices {
+        let default = ClassPrices {
+            gb_month: self.bucket_gb_month,
+            put_per_1000: self.put_per_1000,
+            get_per_1000: self.get_per_1000,
+            ..ClassPrices::default()
+        };
+        name.and_then(|name| self.storage_classes.get(name))
+            .copied()
+            .unwrap_or(default)
+    }
+}
+
+fn replace(known: &mut Value, given: Value, key: &str) -> Result<(), String> {
+    let expected = match (known, given) {
+        (Value::Object(known), Value::Object(given)) => {
+            let names = known.keys().cloned().collect::<Vec<_>>().join(", ");
+            return given.into_iter().try_for_each(|(name, value)| {
+                let path = if key.is_empty() {
+                    name.clone()
+                } else {
+                    format!("{key}.{name}")
+                };
+                replace(
+                    known
+                        .get_mut(&name)
+                        .ok_or_else(|| format!("unknown key {path:?}; the keys are {names}"))?,
+                    value,
+                    &path,
+                )
+            });
+        }
+        (known, given) if is_valid(known, &given, key) => {
+            *known = given;
+            return Ok(());
+        }
+        (Value::Object(_), _) => "a JSON object",
+        (Value::Number(_), _) => "a number from 0 to 1e12",
+        _ if key == "date" => "a date such as \"2026-01-31\"",
+        _ => "one line of text",
+    };
+    Err(format!(
+        "{} must be {expected}",
+        if key.is_empty() {
+            "the price sheet"
+        } else {
+            key
+        }
+    ))
+}
+
+fn is_valid(known: &Value, given: &Value, key: &str) -> bool {
+    match given {
+        Value::String(text) if key == "date" => text.parse::<chrono::NaiveDate>().is_ok(),
+        Value::String(text) => known.is_string() && !text.contains(char::is_control),
+        _ => {
+            known.is_number()
+                && given
+                    .as_f64()
+                    .is_some_and(|price| (0.0..=MAX_PRICE).contains(&price))
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The output of `strandline tier cost`: each topic's price, and the changes that would save most.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use strandline_metadata::config::{STORAGE_CLASS_KEY, storage_classes};
+use strandline_types::is_internal_topic;
+
+use super::estimate::{Dollars, Estimate, GB, request_dollars};
+use super::settings::{CostSettings, WhatIf};
+use super::usage::ClusterUsage;
+
+const SAVINGS: usize = 3;
+const HOUR_MS: i64 = 3_600_000;
+/// The retention that is suggested in place of an unlimited one.
+const QUARTER_MS: i64 = 90 * 24 * HOUR_MS;
+/// Never suggested, because they are less durable.
+const REDUCED_CLASSES: [&str; 2] = ["ONEZONE_IA", "REDUCED_REDUNDANCY"];
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct CostReport {
+    pub prices_date: String,
+    pub prices_source: String,
+    /// The shortest period of a broker, and that of each.
+    pub period_seconds: f64,
+    pub broker_periods: BTreeMap<i32, f64>,
+    pub partial: bool,
+    pub missing: Vec<String>,
+    pub what_if: WhatIf,
+    /// The most expensive first.
+    pub topics: Vec<TopicCost>,
+    /// The cost of no topic; 0 in the report of one topic.
+    pub other_dollars_per_month: f64,
+    pub dollars_per_month: f64,
+    /// These three are measured in the whole cluster.
+    pub bucket_bytes: u64,
+    pub put_requests: u64,
+    pub get_requests: u64,
+    pub savings: Vec<Saving>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TopicCost {
+    pub topic: String,
+    pub storage_class: Option<String>,
+    pub local_bytes: u64,
+    pub remote_bytes: u64,
+    pub restore_point_bytes: u64,
+    pub dollars: Dollars,
+    pub dollars_per_month: f64,
+    pub dollars_per_month_without_tiering: f64,
+    pub projected_dollars_per_month: f64,
+    /// Without the changes of `what_if`.
+    pub current_dollars_per_month: f64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Saving {
+    pub topic: String,
+    /// At the projected size.
+    pub dollars_per_month: f64,
+    pub effect: &'static str,
+    pub command: String,
+}
+
+impl CostReport {
+    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    pub fn new(
+        cluster: &ClusterUsage,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        let (prices, mut topics, mut savings) = (&cluster.prices, Vec::new(), Vec::new());
+        for usage in cluster
+            .topics
+            .iter()
+            .filter(|usage| topic.is_none_or(|topic| topic == usage.topic))
+        {
+            let own = Estimate {
+                usage,
+                settings: &usage.settings,
+                prices,
+            };
+            if is_internal_topic(&usage.topic) {
+                topics.push(TopicCost::new(&own, &own));
+            } else {
+                topics.push(TopicCost::new(
+                    &own,
+                    &Estimate {
+                        settings: &what_if.apply(own.settings, &cluster.provider)?,
+                        ..own
+                    },
+                ));
+                savings.extend(savings_of(&own, cluster));
+            }
+        }
+        if let Some(topic) = topic.filter(|_| topics.is_empty()) {
+            return Err(format!("topic {topic:?} does not exist"));
+        }
+        topics.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));
+        savings.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));
+        let mut named = BTreeSet::new();
+        savings.retain(|saving| {
+            named.len() < SAVINGS && named.insert((saving.topic.clone(), saving.effect))
+        });
+        let other = if topic.is_some() {
+            0.0
+        } else {
+            cluster.other_bytes as f64 / GB * prices.bucket_gb_month
+                + request_dollars(cluster.other, prices.class(None))
+        };
+        Ok(Self {
+            prices_date: prices.date.clone(),
+            prices_source: prices.source.clone(),
+            period_seconds: cluster
+                .periods
+                .values()
+                .copied()
+                .reduce(f64::min)
+                .unwrap_or(0.0),
+            broker_periods: cluster.periods.clone(),
+            partial: !cluster.missing.is_empty(),
+            missing: cluster.missing.clone(),
+            what_if,
+            other_dollars_per_month: other,
+            dollars_per_month: other
+                + topics
+                    .iter()
+                    .map(|topic| topic.dollars_per_month)
+                    .sum::<f64>(),
+            topics,
+            bucket_bytes: cluster
+                .topics
+                .iter()
+                .flat_map(|usage| [usage.stored.remote_bytes(), usage.stored.restore_points])
+                .fold(cluster.other_bytes, u64::saturating_add),
+            put_requests: cluster.put_requests,
+            get_requests: cluster.get_requests,
+            savings,
+        })
+    }
+}
+
+impl TopicCost {
+    fn new(own: &Estimate<'_>, changed: &Estimate<'_>) -> Self {
+        let sizes = changed.present();
+        let dollars = changed.dollars(sizes);
+        Self {
+            topic: own.usage.topic.clone(),
+            storage_class: changed.settings.storage_class.clone(),
+            local_bytes: sizes.local as u64,
+            remote_bytes: sizes.remote as u64,
+            restore_point_bytes: own.usage.stored.restore_points,
+            dollars,
+            dollars_per_month: dollars.total(),
+            dollars_per_month_without_tiering: changed.without_tiering(),
+            projected_dollars_per_month: changed.dollars(changed.projected()).total(),
+            current_dollars_per_month: own.dollars(own.present()).total(),
+        }
+    }
+}
+
+fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
+    let (topic, before) = (&own.usage.topic, own.dollars(own.projected()).total());
+    candidates(own.settings, &cluster.provider).into_iter().filter_map(|(change, effect)| {
+        let changed = Estimate { settings: &WhatIf::parse(&change).ok()?.apply(own.settings, &cluster.provider).ok()?, ..*own };
+        let saved = before - changed.dollars(changed.projected()).total();
+        let command = format!("kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name={topic} --add-config {change}", cluster.bootstrap_server);
+        (saved > 0.0).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
+    }).collect()
+}
+
+/// Changes that a broker accepts, each with its effect.
+fn candidates(settings: &CostSettings, provider: &str) -> Vec<(String, &'static str)> {
+    let mut changes = Vec::new();
+    if settings.is_read_only {
+        return changes;
+    }
+    if !(0..=HOUR_MS).contains(&settings.retention_ms) {
+        let enable = if settings.is_tiered {
+            ""
+        } else {
+            "remote.storage.enable=true,"
+        };
+        changes.push((
+            format!("{enable}local.retention.ms={HOUR_MS}"),
+            "consumers that lag by more than an hour read from the bucket",
+        ));
+    }
+    if settings.is_tiered {
+        let classes = storage_classes(if ["gs", "az"].contains(&provider) {
+            provider
+        } else {
+            "s3"
+        })
+        .into_iter()
+        .filter(|class| !REDUCED_CLASSES.contains(class));
+        changes.extend(classes.map(|class| {
+            (
+                format!("{STORAGE_CLASS_KEY}={class}"),
+                "new segments get another storage class, which the store must offer",
+            )
+        }));
+    }
+    if settings.expires {
+        let shorter = if settings.retention_ms < 0 {
+            QUARTER_MS
+        } else {
+            settings.retention_ms / 2
+        };
+        let local = if settings.local_retention_ms == -1 || settings.local_retention_ms > shorter {
+            ",local.retention.ms=-2"
+        } else {
+            ""
+        };
+        changes.push((
+            format!("retention.ms={shorter}{local}"),
+            "DELETES the records beyond the shorter retention",
+        ));
+    }
+    changes
+}

@@ -1,0 +1,121 @@
+//! The topic settings that have a price, and the changes of them that `--what-if` takes.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::config::{
+    BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_value,
+};
+
+/// −1 is no limit. A local retention of −2 follows the total one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CostSettings {
+    pub is_tiered: bool,
+    pub is_read_only: bool,
+    pub is_compacted: bool,
+    /// `cleanup.policy` has `delete`, so the total retention applies.
+    pub expires: bool,
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
+    pub segment_ms: i64,
+    pub segment_bytes: i64,
+    pub storage_class: Option<String>,
+}
+
+impl CostSettings {
+    pub fn of(overrides: &BTreeMap<String, String>, broker: &BrokerConfig) -> Self {
+        let config = TopicConfig::resolve(overrides, broker);
+        let unresolved = |key| {
+            topic_value(key, overrides, broker)
+                .and_then(|value| value.trim().parse().ok())
+                .unwrap_or(-2)
+        };
+        Self {
+            is_tiered: config.remote_storage_enable,
+            is_read_only: config.remote_log_copy_disable,
+            is_compacted: config.cleanup_policy.compact,
+            expires: config.cleanup_policy.delete,
+            retention_ms: config.retention_ms,
+            retention_bytes: config.retention_bytes,
+            local_retention_ms: unresolved("local.retention.ms"),
+            local_retention_bytes: unresolved("local.retention.bytes"),
+            segment_ms: config.segment_ms,
+            segment_bytes: config.segment_bytes.into(),
+            storage_class: storage_class(overrides).map(str::to_owned),
+        }
+    }
+
+    fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), String> {
+        let number = |least: i64| {
+            value
+                .parse()
+                .ok()
+                .filter(|number| *number >= least)
+                .ok_or_else(|| {
+                    format!("{key}: {value:?} is not a whole number of at least {least}")
+                })
+        };
+        match key {
+            "retention.ms" => self.retention_ms = number(-1)?,
+            "retention.bytes" => self.retention_bytes = number(-1)?,
+            "local.retention.ms" => self.local_retention_ms = number(-2)?,
+            "local.retention.bytes" => self.local_retention_bytes = number(-2)?,
+            "remote.storage.enable" => {
+                self.is_tiered = value
+                    .to_lowercase()
+                    .parse()
+                    .map_err(|_| format!("{key}: {value:?} is neither true nor false"))?;
+            }
+            STORAGE_CLASS_KEY | "storage.class" => {
+                self.storage_class = parse_storage_class(value, provider)?.map(str::to_owned);
+            }
+            _ => {
+                return Err(format!(
+                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, remote.storage.enable and {STORAGE_CLASS_KEY}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parsed from `key=value,…`.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct WhatIf(BTreeMap<String, String>);
+
+impl WhatIf {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut changes = Self::default();
+        for pair in text.split(',') {
+            let (key, value) = pair
+                .split_once('=')
+                .ok_or_else(|| format!("{pair:?} is not KEY=VALUE"))?;
+            if changes
+                .0
+                .insert(key.trim().to_owned(), value.trim().to_owned())
+                .is_some()
+            {
+                return Err(format!("{:?} is given twice", key.trim()));
+            }
+        }
+        changes.apply(&CostSettings::default(), "").map(|_| changes)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn apply(
+        &self,
+        settings: &CostSettings,
+        provider: &str,
+    ) -> Result<CostSettings, String> {
+        let mut changed = settings.clone();
+        self.0
+            .iter()
+            .try_for_each(|(key, value)| changed.set(key, value, provider))
+            .map(|()| changed)
+    }
+}

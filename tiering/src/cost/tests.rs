@@ -1,0 +1,162 @@
+use strandline_metadata::config::{BrokerConfig, storage_classes};
+
+use super::*;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// 100 GB a day for 10 days, one of them local, in three replicas.
+fn cluster() -> ClusterUsage {
+    let settings = CostSettings {
+        is_tiered: true,
+        expires: true,
+        retention_ms: 10 * DAY_MS,
+        retention_bytes: -1,
+        local_retention_ms: DAY_MS,
+        local_retention_bytes: -2,
+        segment_ms: DAY_MS,
+        segment_bytes: 1_000_000,
+        ..CostSettings::default()
+    };
+    let stored = StoredBytes {
+        logs: [(19, (1_000_000, 1_000_000_000_000))].into(),
+        ..StoredBytes::default()
+    };
+    let topic = TopicUsage {
+        topic: "t".into(),
+        settings,
+        partitions: 1,
+        replication_factor: 3,
+        local_bytes: 300_000_000_000,
+        log_bytes: 1_000_000_000_000,
+        stored,
+        ingest: 1e11 / 86_400.0,
+        ..TopicUsage::default()
+    };
+    ClusterUsage {
+        prices: PriceSheet::of_broker(&BrokerConfig::default()).unwrap(),
+        provider: "s3".into(),
+        topics: vec![topic],
+        ..ClusterUsage::default()
+    }
+}
+
+#[track_caller]
+fn assert_parts(cluster: &ClusterUsage, what_if: &str, expected: [f64; 5]) {
+    let found = CostReport::new(cluster, None, WhatIf::parse(what_if).unwrap())
+        .unwrap()
+        .topics[0]
+        .dollars
+        .parts();
+    assert!(
+        found
+            .iter()
+            .zip(expected)
+            .all(|(found, expected)| (found - expected).abs() < 0.01),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn sizes_follow_the_retention() {
+    assert_parts(
+        &cluster(),
+        "retention.bytes=-1",
+        [24.0, 23.0, 0.0, 0.0, 0.0],
+    );
+    assert_parts(
+        &cluster(),
+        "retention.ms=1728000000",
+        [24.0, 46.0, 0.0, 0.0, 0.0],
+    );
+    assert_parts(
+        &cluster(),
+        "local.retention.ms=43200000",
+        [12.0, 23.0, 0.0, 0.0, 0.0],
+    );
+    assert_parts(
+        &cluster(),
+        "remote.storage.enable=false",
+        [240.0, 0.0, 0.0, 0.0, 0.0],
+    );
+}
+
+#[test]
+fn a_class_bills_its_minimum_duration_and_size_and_its_retrievals() {
+    let (mut cluster, long) = (
+        cluster(),
+        "storage.class=STANDARD_IA,retention.ms=5184000000",
+    );
+    assert_parts(
+        &cluster,
+        "storage.class=STANDARD_IA",
+        [24.0, 37.5, 0.0, 0.0, 0.0],
+    );
+    assert_parts(&cluster, long, [24.0, 75.0, 0.0, 0.0, 0.0]);
+    let topic = &mut cluster.topics[0];
+    topic.stored.logs = [(16, (1_000_000_000_000 >> 16, 1_000_000_000_000))].into();
+    (
+        topic.log_traffic.read_bytes,
+        topic.log_traffic.puts,
+        topic.cross_zone,
+    ) = (1e6, 1.0, 1e6);
+    assert_parts(&cluster, long, [24.0, 150.0, 26.28 + 26.28, 0.0, 52.56]);
+}
+
+#[test]
+fn savings_are_sorted_and_a_dearer_class_is_none() {
+    let savings = CostReport::new(&cluster(), None, WhatIf::default())
+        .unwrap()
+        .savings;
+    let changes: Vec<_> = savings
+        .iter()
+        .map(|saving| saving.command.rsplit(' ').next().unwrap())
+        .collect();
+    assert_eq!(
+        changes,
+        ["local.retention.ms=3600000", "retention.ms=432000000"]
+    );
+}
+
+#[test]
+fn every_class_has_prices() {
+    let mut classes = storage_classes("");
+    classes.retain(|class| *class != "STANDARD");
+    assert!(cluster().prices.storage_classes.keys().eq(classes));
+}
+
+#[test]
+fn an_error_names_the_line_or_the_key() {
+    let prices = cluster().prices;
+    for (text, named) in [
+        ("{\n\"nat_hour\": 0,5}", "line 2"),
+        ("{\"disk\": 1}", "\"disk\""),
+        ("{\"nat_hour\": -1}", "nat_hour"),
+        ("{\"date\": \"soon\"}", "date"),
+        ("[]", "JSON object"),
+        (
+            "{\"storage_classes\": {\"Cool\": {\"gb_month\": \"1\"}}}",
+            "storage_classes.Cool.gb_month",
+        ),
+    ] {
+        assert!(
+            prices.with_text(text).unwrap_err().contains(named),
+            "{text}"
+        );
+    }
+    assert_eq!(
+        prices.with_text("\u{feff}{\"nat_hour\": 2}").unwrap(),
+        PriceSheet {
+            nat_hour: 2.0,
+            ..prices
+        }
+    );
+    for (text, named) in [
+        ("retention.ms=7d", "retention.ms"),
+        ("colour=red", "colour"),
+        ("retention.ms", "KEY=VALUE"),
+        ("retention.ms=1,retention.ms=2", "twice"),
+        ("storage.class=GLACIER", "archive"),
+    ] {
+        assert!(WhatIf::parse(text).unwrap_err().contains(named), "{text}");
+    }
+}
