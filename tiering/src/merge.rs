@@ -2,11 +2,9 @@
 
 use strandline_metadata::config::TopicConfig;
 use strandline_types::{
-    BrokerId, Contents, LeaderEpoch, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    BrokerId, Contents, EpochStart, LeaderEpoch, RemoteLogSegmentId, RemoteLogSegmentMetadata,
     RemoteLogSegmentState,
 };
-
-use crate::lineage::lineage_of;
 
 /// A merged segment expires with its newest record, so it spans at most one in so many parts of the retention.
 pub(crate) const RETENTION_PARTS: i64 = 8;
@@ -73,8 +71,61 @@ pub fn output_of(
         broker_id,
         leader_epoch,
         event_timestamp_ms: inputs.iter().map(|input| input.event_timestamp_ms).max()?,
-        segment_leader_epochs: lineage_of(inputs),
+        segment_leader_epochs: leader_epochs(inputs),
         state: RemoteLogSegmentState::CopySegmentStarted,
         contents,
     })
+}
+
+/// Each input decides for its own offsets. Neighbours may disagree on where an epoch began, if one has only an estimate.
+fn leader_epochs(inputs: &[RemoteLogSegmentMetadata]) -> Vec<EpochStart> {
+    let (mut epochs, mut end_offset) = (Vec::<EpochStart>::new(), 0);
+    for input in inputs {
+        for entry in &input.segment_leader_epochs {
+            let start_offset = entry.start_offset.max(end_offset);
+            if start_offset < input.end_offset
+                && epochs.last().is_none_or(|last| last.epoch < entry.epoch)
+            {
+                epochs.pop_if(|last| last.start_offset == start_offset);
+                epochs.push(EpochStart {
+                    start_offset,
+                    ..*entry
+                });
+            }
+        }
+        end_offset = end_offset.max(input.end_offset);
+    }
+    epochs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planner::tests::remote_segment;
+
+    #[test]
+    fn an_output_agrees_with_each_input_on_its_offsets() {
+        let epochs = |starts: &[(i32, i64)]| {
+            starts
+                .iter()
+                .map(|&(epoch, start_offset)| EpochStart {
+                    epoch: LeaderEpoch(epoch),
+                    start_offset,
+                })
+                .collect::<Vec<_>>()
+        };
+        let input = |base, starts| RemoteLogSegmentMetadata {
+            segment_leader_epochs: epochs(starts),
+            ..remote_segment(base, base + 10)
+        };
+        let inputs = [
+            input(0, &[(0, 0), (1, 7)]),
+            input(10, &[(1, 5)]),
+            input(20, &[(2, 18), (3, 25)]),
+        ];
+        assert_eq!(
+            leader_epochs(&inputs),
+            epochs(&[(0, 0), (1, 7), (2, 20), (3, 25)])
+        );
+    }
 }

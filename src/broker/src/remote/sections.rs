@@ -168,11 +168,9 @@ impl Sections {
         // A roll writes the last time entry, too.
         self.push_time_entry();
         let claimed = std::mem::take(&mut self.claimed);
-        let lineage = if self.has_other_epochs || !reaches(&claimed.lineage, &self.epochs) {
-            corrected_lineage(&claimed, &self.epochs)
-        } else {
-            claimed.lineage.clone()
-        };
+        let extended =
+            extended_lineage(&claimed.lineage, &self.epochs).filter(|_| !self.has_other_epochs);
+        let lineage = extended.unwrap_or_else(|| corrected_lineage(&claimed, &self.epochs));
         let mut text = format!("0\n{}\n", lineage.len());
         for entry in &lineage {
             text.push_str(&format!("{} {}\n", entry.epoch, entry.start_offset));
@@ -217,12 +215,16 @@ fn read_keys(
     Ok(())
 }
 
-/// Whether a lineage knows the epoch of the first batch.
-fn reaches(lineage: &[EpochStart], batches: &[EpochStart]) -> bool {
-    let first = batches.first();
-    first.map_or(!lineage.is_empty(), |first| {
-        EpochStart::epoch_at(lineage, first.start_offset).is_some()
-    })
+/// A lineage begins at the log start, which may lie inside the segment. Only the epochs before it are taken from the
+/// batches, because compaction hides where an epoch began. `None` if the two do not fit together.
+fn extended_lineage(lineage: &[EpochStart], batches: &[EpochStart]) -> Option<Vec<EpochStart>> {
+    let first = lineage.first()?;
+    let before = batches
+        .iter()
+        .take_while(|batch| batch.start_offset < first.start_offset);
+    let mut all: Vec<_> = before.chain(lineage).copied().collect();
+    all.dedup_by_key(|entry| entry.epoch);
+    all.is_sorted_by_key(|entry| entry.epoch).then_some(all)
 }
 
 /// The claimed lineage below the segment, and that of the batches from there on.

@@ -145,6 +145,23 @@ mod tests {
     }
 
     #[test]
+    fn a_log_start_inside_the_segment_keeps_the_epochs_that_compaction_has_hidden() {
+        let epochs = |first| {
+            [(0, first), (1, 25)].map(|(epoch, start_offset)| EpochStart {
+                epoch: LeaderEpoch(epoch),
+                start_offset,
+            })
+        };
+        let mut check = BatchCheck::new(Claimed {
+            end_offset: 30,
+            lineage: epochs(10).into(),
+            ..Claimed::default()
+        });
+        check.check(&segment(20)).unwrap();
+        assert_eq!(check.finish().unwrap().segment_leader_epochs, epochs(0));
+    }
+
+    #[test]
     fn batches_are_checked_however_the_runs_cut_them() {
         let good = segment(20);
         for run in [1, 7, 60, 61, 62, 100, 1000, 100_000] {
