@@ -70,6 +70,15 @@ impl<'a> Input<'a> {
             .filter(|_| header.is_transactional() && !header.is_control())
     }
 
+    /// The aborted transactions whose markers lie behind the segment.
+    pub fn aborted_later(&self) -> Vec<AbortedTransaction> {
+        self.aborted
+            .values()
+            .filter(|one| one.last_offset >= self.entry.end_offset)
+            .copied()
+            .collect()
+    }
+
     fn aborted_at(&self, producer_id: i64, offset: Offset) -> Option<AbortedTransaction> {
         let (_, next) = self.aborted.range((producer_id, offset)..).next()?;
         (next.producer_id == producer_id && next.first_offset <= offset).then_some(*next)

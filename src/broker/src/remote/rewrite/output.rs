@@ -30,7 +30,7 @@ const WRITE_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub(super) struct Written {
     bytes: u64,
-    /// Only those with records in the output, whose markers are therefore still in the log.
+    /// An entry whose marker has been removed from the output would hide the later transactions of its producer.
     aborted: BTreeMap<Offset, AbortedTransaction>,
     producer_snapshot: Vec<u8>,
     leader_epochs: String,
@@ -159,6 +159,7 @@ impl Rewriter<'_> {
         out: &mut impl Write,
     ) -> Result<Written, RemoteLogError> {
         let (mut written, mut end_offset, mut dropped_last) = (Written::default(), 0, None);
+        let mut still_open = Vec::new();
         let horizon = DeleteHorizon::OfTombstones(
             now_ms().saturating_add(self.partition.config().delete_retention_ms),
         );
@@ -208,7 +209,14 @@ impl Rewriter<'_> {
             written.producer_snapshot = section(SectionKind::ProducerSnapshot).to_vec();
             written.leader_epochs =
                 String::from_utf8_lossy(&section(SectionKind::LeaderEpochs)).into_owned();
-            end_offset = entry.end_offset;
+            (end_offset, still_open) = (entry.end_offset, input.aborted_later());
+        }
+        // A salvage ends these transactions with their true result.
+        for aborted in still_open {
+            written
+                .aborted
+                .entry(aborted.last_offset)
+                .or_insert(aborted);
         }
         // The last batch moves a consumer to the segment's end.
         let last = dropped_last.as_ref().map(placeholder).unwrap_or_default();
