@@ -100,7 +100,7 @@ def bundles(machine, proxy):
     write(cluster, "t", records())
     wait_until_remote(cluster, "t")
     uploads, first = proxy.counts["put"] / hours, proxy.objects("segments")
-    measured(f"{uploads} PUT-class requests an hour for uploads, in {time.monotonic() - began:.0f} s")
+    measured(f"{uploads} PUT-class requests an hour, in {time.monotonic() - began:.0f} s; {peak_megabytes(cluster.first):.0f} MB")
     cluster.alter("t", "segment.ms=8192")
     wait_for("the merges", lambda: time.sleep(5) or not first.keys() & proxy.objects("segments").keys(), 900)
     measured(

@@ -62,7 +62,17 @@ impl Pages {
         route: &str,
         parameters: &[(&str, Option<&str>)],
     ) -> Result<T, String> {
-        let address = self.first_address();
+        self.call_at(self.first_address(), method, route, parameters)
+            .await
+    }
+
+    pub async fn call_at<T: serde::de::DeserializeOwned>(
+        &self,
+        address: &str,
+        method: &str,
+        route: &str,
+        parameters: &[(&str, Option<&str>)],
+    ) -> Result<T, String> {
         let mut whole =
             reqwest::Url::parse(&url(address, route)?).map_err(|e| format!("--http: {e}"))?;
         whole.query_pairs_mut().extend_pairs(

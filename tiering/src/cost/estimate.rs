@@ -214,10 +214,10 @@ impl Estimate<'_> {
 
     /// The requests for log objects, and for the others.
     fn traffic(&self) -> (Traffic, Traffic) {
+        let (segments, log_puts) = self.uploads();
         match (self.usage.settings.is_tiered, self.settings.is_tiered) {
             (true, false) => Default::default(),
             (false, true) => {
-                let segments = ratio(self.rate(), self.segment_bytes()).unwrap_or(0.0);
                 let each = Traffic {
                     puts: segments,
                     gets: segments,
@@ -225,14 +225,34 @@ impl Estimate<'_> {
                 };
                 (
                     Traffic {
-                        puts: segments + self.rate() / PART_BYTES as f64,
+                        puts: log_puts,
                         ..each
                     },
                     each,
                 )
             }
-            _ => (self.usage.log_traffic, self.usage.index_traffic),
+            _ => {
+                let (own_segments, own_puts) = Self {
+                    settings: &self.usage.settings,
+                    ..*self
+                }
+                .uploads();
+                let logs = self.usage.log_traffic;
+                (
+                    Traffic {
+                        puts: logs.puts * ratio(log_puts, own_puts).unwrap_or(1.0),
+                        ..logs
+                    },
+                    self.usage.index_traffic * ratio(segments, own_segments).unwrap_or(1.0),
+                )
+            }
         }
+    }
+
+    /// Per second: the segments, and the PUTs of their log objects.
+    fn uploads(&self) -> (f64, f64) {
+        let segments = ratio(self.rate(), self.segment_bytes()).unwrap_or(0.0);
+        (segments, segments + self.rate() / PART_BYTES as f64)
     }
 
     /// With the class's minimum size and minimum duration.

@@ -11,6 +11,9 @@ use super::settings::{CostSettings, WhatIf};
 use super::usage::ClusterUsage;
 
 const SAVINGS: usize = 3;
+const MIN_SAVING: f64 = 0.005;
+/// Larger segments save hardly any more requests.
+const LARGE_SEGMENT_BYTES: i64 = 128 << 20;
 const HOUR_MS: i64 = 3_600_000;
 /// The retention that is suggested in place of an unlimited one.
 const QUARTER_MS: i64 = 90 * 24 * HOUR_MS;
@@ -54,6 +57,7 @@ pub struct TopicCost {
     pub projected_dollars_per_month: f64,
     /// Without the changes of `what_if`.
     pub current_dollars_per_month: f64,
+    pub current_projected_dollars_per_month: f64,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -159,6 +163,7 @@ impl TopicCost {
             dollars_per_month_without_tiering: changed.without_tiering(),
             projected_dollars_per_month: changed.dollars(changed.projected()).total(),
             current_dollars_per_month: own.dollars(own.present()).total(),
+            current_projected_dollars_per_month: own.dollars(own.projected()).total(),
         }
     }
 }
@@ -169,7 +174,7 @@ fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
         let changed = Estimate { settings: &WhatIf::parse(&change).ok()?.apply(own.settings, &cluster.provider).ok()?, ..*own };
         let saved = before - changed.dollars(changed.projected()).total();
         let command = format!("kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name={topic} --add-config {change}", cluster.bootstrap_server);
-        (saved > 0.0).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
+        (saved >= MIN_SAVING).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
     }).collect()
 }
 
@@ -191,6 +196,14 @@ fn candidates(settings: &CostSettings, provider: &str) -> Vec<(String, &'static 
         ));
     }
     if settings.is_tiered {
+        changes.push((
+            format!(
+                "segment.ms={},segment.bytes={}",
+                settings.segment_ms.max(HOUR_MS),
+                settings.segment_bytes.max(LARGE_SEGMENT_BYTES)
+            ),
+            "larger segments need fewer requests, and reach the bucket later",
+        ));
         let classes = storage_classes(if ["gs", "az"].contains(&provider) {
             provider
         } else {
@@ -218,7 +231,11 @@ fn candidates(settings: &CostSettings, provider: &str) -> Vec<(String, &'static 
         };
         changes.push((
             format!("retention.ms={shorter}{local}"),
-            "DELETES the records beyond the shorter retention",
+            if settings.retention_ms < 0 {
+                "DELETES the records that are older than 90 days"
+            } else {
+                "halves the retention, and DELETES the older records"
+            },
         ));
     }
     changes

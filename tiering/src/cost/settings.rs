@@ -62,6 +62,8 @@ impl CostSettings {
             "retention.bytes" => self.retention_bytes = number(-1)?,
             "local.retention.ms" => self.local_retention_ms = number(-2)?,
             "local.retention.bytes" => self.local_retention_bytes = number(-2)?,
+            "segment.ms" => self.segment_ms = number(1)?,
+            "segment.bytes" => self.segment_bytes = number(1)?,
             "remote.storage.enable" => {
                 self.is_tiered = value
                     .to_lowercase()
@@ -73,7 +75,7 @@ impl CostSettings {
             }
             _ => {
                 return Err(format!(
-                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, remote.storage.enable and {STORAGE_CLASS_KEY}"
+                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable and {STORAGE_CLASS_KEY}"
                 ));
             }
         }

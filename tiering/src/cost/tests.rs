@@ -115,6 +115,15 @@ fn savings_are_sorted_and_a_dearer_class_is_none() {
         changes,
         ["local.retention.ms=3600000", "retention.ms=432000000"]
     );
+    let mut busy = cluster();
+    busy.topics[0].log_traffic.puts = 10.0;
+    assert!(
+        CostReport::new(&busy, None, WhatIf::default())
+            .unwrap()
+            .savings[0]
+            .command
+            .ends_with("segment.bytes=134217728")
+    );
 }
 
 #[test]

@@ -24,6 +24,9 @@ pub enum Account {
     RestorePoints,
     #[n(4)]
     Other,
+    /// No requests: the bytes that a topic has put into segment bundles.
+    #[n(5)]
+    Bundled(#[n(0)] TopicId),
 }
 
 impl Account {
@@ -59,10 +62,17 @@ impl Meter {
     /// Moves the requests of all other topics to [`Account::Other`].
     pub fn retain_topics(&self, exists: impl Fn(TopicId) -> bool) {
         let mut accounts = self.lock();
-        let closed: Vec<_> = accounts.extract_if(.., |account, _| matches!(account, Account::Logs(id) | Account::Indexes(id) if !exists(*id))).collect();
+        let closed: Vec<_> = accounts.extract_if(.., |account, _| matches!(account, Account::Logs(id) | Account::Indexes(id) | Account::Bundled(id) if !exists(*id))).collect();
         closed
             .into_iter()
             .for_each(|(_, traffic)| *accounts.entry(Account::Other).or_default() += traffic);
+    }
+
+    pub fn note_bundled(&self, topic: TopicId, bytes: u64) {
+        self.lock()
+            .entry(Account::Bundled(topic))
+            .or_default()
+            .written_bytes += bytes as f64;
     }
 
     pub(super) fn bill(&self, account: Account, operation: Operation, bytes: u64) {

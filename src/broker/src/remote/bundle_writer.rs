@@ -88,6 +88,10 @@ impl<'a> BundleWriter<'a> {
         side: &[u8],
         request: impl FnOnce(RemoteLogSegmentMetadata) -> TierRequest,
     ) {
+        self.uploader
+            .store
+            .meter
+            .note_bundled(entry.partition.topic_id, log.len() as u64);
         self.requests
             .push(request(self.builder.add(entry, log, side)));
     }

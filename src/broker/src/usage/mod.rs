@@ -100,22 +100,23 @@ fn attribute(
     tails: &BTreeMap<TopicId, u64>,
     rates: &mut BTreeMap<Account, Traffic>,
 ) {
-    let mut per_byte = |account, bytes: u64| {
-        if bytes == 0 {
-            Traffic::default()
+    let bundled: BTreeMap<_, _> = topics
+        .keys()
+        .filter_map(|id| Some((*id, rates.remove(&Account::Bundled(*id))?.written_bytes)))
+        .collect();
+    let mut per_byte = |account, bytes: f64| {
+        if bytes > 0.0 {
+            rates.remove(&account).unwrap_or_default() * bytes.recip()
         } else {
-            rates.remove(&account).unwrap_or_default() * (bytes as f64).recip()
+            Traffic::default()
         }
     };
-    let bundles = per_byte(
-        Account::SegmentBundles,
-        topics.values().map(|topic| topic.stored.bundled).sum(),
-    );
-    let points = per_byte(Account::RestorePoints, tails.values().sum());
+    let bundles = per_byte(Account::SegmentBundles, bundled.values().sum());
+    let points = per_byte(Account::RestorePoints, tails.values().sum::<u64>() as f64);
     for (id, topic) in topics {
         topic.index_traffic = rates.remove(&Account::Indexes(*id)).unwrap_or_default();
         topic.log_traffic = rates.remove(&Account::Logs(*id)).unwrap_or_default();
-        topic.log_traffic += bundles * topic.stored.bundled as f64;
+        topic.log_traffic += bundles * bundled.get(id).copied().unwrap_or(0.0);
         topic.restore_point_traffic = points * tails.get(id).copied().unwrap_or(0) as f64;
     }
 }

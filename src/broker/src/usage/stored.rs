@@ -28,8 +28,8 @@ pub(super) struct Stored {
     pub tails: BTreeMap<TopicId, u64>,
     pub other_bytes: u64,
     pub missing: Vec<String>,
-    /// The uploads whose objects are counted, so that a clone pays only for those of a deleted source.
-    counted: HashSet<RemoteLogSegmentId>,
+    /// The uploads and positions that are counted, so that a clone pays only for segments that its source no longer has.
+    counted: HashSet<(RemoteLogSegmentId, u64)>,
     /// The bytes of each bundle's segments, by topic and by whether only a restore point keeps them.
     members: BTreeMap<RemoteLogSegmentId, BTreeMap<(TopicId, bool), u64>>,
 }
@@ -75,11 +75,12 @@ impl Stored {
                 log.origin().source.map(|source| source.newest_upload),
             )
         });
-        let entries: Vec<_> = logs
+        let mut entries: Vec<_> = logs
             .into_iter()
             .flat_map(|(_, log)| log.segments())
             .filter(|entry| entry.state != RemoteLogSegmentState::CopySegmentStarted)
             .collect();
+        entries.sort_by_key(|entry| !entry.is_readable());
         let pages: Vec<_> = entries
             .iter()
             .filter(|entry| entry.page().is_some())
@@ -118,6 +119,24 @@ impl Stored {
             entry.partition.topic_id,
             !entry.is_readable() && image.recovery().newest_finished().is_some(),
         );
+        let writer = entry
+            .extents()
+            .find_map(|(extent, _)| ObjectKey::parse(extent.key.as_ref()?))
+            .map_or(entry.id, |key| key.id);
+        let is_abandoned = entry
+            .extents()
+            .any(|(extent, kind)| kind == ObjectKind::Side && extent.length == 0);
+        let position = entry
+            .extents()
+            .next()
+            .map_or(0, |(extent, _)| extent.offset);
+        if is_abandoned
+            || !self
+                .counted
+                .insert((entry.bundle().unwrap_or(writer), position))
+        {
+            return;
+        }
         if let Some(bundle) = entry.bundle() {
             *self
                 .members
@@ -127,16 +146,7 @@ impl Stored {
                 .or_default() += entry.stored_bytes();
             return;
         }
-        let writer = entry
-            .extents()
-            .find_map(|(extent, _)| ObjectKey::parse(extent.key.as_ref()?))
-            .map_or(entry.id, |key| key.id);
-        let is_abandoned = entry
-            .extents()
-            .any(|(extent, kind)| kind == ObjectKind::Side && extent.length == 0);
-        if is_abandoned || !self.counted.insert(writer) {
-            return;
-        }
+
         let topic = self.topics.entry(topic_id).or_default();
         for (extent, kind) in entry.extents() {
             match kind {

@@ -102,7 +102,7 @@ fn print_topic(topic: &RestoredTopic) {
         );
     }
     if topic.was_compacted {
-        println!("  was compacted; set cleanup.policy again");
+        println!("  was compacted at some time; set cleanup.policy again if it still should be");
     }
     for found in &topic.partitions {
         let newest = found

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use indicatif::DecimalBytes;
-use strandline_tiering::cost::{ClusterUsage, CostReport, WhatIf};
+use strandline_tiering::cost::{ClusterUsage, CostReport, TopicCost, WhatIf};
 
 use super::tier_status::{aligned, duration};
 use crate::http_get::Pages;
@@ -17,7 +17,7 @@ pub struct TierCost {
     #[arg(long)]
     topic: Option<String>,
     /// Price other settings, and change nothing: retention.ms, retention.bytes, local.retention.ms,
-    /// local.retention.bytes, remote.storage.enable, strandline.remote.storage.class.
+    /// local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, strandline.remote.storage.class.
     #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::parse)]
     what_if: Option<WhatIf>,
     /// A JSON file whose entries replace those of the broker's price sheet.
@@ -31,7 +31,7 @@ pub struct TierCost {
 }
 
 pub async fn run(arguments: TierCost) -> Result<(), String> {
-    let mut usage: ClusterUsage = arguments.pages.call("GET", "/tier/usage", &[]).await?;
+    let mut usage = measure(&arguments.pages).await?;
     if let Some(path) = &arguments.prices {
         usage.prices = usage
             .prices
@@ -44,6 +44,18 @@ pub async fn run(arguments: TierCost) -> Result<(), String> {
         arguments.what_if.unwrap_or_default(),
     )?;
     super::print(&report, arguments.json, print_report)
+}
+
+/// Asks the first broker that responds.
+async fn measure(pages: &Pages) -> Result<ClusterUsage, String> {
+    let mut errors = Vec::new();
+    for address in std::iter::once(pages.first_address()).chain(pages.addresses().skip(1)) {
+        match pages.call_at(address, "GET", "/tier/usage", &[]).await {
+            Err(error) => errors.push(error),
+            usage => return usage,
+        }
+    }
+    Err(errors.join("; "))
 }
 
 fn print_report(report: &CostReport) {
@@ -67,17 +79,21 @@ fn print_report(report: &CostReport) {
     println!();
     aligned(&rows(report)).for_each(|line| println!("{}", line.trim_end()));
     println!("\nPROJECTED is the total once the topic has filled its retention, or after a year.");
-    if !report.what_if.is_empty() {
-        let current = report.other_dollars_per_month
-            + report
-                .topics
-                .iter()
-                .map(|topic| topic.current_dollars_per_month)
-                .sum::<f64>();
+    if report.other_dollars_per_month > 0.0 {
         println!(
-            "The table has the settings of --what-if: {} instead of {}. Nothing was changed.",
-            dollars(report.dollars_per_month),
-            dollars(current)
+            "(no topic) has deleted topics, the metadata in restore points, listings and checks."
+        );
+    }
+    if !report.what_if.is_empty() {
+        let total = |amount: fn(&TopicCost) -> f64| {
+            dollars(report.other_dollars_per_month + report.topics.iter().map(amount).sum::<f64>())
+        };
+        println!(
+            "The table has the settings of --what-if: {} instead of {}, and projected {} instead of {}. Nothing was changed.",
+            total(|topic| topic.dollars_per_month),
+            total(|topic| topic.current_dollars_per_month),
+            total(|topic| topic.projected_dollars_per_month),
+            total(|topic| topic.current_projected_dollars_per_month)
         );
     } else if !report.savings.is_empty() {
         println!("\nThe largest projected savings, each on its own:");
@@ -164,7 +180,7 @@ fn rows(report: &CostReport) -> Vec<Vec<String>> {
 
 fn dollars(amount: f64) -> String {
     if amount > 0.0 && amount < 0.01 {
-        format!("{amount:.4}")
+        "<0.01".to_owned()
     } else {
         format!("{amount:.2}")
     }

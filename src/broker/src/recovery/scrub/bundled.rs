@@ -33,7 +33,7 @@ impl Step<'_> {
             .next()
             .filter(|_| is_readable)
         else {
-            return Ok("the replacement of its segment".into());
+            return Ok("the same source as its log object".into());
         };
         let leader = image
             .partition(entry.partition)
