@@ -127,7 +127,7 @@ impl TestBroker {
 
     /// Ends as if the process had been killed now: see [`TestBroker::resume`].
     pub async fn kill(&mut self) {
-        let now = Moment::take(self.directory.path());
+        let now = Moment::take(&[self.directory.path()]);
         self.stop().await;
         now.restore();
     }

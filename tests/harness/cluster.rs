@@ -258,16 +258,12 @@ impl TestCluster {
     /// All nodes end as if their processes had been killed now: see [`TestCluster::resume_together`].
     pub async fn kill_all(&mut self) {
         let running: Vec<i32> = self.running.keys().copied().collect();
-        let moments: Vec<Moment> = running
-            .iter()
-            .map(|id| Moment::take(self.path(*id)))
-            .collect();
+        let directories: Vec<_> = running.iter().map(|id| self.path(*id)).collect();
+        let now = Moment::take(&directories);
         for id in running {
             self.stop(id).await;
         }
-        for moment in moments {
-            moment.restore();
-        }
+        now.restore();
     }
 
     /// The member of the quorum in a node that runs.
