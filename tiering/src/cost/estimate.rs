@@ -204,7 +204,7 @@ impl Estimate<'_> {
 
     fn segment_bytes(&self) -> f64 {
         let by_time = ratio(
-            self.rate() * self.settings.segment_ms as f64 / 1000.0,
+            self.rate() * self.settings.roll_ms() as f64 / 1000.0,
             self.usage.partitions as f64,
         );
         by_time

@@ -7,6 +7,9 @@ use strandline_metadata::config::{
     BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_value,
 };
 
+/// The lowest `segment.bytes` that a topic accepts.
+const MIN_SEGMENT_BYTES: i64 = 1 << 20;
+
 /// −1 is no limit. A local retention of −2 follows the total one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CostSettings {
@@ -20,6 +23,8 @@ pub struct CostSettings {
     pub local_retention_ms: i64,
     pub local_retention_bytes: i64,
     pub segment_ms: i64,
+    /// `max.compaction.lag.ms` of a compacted topic, which rolls segments too.
+    pub max_segment_ms: Option<i64>,
     pub segment_bytes: i64,
     pub storage_class: Option<String>,
 }
@@ -42,9 +47,16 @@ impl CostSettings {
             local_retention_ms: unresolved("local.retention.ms"),
             local_retention_bytes: unresolved("local.retention.bytes"),
             segment_ms: config.segment_ms,
+            max_segment_ms: Some(config.max_compaction_lag_ms)
+                .filter(|lag_ms| config.cleanup_policy.compact && *lag_ms < i64::MAX),
             segment_bytes: config.segment_bytes.into(),
             storage_class: storage_class(overrides).map(str::to_owned),
         }
+    }
+
+    /// The longest time between two rolls of a partition that has records.
+    pub(super) fn roll_ms(&self) -> i64 {
+        self.segment_ms.min(self.max_segment_ms.unwrap_or(i64::MAX))
     }
 
     fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), String> {
@@ -63,7 +75,7 @@ impl CostSettings {
             "local.retention.ms" => self.local_retention_ms = number(-2)?,
             "local.retention.bytes" => self.local_retention_bytes = number(-2)?,
             "segment.ms" => self.segment_ms = number(1)?,
-            "segment.bytes" => self.segment_bytes = number(1)?,
+            "segment.bytes" => self.segment_bytes = number(MIN_SEGMENT_BYTES)?,
             "remote.storage.enable" => {
                 self.is_tiered = value
                     .to_lowercase()

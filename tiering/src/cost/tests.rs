@@ -127,6 +127,29 @@ fn savings_are_sorted_and_a_dearer_class_is_none() {
 }
 
 #[test]
+fn larger_segments_save_nothing_where_the_compaction_lag_rolls_them() {
+    let suggests_larger_segments = |max_segment_ms| {
+        let mut usage = cluster();
+        let topic = &mut usage.topics[0];
+        topic.log_traffic.puts = 10.0;
+        topic.settings.segment_ms = 100;
+        topic.settings.max_segment_ms = max_segment_ms;
+        let report = CostReport::new(&usage, None, WhatIf::default()).unwrap();
+        let mut savings = report.savings.iter();
+        savings.any(|saving| saving.command.contains("segment.ms="))
+    };
+    assert!(suggests_larger_segments(None));
+    assert!(!suggests_larger_segments(Some(100)));
+}
+
+#[test]
+fn a_segment_size_that_no_topic_accepts_has_no_price() {
+    let error = WhatIf::parse("segment.bytes=1048575").unwrap_err();
+    assert!(error.contains("at least 1048576"), "{error}");
+    WhatIf::parse("segment.bytes=1048576").unwrap();
+}
+
+#[test]
 fn every_class_has_prices() {
     let mut classes = storage_classes("");
     classes.retain(|class| *class != "STANDARD");
