@@ -140,6 +140,10 @@ async fn off_reactor<T: Send + 'static>(
         .map_err(|_| ErrorCode::UnknownServerError)?
         .map_err(|error| {
             partition.report(&error);
+            // The replica was deleted after the view was taken.
+            if error.is_not_found() && partition.is_offline() {
+                return ErrorCode::NotLeaderOrFollower;
+            }
             tracing::error!(%error, "a lookup by timestamp failed");
             ErrorCode::KafkaStorageError
         })

@@ -86,8 +86,9 @@ pub(super) async fn read(
         Err(ReadError::OffsetOutOfRange { .. }) => Ok(None),
         Err(ReadError::Log(error)) => {
             partition.report(&error);
-            // A segment was deleted after the view was taken; the next view does not have it.
-            if error.is_not_found() && !Arc::ptr_eq(view, &partition.view()) {
+            // A segment or the whole replica was deleted after the view was taken.
+            let is_outdated = partition.is_offline() || !Arc::ptr_eq(view, &partition.view());
+            if error.is_not_found() && is_outdated {
                 return Ok(None);
             }
             tracing::error!(partition = %partition.topic_partition, %error, "a share fetch failed");
