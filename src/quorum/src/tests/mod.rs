@@ -519,10 +519,21 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
                 quorum.raft().runtime_config().tick(may);
             }
         };
-        let_others_lead(false);
+        let last_index = |quorum: &Quorum| quorum.raft().metrics().borrow().last_log_index;
+        let is_behind = || {
+            let mut all = cluster.running.values();
+            all.any(|quorum| last_index(quorum) > last_index(by))
+        };
         let is_done =
             || by.active_controller_term().is_some() && whom.active_controller_term().is_none();
         while !is_done() {
+            // A commit needs only two members. The third gets no vote until a leader has sent it the entry.
+            while is_behind() {
+                let_others_lead(true);
+                assert!(Instant::now() < deadline, "the candidate stays behind");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            let_others_lead(false);
             by.raft().trigger().elect().await.unwrap();
             // Another election would end this one: on a busy machine its votes take a while.
             let patience = Instant::now() + Duration::from_secs(3);
