@@ -282,6 +282,15 @@ impl ProducerState {
         }
     }
 
+    /// Whether only markers are known of the batch's epoch, and earlier batches may have been deleted or forgotten.
+    /// `deleted` is the one of [`ProducerState::check`].
+    fn may_have_lost_sequence(&self, header: &BatchHeader, deleted: bool) -> bool {
+        let has_only_markers =
+            |p: &Producer| p.epoch == header.producer_epoch && p.batches.is_empty();
+        let producer = self.producers.get(&header.producer_id);
+        (deleted || self.has_expired) && producer.is_some_and(has_only_markers)
+    }
+
     /// Notes a batch that is in the log, with its final offsets, and the `marker` in a control batch. Never refuses, because
     /// the batch is in the log already. Returns the transaction that the marker aborts.
     pub fn update(

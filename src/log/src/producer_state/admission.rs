@@ -56,6 +56,10 @@ impl Verifications {
         if header.is_transactional() {
             if !producers.has_open_transaction(id, header.producer_epoch) {
                 self.check(header, batch.origin, producers)?;
+                // Before `transaction.version` 2, sequences continue across markers.
+                if !self.adds(id) && producers.may_have_lost_sequence(header, deleted) {
+                    return Ok(());
+                }
             }
         } else if producers.producers.get(&id).is_some_and(is_open) {
             // In any epoch: a higher one would fence the marker of the open transaction.

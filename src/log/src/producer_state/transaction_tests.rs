@@ -1,6 +1,8 @@
 //! Transactions of one partition: the last stable offset, markers, verifications.
 
-use strandline_wire::batch::{BatchHeader, BatchOrigin, EndTransactionMarker, TransactionResult};
+use strandline_wire::batch::{
+    BatchHeader, BatchOrigin, EndTransactionMarker, TransactionResult, ValidatedBatch,
+};
 
 use super::*;
 
@@ -148,6 +150,29 @@ fn a_batch_that_was_verified_for_a_transaction_that_has_ended_is_refused() {
         refused,
         "another one"
     );
+}
+
+#[test]
+fn a_sequence_continues_behind_a_marker_whose_batches_were_deleted() {
+    let mut replicated = ProducerState::default();
+    replicated.update(&end(1, 3, 10), Some(&COMMIT));
+    let restarted = decode_snapshot(&replicated.encode()).unwrap();
+    for producers in [replicated, restarted] {
+        let is_taken = |epoch, sequence, adds, deleted| {
+            let mut verifications = Verifications::default();
+            let mut batch = ValidatedBatch::new(bytes::Bytes::new(), data(1, epoch, sequence, 11));
+            batch.origin = BatchOrigin::Verified(verifications.begin(&batch.header, adds));
+            verifications
+                .check_batch(&producers, &batch, deleted)
+                .is_ok()
+        };
+        assert!(is_taken(3, 4, false, true));
+        assert!(!is_taken(3, 4, false, false), "the log has every batch");
+        assert!(!is_taken(3, 4, true, true), "the marker began the epoch");
+        assert!(!is_taken(4, 4, false, true), "a new epoch");
+        assert!(!is_taken(2, 4, false, true), "a fenced epoch");
+        assert!(is_taken(3, 0, true, true));
+    }
 }
 
 /// KAFKA-18575: the marker of one transaction arrives when the next one is being added.

@@ -99,6 +99,11 @@ impl Verifications {
         Ok(())
     }
 
+    /// Whether the producer's verification follows `transaction.version` 2.
+    pub(super) fn adds(&self, producer_id: i64) -> bool {
+        self.by_producer.get(&producer_id).is_some_and(|v| v.adds)
+    }
+
     /// A batch was appended: its producer's verification ends. The verification of a later transaction stays, because the marker of
     /// an earlier one may be late: a later epoch, or the epoch that the marker begins.
     pub fn appended(&mut self, header: &BatchHeader, origin: BatchOrigin) {
