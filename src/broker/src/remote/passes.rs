@@ -9,6 +9,7 @@ use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::runtime::stop;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::Partition;
@@ -31,8 +32,9 @@ use super::sweeping::SWEEP_INTERVAL;
 const GATHER: Duration = Duration::from_millis(100);
 /// However long the back-off, one partition tries a step again within this; when it succeeds, so do the others.
 const SCOUT_MS: i64 = 5_000;
-/// At a stop, copies under way have this long to abort what they have begun in the store.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+/// At a stop, copies under way have this long to abort what they have begun in the store. Shorter than the
+/// deadline of the task that waits for them, so that a slow store does not fail the stop.
+const STOP_PATIENCE: Duration = stop::TASKS.saturating_sub(Duration::from_secs(1));
 
 /// Runs the cold tier of this broker.
 pub struct RemoteLogManager {
