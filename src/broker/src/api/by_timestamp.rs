@@ -138,15 +138,13 @@ async fn off_reactor<T: Send + 'static>(
     tokio::task::spawn_blocking(search)
         .await
         .map_err(|_| ErrorCode::UnknownServerError)?
-        .map_err(|error| {
-            partition.report(&error);
-            // The replica was deleted after the view was taken.
-            if error.is_not_found() && partition.is_offline() {
-                return ErrorCode::NotLeaderOrFollower;
-            }
-            tracing::error!(%error, "a lookup by timestamp failed");
-            ErrorCode::KafkaStorageError
-        })
+        .map_err(
+            |error| match partition.report_read("a lookup by timestamp", &error) {
+                Some(_) => ErrorCode::KafkaStorageError,
+                // Clients retry it at once.
+                None => ErrorCode::NotLeaderOrFollower,
+            },
+        )
 }
 
 fn found_locally(view: &LogView, found: Option<FoundTimestamp>) -> OffsetAndTimestamp {

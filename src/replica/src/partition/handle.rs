@@ -298,6 +298,15 @@ impl Partition {
         self.health.report(error)
     }
 
+    /// Reports the error of a client's read, and returns the client's error code. `None` for a missing file: the next
+    /// attempt has a newer view, or finds the replica offline.
+    pub fn report_read(&self, request: &str, error: &LogError) -> Option<ErrorCode> {
+        self.report(error);
+        let code = super::read::error_code(error)?;
+        tracing::error!(partition = %self.topic_partition, %error, "{request} failed");
+        Some(code)
+    }
+
     /// Whether a reader has missed a file since the last call.
     pub(super) fn take_missed_file(&self) -> bool {
         self.misses_file.swap(false, Ordering::AcqRel)

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use strandline_log::{LogError, LogSlice};
 use strandline_types::BufferPool;
+use strandline_wire::ErrorCode;
 use strandline_wire::batch::{split_batches, verify_crc};
 
 /// Answers of at most a mebibyte (`max.partition.fetch.bytes` of Kafka's clients) share these buffers.
@@ -76,4 +77,36 @@ async fn read(slice: &LogSlice) -> io::Result<Bytes> {
         buffer = read.await.map_err(io::Error::other)??;
     }
     Ok(buffer.freeze(length))
+}
+
+/// The error code of a failed read. A missing file has none, because retention, compaction or a reassignment may have
+/// deleted it after the reader took its view.
+pub(super) fn error_code(error: &LogError) -> Option<ErrorCode> {
+    match error {
+        _ if error.is_not_found() => None,
+        LogError::Corrupt { .. } => Some(ErrorCode::CorruptMessage),
+        LogError::Io { .. } | LogError::Unfinished { .. } | LogError::Damaged { .. } => {
+            Some(ErrorCode::KafkaStorageError)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_vanished_behind_a_view_is_no_storage_error() {
+        let code = |kind: io::ErrorKind| {
+            error_code(&LogError::Io {
+                path: "t-0/00000000000000000000.txnindex".into(),
+                source: kind.into(),
+            })
+        };
+        assert_eq!(code(io::ErrorKind::NotFound), None);
+        assert_eq!(
+            code(io::ErrorKind::Other),
+            Some(ErrorCode::KafkaStorageError)
+        );
+    }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use strandline_log::{LogSlice, LogView, ReadError};
 use strandline_replica::partition::read_batches;
 use strandline_types::Piece;
-use strandline_wire::ErrorCode;
 
 use super::aborted::{Aborted, aborted_locally};
 use super::reader::Reader;
@@ -38,19 +37,10 @@ pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: 
                 // The local start moved past the offset since the view was taken: it is in the cold tier now.
                 reading.remote = true;
             }
-            Err(ReadError::Log(error)) if error.is_not_found() => {
-                // The next fetch has a newer view, or finds the replica offline.
-                partition.report(&error);
-            }
             Err(ReadError::Log(error)) => {
-                partition.report(&error);
-                tracing::error!(partition = %partition.topic_partition, %error, "a fetch failed");
-                reading.answer.error = match error {
-                    strandline_log::LogError::Corrupt { .. } => ErrorCode::CorruptMessage,
-                    strandline_log::LogError::Io { .. }
-                    | strandline_log::LogError::Unfinished { .. }
-                    | strandline_log::LogError::Damaged { .. } => ErrorCode::KafkaStorageError,
-                };
+                if let Some(code) = partition.report_read("a fetch", &error) {
+                    reading.answer.error = code;
+                }
             }
         }
     }

@@ -84,21 +84,9 @@ pub(super) async fn read(
     match read_local(call, view, &request).await {
         Ok(read) => Ok(read),
         Err(ReadError::OffsetOutOfRange { .. }) => Ok(None),
-        Err(ReadError::Log(error)) => {
-            partition.report(&error);
-            // A segment or the whole replica was deleted after the view was taken.
-            let is_outdated = partition.is_offline() || !Arc::ptr_eq(view, &partition.view());
-            if error.is_not_found() && is_outdated {
-                return Ok(None);
-            }
-            tracing::error!(partition = %partition.topic_partition, %error, "a share fetch failed");
-            let is_corrupt = matches!(error, LogError::Corrupt { .. });
-            Err(if is_corrupt {
-                ErrorCode::CorruptMessage
-            } else {
-                ErrorCode::KafkaStorageError
-            })
-        }
+        Err(ReadError::Log(error)) => partition
+            .report_read("a share fetch", &error)
+            .map_or(Ok(None), Err),
     }
 }
 
