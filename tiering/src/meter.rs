@@ -95,6 +95,13 @@ impl Meter {
         }
     }
 
+    /// Failed requests that write an object or a part of one.
+    pub fn failed_writes(&self) -> u64 {
+        use Operation::{CompleteMultipart, CreateMultipart, Put, PutPart};
+        let writes = [Put, CreateMultipart, PutPart, CompleteMultipart];
+        writes.into_iter().map(|write| self.read(write).1).sum()
+    }
+
     /// (successes, failures, bytes of the successes)
     pub fn read(&self, operation: Operation) -> (u64, u64, u64) {
         let counter = &self.counters[operation as usize];

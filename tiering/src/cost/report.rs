@@ -11,6 +11,8 @@ use super::settings::{CostSettings, WhatIf};
 use super::usage::ClusterUsage;
 
 const SAVINGS: usize = 3;
+/// The checks of a store at the start fail on purpose.
+const EXPECTED_FAILURES: u64 = 10;
 const MIN_SAVING: f64 = 0.005;
 /// Larger segments save hardly any more requests.
 const LARGE_SEGMENT_BYTES: i64 = 128 << 20;
@@ -40,6 +42,8 @@ pub struct CostReport {
     pub bucket_bytes: u64,
     pub put_requests: u64,
     pub get_requests: u64,
+    /// The failed ones among `put_requests`.
+    pub failed_put_requests: u64,
     pub savings: Vec<Saving>,
 }
 
@@ -77,6 +81,11 @@ impl CostReport {
         topic: Option<&str>,
         what_if: WhatIf,
     ) -> Result<Self, String> {
+        if let Some(topic) = topic.filter(|topic| is_internal_topic(topic) && !what_if.is_empty()) {
+            return Err(format!(
+                "--what-if does not apply to the internal topic {topic:?}"
+            ));
+        }
         let (prices, mut topics, mut savings) = (&cluster.prices, Vec::new(), Vec::new());
         for usage in cluster
             .topics
@@ -116,7 +125,7 @@ impl CostReport {
             cluster.other_bytes as f64 / GB * prices.bucket_gb_month
                 + request_dollars(cluster.other, prices.class(None))
         };
-        Ok(Self {
+        let mut report = Self {
             prices_date: prices.date.clone(),
             prices_source: prices.source.clone(),
             period_seconds: cluster
@@ -143,8 +152,19 @@ impl CostReport {
                 .fold(cluster.other_bytes, u64::saturating_add),
             put_requests: cluster.put_requests,
             get_requests: cluster.get_requests,
+            failed_put_requests: cluster.failed_put_requests,
             savings,
-        })
+        };
+        if report.has_failing_uploads() {
+            report.savings.clear();
+        }
+        Ok(report)
+    }
+
+    /// Whether more than a tenth of the PUT-class requests failed. Retries then distort the rates that savings are
+    /// computed from.
+    pub fn has_failing_uploads(&self) -> bool {
+        self.failed_put_requests > (self.put_requests / 10).max(EXPECTED_FAILURES)
     }
 }
 

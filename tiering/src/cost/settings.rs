@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::config::{
-    BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_value,
+    BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_def,
+    topic_value,
 };
-
-/// The lowest `segment.bytes` that a topic accepts.
-const MIN_SEGMENT_BYTES: i64 = 1 << 20;
 
 /// −1 is no limit. A local retention of −2 follows the total one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -47,8 +45,7 @@ impl CostSettings {
             local_retention_ms: unresolved("local.retention.ms"),
             local_retention_bytes: unresolved("local.retention.bytes"),
             segment_ms: config.segment_ms,
-            max_segment_ms: Some(config.max_compaction_lag_ms)
-                .filter(|lag_ms| config.cleanup_policy.compact && *lag_ms < i64::MAX),
+            max_segment_ms: config.max_segment_ms(),
             segment_bytes: config.segment_bytes.into(),
             storage_class: storage_class(overrides).map(str::to_owned),
         }
@@ -75,7 +72,10 @@ impl CostSettings {
             "local.retention.ms" => self.local_retention_ms = number(-2)?,
             "local.retention.bytes" => self.local_retention_bytes = number(-2)?,
             "segment.ms" => self.segment_ms = number(1)?,
-            "segment.bytes" => self.segment_bytes = number(MIN_SEGMENT_BYTES)?,
+            "segment.bytes" => {
+                topic_def(key).map_or(Ok(()), |def| def.validate(value))?;
+                self.segment_bytes = number(1)?;
+            }
             "remote.storage.enable" => {
                 self.is_tiered = value
                     .to_lowercase()

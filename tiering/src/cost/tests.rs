@@ -145,8 +145,50 @@ fn larger_segments_save_nothing_where_the_compaction_lag_rolls_them() {
 #[test]
 fn a_segment_size_that_no_topic_accepts_has_no_price() {
     let error = WhatIf::parse("segment.bytes=1048575").unwrap_err();
-    assert!(error.contains("at least 1048576"), "{error}");
+    assert!(
+        error.contains("segment.bytes") && error.contains("1048576"),
+        "{error}"
+    );
     WhatIf::parse("segment.bytes=1048576").unwrap();
+}
+
+#[test]
+fn the_compaction_lag_rolls_only_compacted_topics() {
+    let roll_ms = |policy| {
+        let settings = [
+            ("cleanup.policy", policy),
+            ("max.compaction.lag.ms", "500"),
+            ("segment.ms", "9000"),
+        ];
+        let overrides =
+            settings.map(|(key, value): (&str, &str)| (key.to_owned(), value.to_owned()));
+        CostSettings::of(&overrides.into(), &BrokerConfig::default()).roll_ms()
+    };
+    assert_eq!((roll_ms("compact"), roll_ms("delete")), (500, 9000));
+}
+
+#[test]
+fn what_if_is_rejected_for_an_internal_topic() {
+    let mut usage = cluster();
+    usage.topics[0].topic = "__transaction_state".into();
+    let what_if = WhatIf::parse("retention.ms=1").unwrap();
+    let error = CostReport::new(&usage, Some("__transaction_state"), what_if).unwrap_err();
+    assert!(error.contains("internal"), "{error}");
+    CostReport::new(&usage, Some("__transaction_state"), WhatIf::default()).unwrap();
+}
+
+#[test]
+fn many_failed_uploads_are_reported_and_suggest_nothing() {
+    let report = |failed_put_requests| {
+        let usage = ClusterUsage {
+            put_requests: 1000,
+            failed_put_requests,
+            ..cluster()
+        };
+        CostReport::new(&usage, None, WhatIf::default()).unwrap()
+    };
+    assert!(!report(20).has_failing_uploads() && !report(20).savings.is_empty());
+    assert!(report(500).has_failing_uploads() && report(500).savings.is_empty());
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub struct ClusterUsage {
     /// All requests in the periods, by their price class.
     pub put_requests: u64,
     pub get_requests: u64,
+    #[serde(default)]
+    pub failed_put_requests: u64,
     /// The bytes and requests of no topic: deleted topics, metadata in restore points, listings and checks.
     pub other_bytes: u64,
     pub other: Traffic,

@@ -22,6 +22,8 @@ pub struct BrokerUsage {
     pub accounts: BTreeMap<Account, Traffic>,
     #[n(2)]
     pub topics: BTreeMap<TopicId, ReplicaUsage>,
+    #[n(3)]
+    pub failed_writes: u64,
 }
 
 #[derive(Clone, Default, Encode, Decode)]
@@ -106,6 +108,7 @@ impl BrokerUsage {
             seconds: tier.opened.elapsed().as_secs_f64(),
             accounts: tier.store.meter.accounts(),
             topics,
+            failed_writes: tier.store.meter.failed_writes(),
         }
     }
 }

@@ -72,6 +72,7 @@ pub async fn measure(
         };
         let per_second = broker.seconds.max(1.0).recip();
         cluster.periods.insert(id.0, broker.seconds.round());
+        cluster.failed_put_requests += broker.failed_writes;
         for (account, traffic) in broker.accounts {
             cluster.put_requests += traffic.puts as u64;
             cluster.get_requests += traffic.gets as u64;

@@ -76,6 +76,12 @@ fn print_report(report: &CostReport) {
         .missing
         .iter()
         .for_each(|reason| println!("warning: the report is partial: {reason}"));
+    if report.has_failing_uploads() {
+        println!(
+            "warning: {} of {} PUT-class requests failed. They are priced, and no savings are suggested; see `strandline tier status`.",
+            report.failed_put_requests, report.put_requests
+        );
+    }
     println!();
     aligned(&rows(report)).for_each(|line| println!("{}", line.trim_end()));
     println!("\nPROJECTED is the total once the topic has filled its retention, or after a year.");

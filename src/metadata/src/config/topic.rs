@@ -89,6 +89,12 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
+    /// The upper limit of `segment.ms`: a record can be compacted only when its segment is sealed.
+    pub fn max_segment_ms(&self) -> Option<i64> {
+        Some(self.max_compaction_lag_ms.max(1))
+            .filter(|lag_ms| self.cleanup_policy.compact && *lag_ms < i64::MAX)
+    }
+
     pub fn resolve(overrides: &BTreeMap<String, String>, broker: &BrokerConfig) -> Self {
         let text = |key: &str| topic_value(key, overrides, broker).unwrap_or_default();
         let number = |key: &str| -> i64 {

@@ -369,12 +369,7 @@ fn is_out_of_descriptors(error: &LogError) -> bool {
 }
 
 pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
-    // A record can be compacted when its segment is sealed.
-    let longest_ms = if topic.cleanup_policy.compact {
-        topic.max_compaction_lag_ms.max(1)
-    } else {
-        i64::MAX
-    };
+    let longest_ms = topic.max_segment_ms().unwrap_or(i64::MAX);
     LogConfig {
         segment_bytes: topic.segment_bytes.max(1) as u64,
         segment_ms: topic.segment_ms.min(longest_ms),
