@@ -283,6 +283,8 @@ impl Cluster {
                 let text = String::from_utf8_lossy(line).into_owned();
                 line.clear();
                 let is_expected = text.contains(&format!(" failed at {STORE_URL} "))
+                    // The test revokes keys, also while a broker checks its prefix.
+                    || text.contains(": InvalidAccessKeyId ")
                     || text.contains("not restored from the restore point")
                         && !text.contains("corrupt")
                         && !text.contains("is missing");
