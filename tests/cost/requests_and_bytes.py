@@ -84,11 +84,12 @@ def compaction(machine, proxy):
 
 
 def bundles(machine, proxy):
-    partitions, hours, hour, window = 10000, 2, 60, 2**18 / 1000
+    partitions, hours, hour, window = 10000, 2, 60, 2**19 / 1000
     cluster, value = proxy.cluster(machine, 1, "remote.log.manager.task.interval.ms=2000"), os.urandom(360000)
     cluster.create("t", partitions, f"{REMOTE} segment.ms={hour * 1000 - 2000} flush.messages=1000000")
-    # All uploads fall into one window of merges.
-    wait_for("a window", lambda: (time.time() + hour - 5) % window < 20, 300)
+    # Only segments of one window are merged. A slow disk needs most of it for the uploads.
+    wait_for("a window", lambda: (time.time() + hour - 5) % window < window - 380, window)
+    window_end = ((time.time() + hour - 5) // window + 1) * window
     proxy.counts.clear()
     began = time.monotonic()
 
@@ -101,8 +102,10 @@ def bundles(machine, proxy):
     wait_until_remote(cluster, "t")
     uploads, first = proxy.counts["put"] / hours, proxy.objects("segments")
     measured(f"{uploads} PUT-class requests an hour, in {time.monotonic() - began:.0f} s; {peak_megabytes(cluster.first):.0f} MB")
-    cluster.alter("t", "segment.ms=8192")
-    wait_for("the merges", lambda: time.sleep(5) or not first.keys() & proxy.objects("segments").keys(), 900)
+    assert time.time() < window_end, "this machine is too slow to upload within one window of merges"
+    # The shortest window is 32 times `segment.ms`.
+    cluster.alter("t", f"segment.ms={window * 1000 / 32:.0f}")
+    wait_for("the merges", lambda: time.sleep(5) or not first.keys() & proxy.objects("segments").keys(), window + 900)
     measured(
         f"{proxy.counts['put'] / hours} with merges; {proxy.counts['get'] / hours} GETs; {peak_megabytes(cluster.first):.0f} MB"
     )
