@@ -90,7 +90,7 @@ impl Durability {
         let mut state = self.lock();
         state.is_journaled |= into_journal;
         if state.truncations == began.truncations {
-            state.end = Some(end);
+            state.end = state.end.max(Some(end));
             state.cut = None;
         }
     }

@@ -1,19 +1,86 @@
-//! Makes appended bytes durable: a group commit over the segments of one log directory.
-//!
-//! Measured on ext4: for up to about ten files `fdatasync` of all at once is as fast as anything; for hundreds of small
-//! appends one `syncfs` is ten times faster (it reports write-back errors since Linux 5.8).
+//! Makes segments durable in their own files: one at a time ([`SegmentFlush`]), or all of a log
+//! directory when logs are opened or closed ([`flush_segments`]). Small appends use `journal`.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::checkpoint::sync_directory;
+use crate::durability::Durable;
 use crate::error::LogError;
 use crate::segment::Segment;
 
+/// On ext4, one `syncfs` is ten times faster than hundreds of `fdatasync`, but also writes the files
+/// of others. So no acknowledgement waits for one.
 const SYNC_WHOLE_FILE_SYSTEM_ABOVE: usize = 12;
+/// Appended bytes above which a flush of the segment costs less than writing them twice.
+const JOURNALED_BYTES: u64 = 64 << 10;
+
+/// A flush of one segment, with the segment's state when the flush began.
+#[derive(Debug)]
+#[must_use = "the segment is not durable before `run`"]
+pub struct SegmentFlush {
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) began: Durable,
+    pub(crate) end: u64,
+}
+
+impl SegmentFlush {
+    /// The flush of an append that is too large for the journal. `None`: the segment must go through
+    /// [`crate::FlushJournal::commit`].
+    pub fn of_large_append(segment: &Arc<Segment>) -> Option<Self> {
+        let flush = Self::begin(segment);
+        let is_large = flush.appended()? > JOURNALED_BYTES;
+        is_large.then_some(flush)
+    }
+
+    /// Flushes the segment, and its name if it is new. An error is final, as in [`flush_segments`].
+    pub fn run(self) -> Result<(), LogError> {
+        flush_one(&self.segment)?;
+        self.finish();
+        Ok(())
+    }
+
+    pub fn segment(&self) -> &Arc<Segment> {
+        &self.segment
+    }
+
+    pub(crate) fn begin(segment: &Arc<Segment>) -> Self {
+        // The state comes first, so that a truncation between the two is noticed at the end.
+        let began = segment.durability.now();
+        Self {
+            segment: segment.clone(),
+            began,
+            end: segment.bytes(),
+        }
+    }
+
+    /// The segment's own file is durable.
+    pub(crate) fn finish(self) {
+        let durability = &self.segment.durability;
+        durability.flushed(&self.began, self.end, false);
+    }
+
+    pub(crate) fn was_truncated(&self) -> bool {
+        self.segment.durability.now().truncations != self.began.truncations
+    }
+
+    /// The bytes that the journal would take; `None` where the segment itself must be flushed.
+    pub(crate) fn journaled_bytes(&self) -> Option<u64> {
+        // Without its time of creation, a file cannot be told from a later one with the same inode number.
+        let has_identity = self.segment.file_id().created_ns != 0;
+        self.appended()
+            .filter(|bytes| has_identity && *bytes <= JOURNALED_BYTES)
+    }
+
+    /// The bytes since the last flush. `None` before the first flush and after a truncation, when
+    /// the journal may have to withdraw ranges.
+    fn appended(&self) -> Option<u64> {
+        Some(self.end.saturating_sub(self.began.end?))
+    }
+}
 
 /// The file system of a log directory.
 #[derive(Debug)]
@@ -46,7 +113,7 @@ impl FileSystem {
     /// See [`flush_segments`].
     pub fn flush_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
-            return flush_each(&self.directory, segments);
+            return flush_each(segments, segments.len(), |segment| flush_one(segment));
         }
         self.sync()?;
         for segment in segments {
@@ -65,7 +132,12 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
         directory: directory.to_path_buf(),
         watching: None,
     };
-    file_system.flush_segments(segments)
+    // A truncation stays pending until the journal has recorded it.
+    let flushes = segments.iter().map(SegmentFlush::begin);
+    let flushes: Vec<_> = flushes.filter(|f| f.began.cut.is_none()).collect();
+    file_system.flush_segments(segments)?;
+    flushes.into_iter().for_each(SegmentFlush::finish);
+    Ok(())
 }
 
 impl Segment {
@@ -76,24 +148,29 @@ impl Segment {
     }
 }
 
-fn flush_each(directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-    let Some((first, others)) = segments.split_first() else {
-        return Ok(());
+/// Calls `flush` for all `segments`, from up to so many threads: the file system commits concurrent
+/// flushes together.
+pub(crate) fn flush_each<T: Sync>(
+    segments: &[T],
+    threads: usize,
+    flush: impl Fn(&T) -> Result<(), LogError> + Sync,
+) -> Result<(), LogError> {
+    let next = AtomicUsize::new(0);
+    let failure = OnceLock::new();
+    let work = || {
+        let mut taken = std::iter::from_fn(|| segments.get(next.fetch_add(1, Ordering::AcqRel)));
+        if let Err(error) = taken.try_for_each(&flush) {
+            failure.get_or_init(|| error);
+        }
     };
-    // At once: the file system commits them together, and the disk has more to do at a time.
     std::thread::scope(|scope| {
-        let others: Vec<_> = others
-            .iter()
-            .map(|segment| scope.spawn(|| flush_one(segment)))
-            .collect();
-        let flushed = flush_one(first);
-        others.into_iter().fold(flushed, |flushed, other| {
-            let other = other
-                .join()
-                .unwrap_or_else(|_| Err(LogError::io(directory)(io::Error::other("panicked"))));
-            flushed.and(other)
-        })
-    })
+        for _ in 1..threads.min(segments.len()) {
+            // The other threads do the work of one that cannot start.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, work);
+        }
+        work();
+    });
+    failure.into_inner().map_or(Ok(()), Err)
 }
 
 /// Flushes a segment, and its name if it is new.

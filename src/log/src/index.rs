@@ -2,15 +2,16 @@
 //!
 //! `.index`: pairs of (offset − base offset, position), both u32, big endian; the offset is the last one of the batch at
 //! that position. `.timeindex`: (timestamp i64, offset − base offset u32); timestamps ascend. Lookups are binary
-//! searches by positional reads; the page cache holds the upper levels, so no index needs memory of ours.
+//! searches by positional reads; the page cache holds the upper levels. The newest entries are in memory (`index_tail`).
 
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use crate::index_tail::IndexTail;
 use crate::open_files::PooledFile;
 
 pub const OFFSET_ENTRY_BYTES: u64 = 8;
@@ -26,6 +27,7 @@ pub(crate) struct IndexFile {
     /// Empty until something is written: most segments of thousands of idle partitions are empty.
     file: OnceLock<PooledFile>,
     bytes: AtomicU64,
+    tail: Mutex<IndexTail>,
     /// The state of the file when it was opened.
     pub found: IndexState,
 }
@@ -59,10 +61,12 @@ impl IndexFile {
             }
             Err(error) => return Err(error),
         };
+        let bytes = length - length % entry_bytes;
         Ok(Self {
             file,
             path,
-            bytes: AtomicU64::new(length - length % entry_bytes),
+            bytes: AtomicU64::new(bytes),
+            tail: Mutex::new(IndexTail::behind(bytes)),
             found,
         })
     }
@@ -95,44 +99,62 @@ impl IndexFile {
         self.file.get().map_or(Ok(()), PooledFile::keep_open)
     }
 
-    /// Appends whole entries.
-    pub fn push(&self, entries: &[u8]) -> io::Result<()> {
-        let at = self.bytes();
-        if entries.is_empty() {
-            return Ok(());
-        }
-        self.file()?.write_all_at(entries, at)?;
-        self.bytes
-            .store(at + entries.len() as u64, Ordering::Release);
-        Ok(())
+    fn tail(&self) -> MutexGuard<'_, IndexTail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn clear(&self) -> io::Result<()> {
-        self.bytes.store(0, Ordering::Release);
-        self.cut(0)
+    /// Appends whole entries. After an error they stay in memory, for the next write.
+    pub fn push(&self, entries: &[u8]) -> io::Result<()> {
+        let is_due = self.tail().push(entries);
+        self.bytes.fetch_add(entries.len() as u64, Ordering::AcqRel);
+        if is_due { self.write() } else { Ok(()) }
+    }
+
+    /// Writes the entries that only the memory has. Readers do not wait for the disk meanwhile.
+    pub fn write(&self) -> io::Result<()> {
+        let (entries, position) = self.tail().unwritten();
+        if !entries.is_empty() {
+            self.file()?.write_all_at(&entries, position)?;
+            self.tail().mark_written();
+        }
+        Ok(())
     }
 
     /// Keeps the leading entries for which `stays` holds; entries ascend.
     fn truncate<const N: usize>(&self, stays: impl Fn(&[u8; N]) -> bool) -> io::Result<()> {
+        self.write()?;
         let mut count = self.bytes() / N as u64;
         while count > 0 && !stays(&self.entry::<N>(count - 1)?) {
             count -= 1;
         }
-        self.bytes.store(count * N as u64, Ordering::Release);
         self.cut(count * N as u64)
     }
 
+    /// Keeps `length` bytes, all of which the file has.
     fn cut(&self, length: u64) -> io::Result<()> {
+        *self.tail() = IndexTail::behind(length);
+        self.bytes.store(length, Ordering::Release);
         match self.file.get() {
             Some(file) => file.get()?.set_len(length),
             None => Ok(()),
         }
     }
 
+    /// An entry that the file has.
     fn entry<const N: usize>(&self, number: u64) -> io::Result<[u8; N]> {
         let mut entry = [0; N];
         self.file()?.read_exact_at(&mut entry, number * N as u64)?;
         Ok(entry)
+    }
+
+    fn last<const N: usize>(&self) -> io::Result<Option<[u8; N]>> {
+        let tail = self.tail();
+        if let Some(last) = tail.entries().last() {
+            return Ok(Some(*last));
+        }
+        let last = (tail.start() / N as u64).checked_sub(1);
+        drop(tail);
+        last.map(|number| self.entry(number)).transpose()
     }
 
     /// The last entry for which `at_or_below` holds; entries ascend.
@@ -140,7 +162,12 @@ impl IndexFile {
         &self,
         at_or_below: impl Fn(&[u8; N]) -> bool,
     ) -> io::Result<Option<[u8; N]>> {
-        let (mut low, mut high) = (0, self.bytes() / N as u64);
+        let tail = self.tail();
+        if let Some(entry) = tail.entries().iter().rfind(|entry| at_or_below(entry)) {
+            return Ok(Some(*entry));
+        }
+        let (mut low, mut high) = (0, tail.start() / N as u64);
+        drop(tail);
         if high == 0 {
             return Ok(None);
         }
@@ -169,6 +196,7 @@ impl IndexFile {
     }
 
     pub fn sync(&self) -> io::Result<()> {
+        self.write()?;
         self.file()?.sync_data()
     }
 }
@@ -267,15 +295,11 @@ impl OffsetIndex {
 
     /// The last entry: (relative offset, position).
     pub fn last(&self) -> io::Result<Option<(u32, u32)>> {
-        let count = self.0.bytes() / OFFSET_ENTRY_BYTES;
-        let Some(last) = count.checked_sub(1) else {
-            return Ok(None);
-        };
-        Ok(Some(offset_entry(self.0.entry::<8>(last)?)))
+        Ok(self.0.last()?.map(offset_entry))
     }
 
     pub fn clear(&self) -> io::Result<()> {
-        self.0.clear()
+        self.0.cut(0)
     }
 }
 
@@ -304,11 +328,7 @@ impl TimeIndex {
 
     /// The last entry: (timestamp, relative offset).
     pub fn last(&self) -> io::Result<Option<(i64, u32)>> {
-        let count = self.0.bytes() / TIME_ENTRY_BYTES;
-        let Some(last) = count.checked_sub(1) else {
-            return Ok(None);
-        };
-        Ok(Some(time_entry(&self.0.entry(last)?)))
+        Ok(self.0.last()?.map(|entry| time_entry(&entry)))
     }
 
     /// The last entry of an offset below `relative_offset`.
@@ -324,7 +344,7 @@ impl TimeIndex {
     }
 
     pub fn clear(&self) -> io::Result<()> {
-        self.0.clear()
+        self.0.cut(0)
     }
 }
 
@@ -355,6 +375,32 @@ mod tests {
     }
 
     #[test]
+    fn entries_in_the_file_and_in_memory_are_one_index() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.index");
+        let index = OffsetIndex::open(&path).unwrap();
+        let mut entries = Vec::new();
+        for step in 1..=400u32 {
+            let offset = entries.last().map_or(2, |(offset, _)| offset + 2);
+            index.push(offset, step).unwrap();
+            entries.push((offset, step));
+            if step % 113 == 0 {
+                let cut = offset - step / 4;
+                index.truncate(cut).unwrap();
+                entries.retain(|(offset, _)| *offset < cut);
+            }
+            assert_eq!(index.last().unwrap(), entries.last().copied());
+            for wanted in (0..offset + 2).step_by(7) {
+                let floor = entries.iter().rfind(|(offset, _)| *offset <= wanted);
+                assert_eq!(index.entry_for(wanted).unwrap(), floor.copied());
+            }
+        }
+        index.0.sync().unwrap();
+        let bytes = entries.iter().flat_map(|e| offset_entry_bytes(e.0, e.1));
+        assert_eq!(std::fs::read(path).unwrap(), bytes.collect::<Vec<_>>());
+    }
+
+    #[test]
     fn a_file_tells_what_it_was_when_it_was_opened() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.index");
@@ -362,6 +408,7 @@ mod tests {
         let index = open();
         assert_eq!(index.0.found, IndexState::Missing);
         index.push(1, 2).unwrap();
+        index.0.write().unwrap();
         assert_eq!(open().0.found, IndexState::Whole);
         std::fs::write(&path, [0; 11]).unwrap();
         let torn = open();

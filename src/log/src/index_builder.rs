@@ -66,6 +66,7 @@ impl<'a> IndexBuilder<'a> {
             return Ok(());
         }
         let made = self.segment.make_indexes();
+        let made = made.and_then(|()| self.segment.write_indexes());
         made.map_err(LogError::io(&self.segment.log_path))
     }
 }

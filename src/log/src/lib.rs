@@ -31,6 +31,7 @@ mod header_walk;
 mod index;
 mod index_builder;
 mod index_check;
+mod index_tail;
 mod journal;
 mod log_dir;
 mod log_start;
@@ -68,7 +69,7 @@ pub use directory_place::DirectoryPlace;
 pub use epoch_checkpoint::{EpochCheckpoint, write_leader_epochs};
 pub use epochs::LeaderEpochs;
 pub use error::{AppendError, FetchedError, LogError, ReadError};
-pub use flush::flush_segments;
+pub use flush::{SegmentFlush, flush_segments};
 #[allow(deprecated)]
 pub use freeing::remove_gently;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};

@@ -267,6 +267,12 @@ impl Segment {
         self.time_index.push(timestamp, self.relative(offset))
     }
 
+    /// Writes the index entries that only the memory has.
+    pub(crate) fn write_indexes(&self) -> io::Result<()> {
+        self.offset_index.0.write()?;
+        self.time_index.0.write()
+    }
+
     /// Completes the indexes of a segment that gets no more batches, and makes them durable.
     pub(crate) fn finish_indexes(&self) -> Result<(), LogError> {
         let failed = |source| LogError::Io {

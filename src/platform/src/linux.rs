@@ -31,6 +31,12 @@ pub fn open_direct(path: &Path) -> io::Result<File> {
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
+/// Opens a file for writes that bypass the page cache. The writes must be aligned to pages.
+pub fn open_direct_for_writes(path: &Path) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
 /// Drops clean pages from the page cache: without a length, up to the end of the file.
 pub fn evict(file: &File, position: u64, length: Option<NonZeroU64>) -> io::Result<()> {
     Ok(rustix::fs::fadvise(

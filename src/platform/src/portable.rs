@@ -74,6 +74,11 @@ pub fn open_direct(_path: &Path) -> io::Result<File> {
     Err(ErrorKind::Unsupported.into())
 }
 
+/// Always fails, so the caller writes through the page cache.
+pub fn open_direct_for_writes(_path: &Path) -> io::Result<File> {
+    Err(ErrorKind::Unsupported.into())
+}
+
 /// Drops nothing: there is no portable way.
 pub fn evict(_file: &File, _position: u64, _length: Option<NonZeroU64>) -> io::Result<()> {
     Ok(())

@@ -33,6 +33,7 @@ macro_rules! expectations {
                 )),
             }
             assert!(open_direct(&directory.path().join("missing")).is_err());
+            assert!(open_direct_for_writes(&directory.path().join("missing")).is_err());
             assert!(open_file_descriptors().unwrap() >= 3);
             let is_linux = stringify!($path) == "linux";
             assert_eq!(

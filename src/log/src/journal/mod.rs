@@ -13,6 +13,7 @@
 
 mod contents;
 mod copied;
+mod file;
 mod frame;
 mod name;
 mod replay;
@@ -23,9 +24,7 @@ mod segment_file;
 mod tests;
 
 use std::collections::{HashMap, HashSet};
-use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -33,11 +32,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::checkpoint::sync_directory;
-use crate::durability::{Durable, FileId};
+use crate::durability::FileId;
 use crate::error::LogError;
-use crate::flush::FileSystem;
+use crate::flush::{FileSystem, SegmentFlush, flush_each};
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
+use file::JournalFile;
 use frame::{FrameWriter, Turn};
 use name::{NAME_ENTRY_BYTES, SegmentName};
 
@@ -45,10 +45,11 @@ pub(crate) use replay::replay;
 
 /// The two files, which take turns.
 const NAMES: [&str; 2] = ["flush-journal-0", "flush-journal-1"];
-/// Bytes that one flush writes into the journal at most.
+/// The longest range, and the ranges of one frame together.
 const MOST_BYTES: u64 = 1 << 20;
-/// A segment's appended bytes, on average, above which a flush of the segments themselves is cheaper.
-const MOST_BYTES_EACH: u64 = 64 << 10;
+/// At the end of a turn, one more thread flushes segments for each so many of them.
+const SEGMENTS_PER_THREAD: usize = 128;
+const MOST_THREADS: usize = 8;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
 const TURN_TIME: Duration = Duration::from_millis(100);
 const TURN_TIME_EACH: Duration = Duration::from_millis(2);
@@ -80,6 +81,12 @@ impl FlushJournal {
     /// that succeeds proves nothing.
     pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         self.lock().flush(segments)
+    }
+
+    /// As [`FlushJournal::flush`], but returns the flushes of the segments that the journal has not
+    /// taken. The caller runs them, on any thread.
+    pub fn commit(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
+        self.lock().commit(segments)
     }
 
     /// Makes all segments durable in their own files and removes the journal.
@@ -137,9 +144,9 @@ pub(crate) struct Journal {
     /// Bytes of each of the two files. Only cuts are written behind it.
     limit: u64,
     /// The file that is written.
-    active: Option<File>,
+    active: Option<JournalFile>,
     /// The file that was written before.
-    other: Option<File>,
+    other: Option<JournalFile>,
     /// The bytes that are written of the active file.
     position: u64,
     /// When its turn began.
@@ -153,40 +160,6 @@ pub(crate) struct Journal {
     /// The flush of segments after which the other file may be written over.
     settling: Option<JoinHandle<Result<(), LogError>>>,
     frame: FrameWriter,
-}
-
-/// A segment and its state when the flush began.
-struct Flushing<'a> {
-    segment: &'a Arc<Segment>,
-    began: Durable,
-    end: u64,
-}
-
-impl<'a> Flushing<'a> {
-    fn begin(segment: &'a Arc<Segment>) -> Self {
-        // The state comes first, so that a truncation between the two is noticed at the end.
-        let began = segment.durability.now();
-        let end = segment.bytes();
-        Self {
-            segment,
-            began,
-            end,
-        }
-    }
-
-    fn was_truncated(&self) -> bool {
-        self.segment.durability.now().truncations != self.began.truncations
-    }
-
-    /// The bytes that the journal would take; `None` where the segment itself must be flushed.
-    fn appended(&self) -> Option<u64> {
-        // Without its time of creation, a file cannot be told from a later one with the same inode number.
-        if self.segment.file_id().created_ns == 0 {
-            return None;
-        }
-        let from = self.began.end?;
-        Some(self.end.saturating_sub(from))
-    }
 }
 
 impl Journal {
@@ -212,13 +185,38 @@ impl Journal {
     }
 
     fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+        let others = self.commit(segments)?;
+        let segments: Vec<_> = others.iter().map(|f| f.segment.clone()).collect();
+        self.file_system.flush_segments(&segments)?;
+        others.into_iter().for_each(SegmentFlush::finish);
+        Ok(())
+    }
+
+    fn commit(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
+        let (mut group, mut bytes, mut others) = (Vec::new(), 0u64, Vec::new());
+        for flush in segments.iter().map(SegmentFlush::begin) {
+            let journaled = flush.journaled_bytes();
+            bytes = bytes.saturating_add(journaled.unwrap_or(0));
+            if bytes > MOST_BYTES {
+                others.extend(self.commit_frame(std::mem::take(&mut group))?);
+                bytes = journaled.unwrap_or(0);
+            }
+            if journaled != Some(0) {
+                group.push(flush);
+            }
+        }
+        others.extend(self.commit_frame(group)?);
+        Ok(others)
+    }
+
+    /// Writes one frame: the small appends, and the truncations of the others, which it returns.
+    fn commit_frame(&mut self, flushes: Vec<SegmentFlush>) -> Result<Vec<SegmentFlush>, LogError> {
         if self.settling.as_ref().is_some_and(JoinHandle::is_finished) {
             self.settled()?;
         }
-        let flushing = segments.iter().map(Flushing::begin);
-        let (small, mut others): (Vec<_>, Vec<_>) = flushing
-            .filter(|f| f.appended() != Some(0))
-            .partition(|f| f.appended().is_some());
+        let (small, mut others): (Vec<_>, Vec<_>) = flushes
+            .into_iter()
+            .partition(|f| f.journaled_bytes().is_some());
         let mut journaled = Vec::new();
         let is_taken = self.takes(&small)?;
         self.frame.begin(self.frame_turn());
@@ -226,10 +224,10 @@ impl Journal {
             for f in small {
                 // Before the bytes are read, so that a truncation of these bytes finds the journal.
                 f.segment.durability.set_journal(&self.itself);
-                self.name(f.segment);
+                self.name(&f.segment);
                 match self
                     .frame
-                    .append(f.segment, f.began.end.unwrap_or(f.end), f.end)
+                    .append(&f.segment, f.began.end.unwrap_or(f.end), f.end)
                 {
                     Ok(()) => journaled.push(f),
                     // The bytes went while they were read.
@@ -256,19 +254,12 @@ impl Journal {
             self.clear()?;
             others.append(&mut journaled);
         }
-        if !others.is_empty() {
-            let segments: Vec<_> = others.iter().map(|f| f.segment.clone()).collect();
-            self.file_system.flush_segments(&segments)?;
-        }
-        for f in others {
-            f.segment.durability.flushed(&f.began, f.end, false);
-        }
         for f in journaled {
             f.segment.durability.flushed(&f.began, f.end, true);
-            let segment = Arc::downgrade(f.segment);
+            let segment = Arc::downgrade(&f.segment);
             self.segments.insert(f.segment.file_id(), segment);
         }
-        Ok(())
+        Ok(others)
     }
 
     /// Adds the name of a segment to the frame, once in each turn.
@@ -285,10 +276,13 @@ impl Journal {
 
     /// Whether the journal takes what was appended to these segments. Where the file that is written is full, the other one
     /// takes its place, unless it may still be needed.
-    fn takes(&mut self, appends: &[Flushing<'_>]) -> Result<bool, LogError> {
+    fn takes(&mut self, appends: &[SegmentFlush]) -> Result<bool, LogError> {
         let segments = appends.len() as u64;
-        let bytes: u64 = appends.iter().filter_map(Flushing::appended).sum();
-        if bytes == 0 || bytes > MOST_BYTES.min(segments.saturating_mul(MOST_BYTES_EACH)) {
+        let bytes: u64 = appends
+            .iter()
+            .filter_map(SegmentFlush::journaled_bytes)
+            .sum();
+        if bytes == 0 {
             return Ok(false);
         }
         let names = if self.names_segments { segments } else { 0 };
@@ -362,28 +356,18 @@ impl Journal {
     /// Writes the frame and flushes it. Returns whether there was room on the disk.
     fn write(&mut self) -> Result<bool, LogError> {
         let [_, name] = self.file_names();
-        let path = self.directory.join(name);
         let active = &mut self.active;
         let frame = self.frame.bytes();
         let mut writing = || {
-            let file = if let Some(file) = active {
-                file
-            } else {
-                let mut options = OpenOptions::new();
-                let file = options
-                    .write(true)
-                    .create(true)
-                    .truncate(true)
-                    .open(&path)?;
-                sync_directory(&self.directory)?;
-                active.insert(file)
+            let file = match active {
+                Some(file) => file,
+                None => active.insert(JournalFile::create(&self.directory, name, self.limit)?),
             };
-            file.write_all_at(frame, self.position)?;
-            file.sync_data()
+            file.append(frame, self.position)
         };
         match writing() {
             Err(error) if is_full(&error) => return Ok(false),
-            written => written.map_err(LogError::io(&path))?,
+            written => written.map_err(|e| LogError::io(&self.directory.join(name))(e))?,
         }
         self.position += frame.len() as u64;
         Ok(true)
@@ -416,16 +400,19 @@ impl Journal {
     }
 }
 
-/// Flushes segments one by one: a flush of the whole file system would hold up those of the journal for longer.
+/// Flushes segments a few at a time: a flush of the whole file system would hold up those of the journal for longer.
 fn settle(segments: &[Weak<Segment>]) -> Result<(), LogError> {
-    for segment in segments.iter().filter_map(Weak::upgrade) {
+    let threads = segments.len().div_ceil(SEGMENTS_PER_THREAD);
+    flush_each(segments, threads.min(MOST_THREADS), |segment| {
+        let Some(segment) = segment.upgrade() else {
+            return Ok(());
+        };
         match segment.sync() {
             // The partition has left this directory.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            flushed => flushed.map_err(LogError::io(&segment.log_path))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            flushed => flushed.map_err(LogError::io(&segment.log_path)),
         }
-    }
-    Ok(())
+    })
 }
 
 /// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without

@@ -141,6 +141,7 @@ impl PartitionLog {
         let active = self.active();
         active
             .push_time_entry()
+            .and_then(|()| active.write_indexes())
             .map_err(LogError::io(&active.log_path))?;
         if self.log_end_offset == 0 {
             return Ok(());

@@ -1,16 +1,21 @@
-//! One thread per log directory that makes appends durable: appends that gather during a flush share the next one
-//! (group commit), and small ones share one file, the flush journal.
+//! Makes the appends of a log directory durable (ADR 46).
+//!
+//! One thread commits small appends to the flush journal: those that gather during a commit share the
+//! next one. A large append goes to the [`FlushPool`], which flushes its segment. A partition has at
+//! most one request in either, so its results arrive in order.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use strandline_log::{FlushJournal, Segment};
+use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_types::Offset;
 use tokio::sync::mpsc;
 
+use super::flush_pool::FlushPool;
 use super::health::Health;
 use super::owner::WeakOwner;
 use super::shard::ShardMessage;
@@ -32,10 +37,43 @@ pub struct FlushRequest {
 #[derive(Clone, Copy, Debug)]
 pub struct FlushFailed;
 
+impl FlushRequest {
+    fn report(self, result: Result<(), FlushFailed>) {
+        if let Some(owner) = self.owner.upgrade() {
+            let _ = owner.do_or_blocking_send(ShardMessage::Flushed {
+                key: self.key,
+                generation: self.generation,
+                cuts: self.cuts,
+                result: result.map(|()| self.offset),
+            });
+        }
+    }
+}
+
+/// A request, and the flushes that it still needs.
+type PoolJob = (FlushRequest, Vec<SegmentFlush>);
+
+/// The way of requests to a [`Flusher`]. Both queues are bounded by the number of partitions.
+#[derive(Clone)]
+pub(super) struct FlushQueue {
+    journal: mpsc::UnboundedSender<FlushRequest>,
+    pool: Arc<FlushPool<PoolJob>>,
+}
+
+impl FlushQueue {
+    pub fn send(&self, request: FlushRequest) {
+        let large = request.segments.iter().map(SegmentFlush::of_large_append);
+        match large.collect() {
+            Some(flushes) => self.pool.push((request, flushes)),
+            None => drop(self.journal.send(request)),
+        }
+    }
+}
+
 /// A log directory's flusher.
 pub struct Flusher {
     /// `None` after [`Flusher::stop`].
-    requests: Mutex<Option<mpsc::UnboundedSender<FlushRequest>>>,
+    queue: Mutex<Option<FlushQueue>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -48,80 +86,108 @@ impl Flusher {
         times: Arc<Latencies>,
         has_level_3: Arc<AtomicBool>,
     ) -> std::io::Result<Self> {
+        let disk = Disk {
+            index,
+            health,
+            times,
+        };
+        let pool = FlushPool::start({
+            let disk = disk.clone();
+            move |(request, flushes): PoolJob| {
+                request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
+            }
+        })?;
         let (requests, receiver) = mpsc::unbounded_channel();
+        let shared = pool.clone();
         let thread = std::thread::Builder::new()
             .name("flusher".into())
-            .spawn(move || run(journal, index, receiver, &health, &times, &has_level_3))?;
+            .spawn(move || run(journal, &disk, receiver, &shared, &has_level_3))
+            .inspect_err(|_| pool.stop())?;
+        let queue = FlushQueue {
+            journal: requests,
+            pool,
+        };
         Ok(Self {
-            requests: Mutex::new(Some(requests)),
+            queue: Mutex::new(Some(queue)),
             thread: Mutex::new(Some(thread)),
         })
     }
 
-    /// Each partition has at most one request here, so the queue is bounded by the number of partitions.
-    pub(super) fn sender(&self) -> Option<mpsc::UnboundedSender<FlushRequest>> {
-        self.requests.lock().expect("no holder panics").clone()
+    pub(super) fn sender(&self) -> Option<FlushQueue> {
+        self.queue.lock().expect("no holder panics").clone()
     }
 
-    /// Ends the thread, once the partitions that could ask for a flush are gone. Blocks.
+    /// Ends the threads, once the partitions that could ask for a flush are gone. Blocks.
     pub fn stop(&self) {
-        drop(self.requests.lock().expect("no holder panics").take());
+        drop(self.queue.lock().expect("no holder panics").take());
         if let Some(thread) = self.thread.lock().expect("no holder panics").take() {
             let _ = thread.join();
         }
     }
 }
 
+/// The health and the flush times of one log directory.
+#[derive(Clone)]
+struct Disk {
+    index: usize,
+    health: Arc<Health>,
+    times: Arc<Latencies>,
+}
+
+impl Disk {
+    /// Runs a flush, unless the directory has failed. An error fails the directory.
+    fn flush<T>(&self, flush: impl FnOnce() -> Result<T, LogError>) -> Result<T, FlushFailed> {
+        if self.health.is_failed(self.index) {
+            return Err(FlushFailed);
+        }
+        let began = Instant::now();
+        let flushed = flush();
+        self.times.record(began.elapsed());
+        flushed.map_err(|error| {
+            self.health.flush_failed(self.index, &error);
+            FlushFailed
+        })
+    }
+}
+
 fn run(
     mut journal: FlushJournal,
-    index: usize,
+    disk: &Disk,
     mut requests: mpsc::UnboundedReceiver<FlushRequest>,
-    health: &Health,
-    times: &Latencies,
+    pool: &FlushPool<PoolJob>,
     has_level_3: &AtomicBool,
 ) {
-    let mut batch = Vec::new();
-    while let Some(first) = requests.blocking_recv() {
-        batch.push(first);
-        while let Ok(more) = requests.try_recv() {
-            batch.push(more);
+    let (mut batch, mut segments) = (Vec::new(), Vec::new());
+    while requests.blocking_recv_many(&mut batch, usize::MAX) > 0 {
+        if has_level_3.load(Ordering::Acquire) {
+            journal.name_segments();
         }
-        let mut segments: Vec<Arc<Segment>> = batch
-            .iter()
-            .flat_map(|r| r.segments.iter().cloned())
-            .collect();
-        segments.sort_by(|a, b| a.log_path.cmp(&b.log_path));
-        segments.dedup_by(|a, b| Arc::ptr_eq(a, b));
-        let result = if health.is_failed(index) {
-            Err(FlushFailed)
-        } else {
-            if has_level_3.load(Ordering::Acquire) {
-                journal.name_segments();
-            }
-            let began = Instant::now();
-            let flushed = journal.flush(&segments);
-            times.record(began.elapsed());
-            flushed.map_err(|error| {
-                health.flush_failed(index, &error);
-                FlushFailed
-            })
+        segments.extend(batch.iter().flat_map(|r| r.segments.iter().cloned()));
+        let committed = disk.flush(|| journal.commit(&segments));
+        segments.clear();
+        let Ok(left) = committed else {
+            batch.drain(..).for_each(|r| r.report(Err(FlushFailed)));
+            continue;
         };
+        let mut left: HashMap<_, _> = left
+            .into_iter()
+            .map(|flush| (Arc::as_ptr(flush.segment()), flush))
+            .collect();
         for request in batch.drain(..) {
-            if let Some(owner) = request.owner.upgrade() {
-                let result = result.map(|()| request.offset);
-                let _ = owner.do_or_blocking_send(ShardMessage::Flushed {
-                    key: request.key,
-                    generation: request.generation,
-                    cuts: request.cuts,
-                    result,
-                });
+            let own = request.segments.iter().map(Arc::as_ptr);
+            let own: Vec<_> = own.filter_map(|segment| left.remove(&segment)).collect();
+            if own.is_empty() {
+                request.report(Ok(()));
+            } else {
+                pool.push((request, own));
             }
         }
     }
-    // A journal that cannot be cleared stays for the next start.
-    if !health.is_failed(index)
+    // First, because a flush that fails there must keep the journal for the next start.
+    pool.stop();
+    if !disk.health.is_failed(disk.index)
         && let Err(error) = journal.clear()
     {
-        health.flush_failed(index, &error);
+        disk.health.flush_failed(disk.index, &error);
     }
 }

@@ -10,9 +10,8 @@ use strandline_metadata::controller::FoundReplica;
 use strandline_metadata::features::LEVEL_3;
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_types::TopicIdPartition;
-use tokio::sync::mpsc;
 
-use super::flusher::{FlushRequest, Flusher};
+use super::flusher::{FlushQueue, Flusher};
 use super::health::Health;
 
 /// The log directories of this process, in the order of `log.dirs`.
@@ -132,7 +131,7 @@ impl LogDirs {
         replicas.collect()
     }
 
-    pub(super) fn flusher(&self, index: usize) -> Option<mpsc::UnboundedSender<FlushRequest>> {
+    pub(super) fn flusher(&self, index: usize) -> Option<FlushQueue> {
         self.flushers[index].sender()
     }
 

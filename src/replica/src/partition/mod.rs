@@ -8,6 +8,7 @@ mod closing;
 mod deletions;
 mod directories;
 mod failed;
+mod flush_pool;
 mod flusher;
 mod gaps;
 mod gate;

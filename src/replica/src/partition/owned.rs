@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::acks::WaitingAppends;
 use super::deletions::WaitingDeletions;
-use super::flusher::{FlushFailed, FlushRequest};
+use super::flusher::{FlushFailed, FlushQueue, FlushRequest};
 use super::gathered::Gathered;
 use super::handle::{Acks, AppendReply, FetchedRecords, Partition, PartitionError};
 use super::leadership::{Followed, IsrRequest, ReplicaState};
@@ -40,7 +40,7 @@ pub struct OwnedPartition {
     pub(super) takeover: Option<Leadership>,
     /// The queue of wishes about the ISR; each partition has at most one under way.
     pub(super) isr_requests: mpsc::UnboundedSender<IsrRequest>,
-    flusher: mpsc::UnboundedSender<FlushRequest>,
+    flusher: FlushQueue,
     /// Counts the directories that the log was in.
     pub(super) generation: u64,
     /// A flush is under way; the next one is asked for when it ends.
@@ -58,7 +58,7 @@ impl OwnedPartition {
         handle: Arc<Partition>,
         node_id: BrokerId,
         isr_requests: mpsc::UnboundedSender<IsrRequest>,
-        flusher: mpsc::UnboundedSender<FlushRequest>,
+        flusher: FlushQueue,
     ) -> Self {
         let high_watermark = log.high_watermark();
         let checkpoint = log.epoch_checkpoint();
@@ -351,7 +351,7 @@ impl OwnedPartition {
             offset,
             owner: itself.clone(),
         };
-        let _ = self.flusher.send(request);
+        self.flusher.send(request);
     }
 
     /// A flush that was requested after so many `cuts` of the log has ended.
@@ -382,7 +382,7 @@ impl OwnedPartition {
         relocation: Relocation,
         to: &Path,
         log_dir: usize,
-        flusher: mpsc::UnboundedSender<FlushRequest>,
+        flusher: FlushQueue,
     ) -> Result<Result<std::io::Result<PathBuf>, Relocation>, LogError> {
         self.log.keep_open()?;
         // The caller reports an error: which of the two directories has failed is in its path.
