@@ -60,6 +60,8 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     if let Some(tier) = &call.services.tier {
         tier.governor.note_hot();
     }
+    // After the wait for a quota, which remote reads do not cause.
+    let began = std::time::Instant::now();
     let mut admission = admit(&call, &request).await;
     if !is_affordable {
         admission.refused = Some((
@@ -91,7 +93,11 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     }
     Ok(async move {
         let _held = held;
-        answer(&call, topics, acks, deadline, wait).await
+        let answer = answer(&call, topics, acks, deadline, wait).await;
+        if let Some(tier) = &call.services.tier {
+            tier.governor.note_produce(used, began);
+        }
+        answer
     }
     .boxed())
 }

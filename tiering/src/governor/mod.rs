@@ -1,0 +1,75 @@
+//! Paces remote reads while they delay producers (ADR 49). `pace.rs` decides the rate.
+
+mod pace;
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use pace::Pace;
+
+/// The timer cannot wait for less. The bytes still count, so later ones wait longer.
+const SHORTEST_WAIT: Duration = Duration::from_millis(1);
+
+/// Where cold bytes are on their way. Each has the whole pace.
+#[derive(Clone, Copy, Debug)]
+pub enum Way {
+    FromBucket,
+    ToReader,
+}
+
+/// Sets the pace of cold bytes.
+pub struct Governor {
+    pace: Mutex<Pace>,
+    /// Responses that wait in [`Governor::pass`].
+    readers: AtomicUsize,
+}
+
+/// Counts a response for as long as it waits.
+struct WaitingReader<'a>(&'a AtomicUsize);
+
+impl Drop for WaitingReader<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Governor {
+    /// However long producers wait, so many bytes a second leave.
+    pub fn start(least_bytes_per_second: u64) -> io::Result<Self> {
+        Ok(Self {
+            pace: Mutex::new(Pace::new(least_bytes_per_second, Instant::now())),
+            readers: AtomicUsize::new(0),
+        })
+    }
+
+    /// A produce request waits, so the pace holds even before its response.
+    pub fn note_hot(&self) {
+        self.pace().note_producer(Instant::now());
+    }
+
+    /// A produce request of so many `bytes`, which arrived at `began`, has its response.
+    pub fn note_produce(&self, bytes: usize, began: Instant) {
+        let now = Instant::now();
+        let latency = now.saturating_duration_since(began);
+        self.pace().note_produce(bytes, latency, now);
+    }
+
+    /// Waits until the next `bytes` may go. Cancel safe.
+    pub async fn pass(&self, way: Way, bytes: usize) {
+        let _waiting = matches!(way, Way::ToReader).then(|| {
+            self.readers.fetch_add(1, Ordering::Relaxed);
+            WaitingReader(&self.readers)
+        });
+        let readers = self.readers.load(Ordering::Relaxed);
+        let wait = self.pace().reserve(way, bytes, readers, Instant::now());
+        if wait >= SHORTEST_WAIT {
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
