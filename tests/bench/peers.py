@@ -20,11 +20,14 @@ import urllib.request
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(subprocess.check_output(["bash", "-c", 'source tests/cache.sh && printf %s "$CACHE"'], cwd=ROOT, text=True))
 JARS = CACHE / "kafka"
-STRANDLINE = ROOT / "target/release/strandline"
+STRANDLINE = pathlib.Path(os.environ.get("STRANDLINE", ROOT / "target/release/strandline"))
 # Contestants whose names end like this run the binary that strandline is compared with.
 BEFORE = "-before"
 BINARIES = {}
-LOAD = ROOT / "target/release/load"
+LOAD = pathlib.Path(os.environ.get("LOAD", ROOT / "target/release/load"))
+# The command that starts each broker; see disks.py.
+LAUNCHER = []
+RECORD = 1024
 FRANZ = CACHE / "bin/franz"
 TOOLS = "org.apache.kafka.tools."
 # A property with this name is added to `listeners`.
@@ -262,7 +265,7 @@ class Broker(Process):
         return BINARIES[BEFORE] if self.kind.endswith(BEFORE) else STRANDLINE
 
     def launch(self):
-        self.spawn(java("kafka.Kafka", str(self.config), heap="1g") if self.kind == "kafka" else [str(self.binary()), "server", str(self.config)])
+        self.spawn(LAUNCHER + (java("kafka.Kafka", str(self.config), heap="1g") if self.kind == "kafka" else [str(self.binary()), "server", str(self.config)]))
 
     def start(self, topic):
         """Starts the process; returns the seconds to its first acknowledged record."""
@@ -282,6 +285,11 @@ class Broker(Process):
             if probe.returncode == 0:
                 return
         raise SystemExit(f"{self.kind} did not start; see {self.directory}/out.log")
+
+    @property
+    def first(self):
+        """The broker that clients bootstrap from, as in a cluster."""
+        return self
 
     @property
     def bootstrap(self):
@@ -345,9 +353,9 @@ class Broker(Process):
 class Cluster:
     """Three brokers of one kind, each a controller too. Topics have three replicas and a minimum of two in sync."""
 
-    def __init__(self, kind, minio=None, tiered=False):
+    def __init__(self, kind, minio=None, tiered=False, properties=()):
         members = {node: (free_port(), free_port()) for node in (1, 2, 3)}
-        self.brokers = [Broker(kind, minio, tiered, node=node, members=members) for node in members]
+        self.brokers = [Broker(kind, minio, tiered, properties, node=node, members=members) for node in members]
         for broker in self.brokers:
             broker.launch()
         self.first.wait_for_acknowledgement("probe")
@@ -397,3 +405,18 @@ class Cluster:
         for broker in self.brokers:
             broker.process.wait(60)
             shutil.rmtree(broker.directory, ignore_errors=True)
+
+
+def fill_cold(broker, megabytes, count, **configs):
+    """A topic of which everything but the active segments is in the cold tier only; returns its records."""
+    broker.create_topic("cold", count, remote_storage_enable="true", local_retention_bytes=1, retention_ms=-1, **configs)
+    broker.perf_produce("cold", megabytes * 1000)
+    ends = broker.offsets("cold", -1)
+    segment = configs.get("segment_bytes", 1 << 30) // RECORD
+
+    def gone():
+        starts = broker.offsets("cold", -4)
+        return all(ends[p] - starts[p] <= segment for p in ends)
+
+    wait_until("sealed segments leave the local disk", gone, 300)
+    return sum(ends.values())

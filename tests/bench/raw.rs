@@ -123,6 +123,7 @@ pub async fn produce(options: RawProduce) -> Result<Figures, Failure> {
     };
     let megabytes = (requests * options.connections * plain) as f64 / 1e6;
     Ok(Figures::from([
+        ("requests", latencies.len() as f64),
         ("mb", megabytes),
         ("mb_per_s", megabytes / seconds),
         ("p50_ms", at(0.5)),
