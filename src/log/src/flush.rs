@@ -58,7 +58,7 @@ impl SegmentFlush {
     }
 
     /// The segment's own file is durable.
-    pub(crate) fn finish(self) {
+    fn finish(self) {
         let durability = &self.segment.durability;
         durability.flushed(&self.began, self.end, false);
     }
@@ -109,18 +109,6 @@ impl FileSystem {
         };
         synced.map_err(LogError::io(&self.directory))
     }
-
-    /// See [`flush_segments`].
-    pub fn flush_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-        if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
-            return flush_each(segments, segments.len(), |segment| flush_one(segment));
-        }
-        self.sync()?;
-        for segment in segments {
-            segment.new_in_directory.store(false, Ordering::Release);
-        }
-        Ok(())
-    }
 }
 
 /// Flushes every segment in `segments` (all of one log directory), and the directory entries of new ones.
@@ -128,14 +116,17 @@ impl FileSystem {
 /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
 /// that succeeds proves nothing.
 pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-    let file_system = FileSystem {
-        directory: directory.to_path_buf(),
-        watching: None,
-    };
     // A truncation stays pending until the journal has recorded it.
     let flushes = segments.iter().map(SegmentFlush::begin);
     let flushes: Vec<_> = flushes.filter(|f| f.began.cut.is_none()).collect();
-    file_system.flush_segments(segments)?;
+    if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
+        flush_each(segments, segments.len(), |segment| flush_one(segment))?;
+    } else {
+        FileSystem::watch(directory).sync()?;
+        for segment in segments {
+            segment.new_in_directory.store(false, Ordering::Release);
+        }
+    }
     flushes.into_iter().for_each(SegmentFlush::finish);
     Ok(())
 }

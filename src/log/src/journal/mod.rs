@@ -52,7 +52,7 @@ const SEGMENTS_PER_THREAD: usize = 128;
 const MOST_THREADS: usize = 8;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
 const TURN_TIME: Duration = Duration::from_millis(100);
-const TURN_TIME_EACH: Duration = Duration::from_millis(2);
+const TURN_TIME_EACH: Duration = Duration::from_millis(10);
 /// A journal takes at most this share of its disk.
 const SHARE_OF_DISK: u64 = 64;
 
@@ -186,10 +186,7 @@ impl Journal {
 
     fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         let others = self.commit(segments)?;
-        let segments: Vec<_> = others.iter().map(|f| f.segment.clone()).collect();
-        self.file_system.flush_segments(&segments)?;
-        others.into_iter().for_each(SegmentFlush::finish);
-        Ok(())
+        others.into_iter().try_for_each(SegmentFlush::run)
     }
 
     fn commit(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
