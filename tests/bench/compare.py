@@ -175,6 +175,9 @@ def one(report, megabytes):
         contest.against_limit("synchronous writes without a broker: MB/s", found, RATE, ("≥", 0.9))
         found = contest.measure("lz4", prebuilt("--codec", "lz4", "--megabytes", megabytes))
         contest.rows("the same with lz4", found, {RATE: ("≥", 1.1), CPU: ("≤", 0.8)})
+        for codec in ("snappy", "gzip", "zstd"):
+            found = contest.measure(codec, prebuilt("--codec", codec, "--megabytes", megabytes // 2), SHIPPED)
+            contest.rows(f"the same with {codec}", found, {RATE: None, CPU: None})
         found = contest.measure("franz-go", franz("-megabytes", megabytes))
         contest.rows("franz-go", found, {RATE: None, CPU: None})
         found = contest.measure("Java", java(megabytes // 2), SHIPPED)
@@ -266,7 +269,8 @@ def partitions(report, megabytes):
     for count in (10, 10_000):
         broker.load("create", f"of{count}-", "--partitions", count)
         steps[count] = partial(prebuilt("--partitions", count, "--batch", 16 << 10, "--megabytes", 2 * megabytes), broker, f"of{count}-0")
-        steps[count]()
+        # The first append to each partition also writes its leader epoch checkpoint.
+        report.warm_up(f"{count} partitions", steps[count], (CPU,))
     found = report.alternate("partitions", steps)
     for count, rounds in found.items():
         for figure in (RATE, CPU):

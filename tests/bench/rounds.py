@@ -3,10 +3,12 @@
 import pathlib
 import statistics
 import sys
+import time
 
 ROUNDS = 3
 AGREEMENT = 1.1
-MOST_WARM_UP_ROUNDS = 12
+# Three short rounds can agree while a JVM is still compiling.
+LEAST_WARM_UP_SECONDS, MOST_WARM_UP_SECONDS = 20, 45
 MOST_STEAL = 0.1
 MOST_ATTEMPTS = 3
 
@@ -64,9 +66,9 @@ class Report:
 
     def warm_up(self, name, step, figures):
         """Repeats a step until three successive rounds agree in `figures`."""
-        rounds = []
-        while not agree(rounds, figures):
-            if len(rounds) == MOST_WARM_UP_ROUNDS:
+        rounds, began = [], time.monotonic()
+        while not agree(rounds, figures) or time.monotonic() - began < LEAST_WARM_UP_SECONDS:
+            if len(rounds) >= 2 * ROUNDS and time.monotonic() - began > MOST_WARM_UP_SECONDS:
                 self.remarks.append(f"{name}: no three of {len(rounds)} warm-up rounds agreed within 10 %.")
                 return
             rounds.append(self.run(f"{name}, warm-up", step))
