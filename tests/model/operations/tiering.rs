@@ -1,5 +1,6 @@
 //! Disabling and enabling tiered storage on live topics, and the checks of the bucket.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -16,6 +17,7 @@ use crate::violation::{Rule, Violation};
 
 /// Two segments: a deletion that is interrupted can leave one of them.
 const MIN_OBJECTS: usize = 4;
+const LONGEST_DELETION_FAULT: Duration = Duration::from_secs(15);
 
 impl Worker<'_> {
     pub(super) fn disable_tiering(&mut self) -> Result<()> {
@@ -102,13 +104,19 @@ impl Worker<'_> {
         };
         self.event(format!("store: {fault:?} for the deletion of t{topic}"));
         store.disturb_deletions(Some(fault));
-        self.set_tiering(topic, false)?;
-        self.run.count("(topics disabled with remote segments)");
-        let max_ms = pick(&mut self.rng, &[0, 500, 500]);
-        pause(&mut self.rng, max_ms);
-        next(self, topic)?;
-        store.disturb_deletions(None);
-        Ok(())
+        std::thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel::<()>();
+            // A starting node may wait for the store, while this worker waits for that node.
+            scope.spawn(move || {
+                let _ = ended.recv_timeout(LONGEST_DELETION_FAULT);
+                store.disturb_deletions(None);
+            });
+            self.set_tiering(topic, false)?;
+            self.run.count("(topics disabled with remote segments)");
+            let max_ms = pick(&mut self.rng, &[0, 500, 500]);
+            pause(&mut self.rng, max_ms);
+            next(self, topic)
+        })
     }
 
     /// Asks for an election, and checks the log start of the leader after it.
