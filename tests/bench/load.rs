@@ -2,6 +2,7 @@
 
 mod groups;
 mod heartbeats;
+mod plan;
 mod raw;
 mod share;
 mod transact;
@@ -87,6 +88,8 @@ enum Load {
     Share(share::Share),
     /// Connections that send ready-made batches to all partitions in turn with acks=all.
     RawProduce(raw::RawProduce),
+    /// The balance planner alone.
+    Plan(plan::Plan),
     /// Asks as a consumer does, for a MiB of every partition, and looks at batch headers only.
     Fetch {
         bootstrap: String,
@@ -138,6 +141,7 @@ async fn main() -> Result<(), Failure> {
         Load::Groups(options) => groups::groups(options).await?,
         Load::Heartbeats(options) => heartbeats::heartbeats(options).await?,
         Load::Share(options) => share::share(options).await?,
+        Load::Plan(options) => plan::measure(&options),
         Load::RawProduce(options) => raw::produce(options).await?,
         Load::Fetch {
             bootstrap,
@@ -187,9 +191,11 @@ async fn produce(bootstrap: &str, producers: usize, plan: Arc<Plan>) -> Result<F
             plan.clone(),
         )));
     }
-    let mut latencies = Vec::new();
+    let (mut latencies, mut acknowledged) = (Vec::new(), 0);
     for one in running {
-        latencies.extend(one.await??);
+        let (measured, sent) = one.await??;
+        latencies.extend(measured);
+        acknowledged += sent;
     }
     if latencies.is_empty() {
         return Err(format!("nothing was acknowledged in {:?}", plan.duration).into());
@@ -199,6 +205,7 @@ async fn produce(bootstrap: &str, producers: usize, plan: Arc<Plan>) -> Result<F
     let megabytes = (latencies.len() * plan.size) as f64 / 1e6;
     Ok(Figures::from([
         ("records", latencies.len() as f64),
+        ("acknowledged", acknowledged as f64),
         ("mb_per_s", megabytes / plan.duration.as_secs_f64()),
         ("p50_ms", at(0.5)),
         ("p99_ms", at(0.99)),
@@ -212,12 +219,12 @@ fn quantile(sorted: &[u64], share: f64) -> f64 {
     sorted[index] as f64 / 1000.0
 }
 
-/// Latencies in microseconds of records that were acknowledged during the measurement.
+/// Latencies in microseconds of records that were acknowledged during the measurement, and the number of all records.
 async fn produce_as_one(
     cluster: Arc<Cluster>,
     values: Vec<Bytes>,
     plan: Arc<Plan>,
-) -> Result<Vec<u64>, ClientError> {
+) -> Result<(Vec<u64>, u64), ClientError> {
     let metadata = cluster
         .metadata(Some(std::slice::from_ref(&plan.topic)))
         .await?;
@@ -247,6 +254,7 @@ async fn produce_as_one(
             _ => {}
         }
     });
+    let mut sent = 0;
     for number in 0u64.. {
         let mut now = begin.elapsed();
         if now >= measured.end {
@@ -270,6 +278,7 @@ async fn produce_as_one(
         producer
             .send(&plan.topic, Some(partition), &record, token)
             .await?;
+        sent += 1;
         if number % 64 == 0 {
             // The sender has its turn, too.
             tokio::task::yield_now().await;
@@ -277,7 +286,7 @@ async fn produce_as_one(
     }
     producer.flush().await;
     let mut found = found.lock().expect("no holder panics");
-    std::mem::replace(&mut *found, Ok(Vec::new()))
+    Ok((std::mem::replace(&mut *found, Ok(Vec::new()))?, sent))
 }
 
 fn read_figures(began: Instant, records: u64, bytes: u64) -> Figures {

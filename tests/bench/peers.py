@@ -208,7 +208,8 @@ class Broker(Process):
     """
 
     def __init__(self, kind, minio=None, tiered=False, properties=(), node=1, members=None):
-        """`members`: client and controller port of every node of a cluster, this one among them; it is not started then."""
+        """`members`: client and controller port of every node of a cluster, this one among them; it is not started then.
+        A node without a controller port is only a broker."""
         super().__init__(kind)
         self.kind = kind
         self.node = node
@@ -217,12 +218,13 @@ class Broker(Process):
         self.port, controller = members[node]
         self.http = f"127.0.0.1:{free_port()}"
         self.config = self.directory / "server.properties"
+        members = {n: ports for n, ports in members.items() if ports[1]}
         voters = ",".join(f"{n}@127.0.0.1:{ports[1]}" for n, ports in members.items())
         replicas = min(3, len(members))
         lines = [
-            "process.roles=broker,controller", f"node.id={node}", f"controller.quorum.voters={voters}",
+            "process.roles=broker" + (",controller" if controller else ""), f"node.id={node}", f"controller.quorum.voters={voters}",
             "controller.listener.names=CONTROLLER",
-            f"listeners=PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{controller}",
+            f"listeners=PLAINTEXT://127.0.0.1:{self.port}" + (f",CONTROLLER://127.0.0.1:{controller}" if controller else ""),
             f"log.dirs={self.directory}/data", "num.partitions=6", f"offsets.topic.replication.factor={replicas}",
             f"default.replication.factor={replicas}", f"min.insync.replicas={(replicas + 1) // 2}",
             f"transaction.state.log.replication.factor={replicas}", "transaction.state.log.min.isr=1",
@@ -354,7 +356,7 @@ class Cluster:
     """Three brokers of one kind, each a controller too. Topics have three replicas and a minimum of two in sync."""
 
     def __init__(self, kind, minio=None, tiered=False, properties=()):
-        members = {node: (free_port(), free_port()) for node in (1, 2, 3)}
+        self.members = members = {node: (free_port(), free_port()) for node in (1, 2, 3)}
         self.brokers = [Broker(kind, minio, tiered, properties, node=node, members=members) for node in members]
         for broker in self.brokers:
             broker.launch()

@@ -1,6 +1,6 @@
 //! Several brokers in this process that form one cluster, each with a directory of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -26,6 +26,8 @@ pub struct TestCluster {
     /// Of one node each; the next start has them.
     own_properties: BTreeMap<i32, Vec<(String, String)>>,
     layout: Layout,
+    /// Brokers that came later, and are no controllers.
+    added: BTreeSet<i32>,
 }
 
 /// The roles and racks of a cluster's nodes.
@@ -122,6 +124,7 @@ impl TestCluster {
             properties: owned.collect(),
             own_properties: BTreeMap::new(),
             layout,
+            added: BTreeSet::new(),
         }
     }
 
@@ -135,6 +138,7 @@ impl TestCluster {
     pub fn controllers(&self) -> Vec<i32> {
         let all = self.directories.keys().copied();
         all.filter(|id| self.layout != Layout::Apart || *id >= FIRST_CONTROLLER)
+            .filter(|id| !self.added.contains(id))
             .collect()
     }
 
@@ -146,6 +150,7 @@ impl TestCluster {
         let (roles, listeners) = match self.layout {
             Layout::Apart if id >= FIRST_CONTROLLER => ("controller", controller),
             Layout::Apart => ("broker", broker),
+            _ if self.added.contains(&id) => ("broker", broker),
             _ => ("broker,controller", format!("{broker},{controller}")),
         };
         let logs = self.directories[&id].path().join("log");
@@ -210,6 +215,13 @@ impl TestCluster {
             properties.set(key, value, PropertySource::File);
         }
         Settings::resolve(&properties).expect("the settings are valid")
+    }
+
+    /// Starts a new broker that is no controller.
+    pub async fn add_broker(&mut self, id: i32) {
+        self.added.insert(id);
+        self.replace_disk(id);
+        self.resume(id).await;
     }
 
     /// Stops a node cleanly.

@@ -34,7 +34,6 @@ const LOG_DIRS: [&str; 2] = ["log-a", "log-b"];
 
 /// Settings that make minutes of a broker's life fit into seconds.
 const FAST_SETTINGS: &str = "\
-process.roles=broker,controller
 controller.listener.names=CONTROLLER
 auto.create.topics.enable=false
 auto.leader.rebalance.enable=false
@@ -101,6 +100,7 @@ pub struct Cluster {
     directory: PathBuf,
     /// Node N listens on this address plus N.
     network: Ipv4Addr,
+    /// The last one is the spare broker.
     nodes: Vec<Node>,
     disturbed_at: Mutex<Instant>,
 }
@@ -124,7 +124,8 @@ impl Cluster {
             disturbed_at: Mutex::new(Instant::now()),
         };
         let file_system = (!options.power_loss.is_empty()).then(|| pick(rng, &options.power_loss));
-        for id in 1..=nodes as NodeId {
+        for id in 1..=nodes as NodeId + 1 {
+            let file_system = file_system.filter(|_| id <= nodes as NodeId);
             let data = cluster.path(id, "");
             fs::create_dir(&data)?;
             File::create(cluster.path(id, ".log"))?;
@@ -135,7 +136,7 @@ impl Cluster {
                 disk: file_system.map(|f| Disk::new(f, &data)).transpose()?,
             });
         }
-        let hosts = cluster.nodes().into_iter().map(|id| cluster.host(id));
+        let hosts = (1..=cluster.spare()).map(|id| cluster.host(id));
         cluster.security = options
             .secured
             .then(|| Security::new(directory, hosts))
@@ -147,15 +148,21 @@ impl Cluster {
         let Retention { ms, bytes } = BROKER_LOCAL_RETENTION;
         let (ms, bytes) = (ms.unwrap_or(-2), bytes.unwrap_or(-2));
         let local = format!("log.local.retention.ms={ms}\nlog.local.retention.bytes={bytes}\n");
-        for id in cluster.nodes() {
+        for id in 1..=cluster.spare() {
             let properties = format!("{FAST_SETTINGS}{varied}{local}{}", cluster.own_settings(id));
             fs::write(cluster.path(id, ".properties"), properties)?;
         }
         Ok(cluster)
     }
 
+    /// Without the spare broker.
     pub fn nodes(&self) -> Vec<NodeId> {
-        (1..=self.nodes.len() as NodeId).collect()
+        (1..self.spare()).collect()
+    }
+
+    /// A broker that is no controller, and runs only during one operation.
+    pub fn spare(&self) -> NodeId {
+        self.nodes.len() as NodeId
     }
 
     pub fn address(&self, node: NodeId) -> SocketAddr {
@@ -196,16 +203,19 @@ impl Cluster {
         Ok(command)
     }
 
+    /// Removes the data of a node that is down.
+    pub fn empty_disks(&self, node: NodeId) -> Result<()> {
+        let (log_dirs, cache) = (self.log_dirs(node), self.path(node, "").join("cache"));
+        let mut used = log_dirs.iter().chain([&cache]).filter(|dir| dir.exists());
+        Ok(used.try_for_each(fs::remove_dir_all)?)
+    }
+
     /// Empties the disks of all nodes, which are down, and runs `tier restore` on one.
     pub fn restore_on_empty_disks(&self, node: NodeId, options: &[&str]) -> Result<()> {
         for id in self.nodes() {
-            let cache = self.path(id, "").join("cache");
-            self.log_dirs(id)
-                .iter()
-                .chain([&cache])
-                .try_for_each(fs::remove_dir_all)?;
+            self.empty_disks(id)?;
         }
-        let factor = format!("--replication-factor={}", self.nodes.len());
+        let factor = format!("--replication-factor={}", self.nodes().len());
         let status = self
             .command(node, &["tier", "restore", &factor])?
             .args(options)
@@ -277,7 +287,7 @@ impl Cluster {
     /// Fails if a node has logged an error or has exited by itself. The test breaks no disk, so the only
     /// expected errors are failed requests to the store.
     pub fn check_health(&self) -> Result<()> {
-        for id in self.nodes() {
+        for id in 1..=self.spare() {
             let (reader, line) = &mut *self.node(id).log.lock().unwrap();
             while reader.read_until(b'\n', line)? > 0 && line.ends_with(b"\n") {
                 let text = String::from_utf8_lossy(line).into_owned();
@@ -313,19 +323,26 @@ impl Cluster {
     }
 
     fn own_settings(&self, id: NodeId) -> String {
-        let (host, nodes) = (self.host(id), self.nodes.len());
+        let (host, nodes) = (self.host(id), self.nodes().len());
         let voter = |id: NodeId| format!("{id}@{}:{CONTROLLER_PORT}", self.host(id));
         let voters: Vec<_> = self.nodes().into_iter().map(voter).collect();
         let log_dirs = self.log_dirs(id).map(|dir| dir.display().to_string());
         let security = self.security.as_ref();
         let listener = security.map_or("PLAINTEXT", |_| "SASL_SSL");
+        let (roles, controller) = if id == self.spare() {
+            ("broker", String::new())
+        } else {
+            (
+                "broker,controller",
+                format!(",CONTROLLER://{host}:{CONTROLLER_PORT}"),
+            )
+        };
         [
+            format!("process.roles={roles}"),
             security.map(|s| s.settings.clone()).unwrap_or_default(),
             format!("node.id={id}"),
             format!("controller.quorum.voters={}", voters.join(",")),
-            format!(
-                "listeners={listener}://{host}:{CLIENT_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}"
-            ),
+            format!("listeners={listener}://{host}:{CLIENT_PORT}{controller}"),
             format!("advertised.listeners={listener}://{host}:{CLIENT_PORT}"),
             format!("strandline.http.listener={host}:{HTTP_PORT}"),
             format!("log.dirs={}", log_dirs.join(",")),

@@ -31,6 +31,15 @@ impl Worker<'_> {
             .restore_on_empty_disks(pick(&mut self.rng, &nodes), &[])?;
         run.model().note_restore();
         self.start_nodes(&nodes)?;
+        let operations = self.client.retry("the operations", |client| {
+            client.call_route("GET", "/cluster/operations")
+        })?;
+        if operations["decommissions"] != serde_json::json!([]) {
+            bail!(
+                Rule::BrokerFailure
+                    .broken(format!("the restored cluster has inherited {operations}"))
+            );
+        }
         let auditors = (0..run.topics.len()).map(|topic| {
             (
                 Worker::new(run, format!("restored{topic}"), self.rng.random()),

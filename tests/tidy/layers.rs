@@ -21,6 +21,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "api",
             "coordinators",
             "usage",
+            "balancing",
             "recovery",
             "remote",
             "cluster",

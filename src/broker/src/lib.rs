@@ -7,6 +7,7 @@
 //! | `network` | listeners and connections |
 //! | [`api`] | decodes and authorizes a request, calls a component, encodes the response |
 //! | `coordinators` | group and transaction coordinators |
+//! | `balancing` | decommissions, balances and the cluster's status |
 //! | `recovery` | restore points, clones and scrubs |
 //! | `remote` | tiered storage |
 //! | `cluster` | registration, the active controller's duties, producer ids, topic creation |
@@ -15,6 +16,7 @@
 
 mod admin;
 pub mod api;
+mod balancing;
 mod cluster;
 mod coordinators;
 mod network;
@@ -38,6 +40,14 @@ pub mod restore {
     pub use crate::server::restore::{
         OffsetRange, PointChoice, RestoreError, RestoreOptions, RestoreReport, RestoredPartition,
         RestoredTopic, list_restore_points, restore,
+    };
+}
+
+/// The responses of the routes under `/cluster`.
+pub mod operations {
+    pub use crate::balancing::{
+        BalancePlan, BrokerChange, BrokerStatus, ClusterHealth, ClusterStatus,
+        DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, VoterStatus,
     };
 }
 

@@ -75,7 +75,8 @@ pub const LEVELS: [(i16, &str); 3] = [
     (
         LEVEL_3,
         "records of unclean elections, assignment epochs of replicas, segment names in the flush journal, \
-         checksums of transaction indexes, remote log start offsets, tiering epochs, generations of bucket prefixes",
+         checksums of transaction indexes, remote log start offsets, tiering epochs, generations of bucket prefixes, \
+         decommissioning and balancing",
     ),
 ];
 

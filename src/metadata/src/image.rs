@@ -11,6 +11,7 @@ use strandline_types::{
 use uuid::Uuid;
 
 use crate::SegmentBundle;
+use crate::balancing::BalancingImage;
 use crate::config::TIER_KEY;
 pub use crate::partition_image::PartitionImage;
 use crate::prefix_image::PrefixImage;
@@ -121,6 +122,7 @@ pub struct ClusterImage {
     configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
     pub(crate) remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
     pub(crate) recovery: Arc<RecoveryImage>,
+    balancing: Arc<BalancingImage>,
     shared_objects: Arc<SharedObjects>,
     pub(crate) bundles: Arc<BTreeMap<RemoteLogSegmentId, SegmentBundle>>,
     pub(crate) prefixes: PrefixImage,
@@ -159,6 +161,23 @@ impl ClusterImage {
 
     pub fn partition(&self, tp: TopicIdPartition) -> Option<&Arc<PartitionImage>> {
         self.topic_by_id(tp.topic_id)?.partitions.get(&tp.partition)
+    }
+
+    /// The partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage)> {
+        self.topics().flat_map(|topic| {
+            let topic_id = topic.id;
+            let id = move |partition| TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            let partitions = topic.partitions.iter();
+            partitions.map(move |(number, state)| (id(*number), &**state))
+        })
+    }
+
+    pub fn balancing(&self) -> &BalancingImage {
+        &self.balancing
     }
 
     /// Brokers that clients may be sent to.
@@ -346,6 +365,7 @@ impl ClusterImage {
             .chain(deleted)
             .chain(unplaced.map(MetadataRecord::UnplacedTopics))
             .chain(self.recovery_records())
+            .chain(self.balancing.records().map(MetadataRecord::Balancing))
             .chain([next_producer_id])
     }
 
@@ -462,6 +482,7 @@ impl ClusterImage {
             }
             MetadataRecord::UnplacedTopics(topics) => self.unplaced = topics.map(Arc::new),
             MetadataRecord::Recovery(record) => self.apply_recovery(*record),
+            MetadataRecord::Balancing(record) => Arc::make_mut(&mut self.balancing).apply(record),
             MetadataRecord::Bundle(bundle) => {
                 self.prefixes.note_upload(bundle.id);
                 Arc::make_mut(&mut self.bundles).insert(bundle.id, bundle);

@@ -3,6 +3,7 @@
 //! `decide(image, command) -> records` in [`controller`]; `image.apply(record)` in [`image`]. The quorum makes records
 //! durable between the two. Nothing here knows a clock, a socket or a random number: callers bring them.
 
+pub mod balancing;
 mod bundles;
 mod compaction;
 pub mod config;

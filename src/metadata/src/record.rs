@@ -14,6 +14,7 @@ use strandline_types::{
 use thiserror::Error;
 
 use crate::SegmentBundle;
+use crate::balancing::BalancingRecord;
 use crate::features::LEVEL_3;
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
@@ -196,6 +197,9 @@ pub enum MetadataRecord {
     Bundle(#[n(0)] SegmentBundle),
     #[n(37)]
     RemoveBundle(#[n(0)] RemoteLogSegmentId),
+    /// Decommissions, balances and their moves.
+    #[n(38)]
+    Balancing(#[n(0)] BalancingRecord),
 }
 
 impl MetadataRecord {
@@ -238,6 +242,7 @@ impl MetadataRecord {
             | Self::UnplacedTopics(_)
             | Self::Bundle(_)
             | Self::RemoveBundle(_)
+            | Self::Balancing(_)
             | Self::Recovery(_) => LEVEL_3,
         }
     }

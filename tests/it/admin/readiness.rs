@@ -115,3 +115,35 @@ async fn a_fenced_broker_is_not_ready_until_it_is_unfenced() {
     .await;
     operator.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollout_can_wait_for_a_broker_that_is_catching_up() {
+    let mut cluster = TestCluster::start(3, &[]).await;
+    let throttled = [("follower.replication.throttled.replicas", "*")];
+    cluster.create_in_sync("t", &throttled).await;
+    cluster.stop(3).await;
+    strandline_tests::numbered::send(&cluster, "t", 0..10).await;
+    cluster.set_properties(3, &[("follower.replication.throttled.rate", "0")]);
+    cluster.resume(3).await;
+    let ask = |path| {
+        let address = cluster.http_address(3);
+        async move { reasons(&http_get(&address, path).await) }
+    };
+    eventually("the broker is ready", || async {
+        ask("/readyz").await.is_empty().then_some(())
+    })
+    .await;
+    assert_eq!(
+        ask("/readyz?in_sync=true").await,
+        ["replicas are not in sync: t-0"]
+    );
+    cluster.stop(3).await;
+    cluster.set_properties(3, &[]);
+    cluster.resume(3).await;
+    eventually("the broker is in sync", || async {
+        reasons(&cluster.http_get(3, "/readyz?in_sync=true").await)
+            .is_empty()
+            .then_some(())
+    })
+    .await;
+}

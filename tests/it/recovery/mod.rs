@@ -27,7 +27,7 @@ pub const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 
 /// The status and the JSON body. Each of `headers` ends its line.
-async fn request(address: &str, line: &str, headers: &str) -> (u16, Value) {
+pub async fn request(address: &str, line: &str, headers: &str) -> (u16, Value) {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     stream
         .write_all(

@@ -59,11 +59,12 @@ impl Worker<'_> {
     pub(super) fn elect_another_replica(&mut self, topic: TopicId) -> Result<()> {
         let state = self.client.retry("Metadata", |c| c.describe(topic))?;
         let mut replicas = state.replicas;
+        replicas.retain(|node| *node != self.run.cluster.spare());
         replicas.shuffle(&mut self.rng);
         if replicas.first() == state.leader.as_ref() {
             replicas.reverse();
         }
-        if replicas.len() == 1 {
+        if replicas.len() <= 1 {
             return Ok(());
         }
         self.event(format!("elect the first of {replicas:?} for t{topic}"));

@@ -8,6 +8,7 @@ mod faults;
 mod power;
 mod reads;
 mod recovery;
+mod scaling;
 mod security;
 mod share;
 mod store;
@@ -45,10 +46,11 @@ pub enum Role {
     Store,
     Users,
     Operator,
+    Scaler,
 }
 
 use Role::{
-    Admin, Faults, Operator, Producer, Reader, Sharer, SlowReader, Store, Transactor, Users,
+    Admin, Faults, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Store, Transactor, Users,
 };
 
 impl Role {
@@ -64,6 +66,7 @@ impl Role {
         (Store, 1),
         (Users, 1),
         (Operator, 1),
+        (Scaler, 1),
     ];
 
     /// The longest pause before an operation.
@@ -73,7 +76,7 @@ impl Role {
             SlowReader | Sharer => 100,
             Admin | Users => 500,
             Faults | Operator => 1_500,
-            Store => 3_000,
+            Store | Scaler => 3_000,
         }
     }
 }
@@ -143,6 +146,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Faults, 16, fail_during_recovery, cuts_power),
     operation!(Operator, 3, clone_topic),
     operation!(Operator, 1, scrub),
+    operation!(Scaler, 1, add_and_decommission_broker),
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),

@@ -33,12 +33,35 @@ pub fn restored_records<'a>(
         | MetadataRecord::ClusterId(_)
         | MetadataRecord::Broker(_)
         | MetadataRecord::Voter { .. }
+        | MetadataRecord::Balancing(_)
         | MetadataRecord::Topic { .. }
         | MetadataRecord::Partition { .. }
         | MetadataRecord::LostReplicas { .. }
         | MetadataRecord::UncleanElection { .. }
         | MetadataRecord::PrefixHistory { .. } => false,
-        _ => true,
+        // No wildcard: each new record needs this decision.
+        MetadataRecord::UnregisterBroker(_)
+        | MetadataRecord::RemoveTopic { .. }
+        | MetadataRecord::TopicPurged { .. }
+        | MetadataRecord::Config { .. }
+        | MetadataRecord::NextProducerId(_)
+        | MetadataRecord::RemoteSegment(_)
+        | MetadataRecord::RemoveRemoteSegment { .. }
+        | MetadataRecord::Quota { .. }
+        | MetadataRecord::FeatureLevel { .. }
+        | MetadataRecord::DeletedTopic { .. }
+        | MetadataRecord::SharedObject { .. }
+        | MetadataRecord::AddAcl(_)
+        | MetadataRecord::RemoveAcl(_)
+        | MetadataRecord::ScramCredential { .. }
+        | MetadataRecord::DelegationToken(_)
+        | MetadataRecord::RemoveDelegationToken(_)
+        | MetadataRecord::Tiering { .. }
+        | MetadataRecord::ReleaseRemoteSegments { .. }
+        | MetadataRecord::NewestUpload(_)
+        | MetadataRecord::UnplacedTopics(_)
+        | MetadataRecord::Bundle(_)
+        | MetadataRecord::RemoveBundle(_) => true,
     });
     let is_used = |(partition, tail): &(&TopicIdPartition, &Tail)| {
         tail.end_offset > 0 || image.remote_state(**partition).is_some()

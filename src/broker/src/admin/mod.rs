@@ -25,6 +25,7 @@ use strandline_replica::partition::PartitionManager;
 
 use crate::api::fetch_session::FetchSessions;
 use crate::api::telemetry::ClientTelemetry;
+use crate::balancing::Balancer;
 use crate::coordinators::Groups;
 use crate::coordinators::share::ShareService;
 use crate::recovery::Recovery;
@@ -37,6 +38,7 @@ pub(crate) struct Observed {
     pub cleaner: Arc<LogCleaner>,
     pub tier: Option<Arc<Tier>>,
     pub recovery: Option<Arc<Recovery>>,
+    pub balancer: Arc<Balancer>,
     pub groups: Arc<Groups>,
     pub share: Arc<ShareService>,
     pub telemetry: Arc<ClientTelemetry>,

@@ -19,6 +19,7 @@ pub(crate) struct Facts {
     /// Voters of the metadata quorum that are not connected, with their addresses.
     pub missing_voters: Vec<String>,
     pub is_fenced: bool,
+    pub is_decommissioned: bool,
     pub directories: Vec<(String, Trouble)>,
     /// Replicas that are offline here, and partitions that are led here and not open.
     pub offline: Vec<String>,
@@ -43,7 +44,9 @@ pub(crate) fn reasons(facts: &Facts) -> Vec<String> {
     if !facts.has_quorum {
         all.push(no_leader(&facts.missing_voters));
     }
-    if facts.is_fenced {
+    if facts.is_decommissioned {
+        all.push("this broker is decommissioned, and can be stopped".to_owned());
+    } else if facts.is_fenced {
         all.push(
             "this broker is fenced: the active controller misses its heartbeats, or it has not caught up yet".to_owned(),
         );
@@ -90,6 +93,25 @@ pub(crate) fn restore_warning(image: &ClusterImage) -> Option<String> {
     Some(format!(
         "the restored topics are created when {wanted} brokers are up; now: {up}"
     ))
+}
+
+/// Names the replicas of a broker that lag behind a leader. Replicas that a reassignment is adding do not count.
+pub(crate) fn out_of_sync(image: &ClusterImage, own: BrokerId) -> Option<String> {
+    let behind = image.partitions().filter(|(_, state)| {
+        state.leader.is_some()
+            && state.replicas.contains(&own)
+            && !state.isr.contains(&own)
+            && !state.adding_replicas.contains(&own)
+    });
+    let names = behind.filter_map(|(id, _)| {
+        Some(format!(
+            "{}-{}",
+            image.topic_by_id(id.topic_id)?.name,
+            id.partition
+        ))
+    });
+    let names: Vec<_> = names.collect();
+    (!names.is_empty()).then(|| format!("replicas are not in sync: {}", some_of(&names)))
 }
 
 fn some_of(partitions: &[String]) -> String {
@@ -156,6 +178,7 @@ pub(crate) fn facts(broker: &Observed) -> Facts {
         has_quorum: broker.node.quorum.leader().0 >= 0,
         missing_voters: broker.node.quorum.missing_voters(),
         is_fenced: registered.is_none_or(|b| b.fenced || b.epoch != broker.node.broker_epoch()),
+        is_decommissioned: image.balancing().is_decommissioned(own),
         directories,
         offline,
         leaderless,

@@ -14,6 +14,7 @@ use strandline_security::delegation::TokenSecret;
 
 use super::fetch_session::FetchSessions;
 use super::telemetry::ClientTelemetry;
+use crate::balancing::Balancer;
 use crate::cluster::TopicCreator;
 use crate::coordinators::Groups;
 use crate::coordinators::share::ShareService;
@@ -36,6 +37,7 @@ pub(crate) struct Services {
     pub topics: Arc<TopicCreator>,
     pub memory: Arc<Memory>,
     pub quotas: Arc<ClientQuotas>,
+    pub balancer: Arc<Balancer>,
     /// `leader.replication.throttled.rate`
     pub leader_throttle: Arc<Throttle>,
     pub authorization: Arc<Authorization>,

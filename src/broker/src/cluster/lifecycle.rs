@@ -46,6 +46,8 @@ enum Registered {
     Fenced,
     /// There is no registration, or another process's.
     Not,
+    /// An operator has removed this broker. The process stays, so that nothing restarts it.
+    Decommissioned,
 }
 
 fn registered(broker: Option<&BrokerImage>, own: &Registration, epoch: BrokerEpoch) -> Registered {
@@ -183,7 +185,11 @@ impl Lifecycle {
             let now = {
                 let image = images.borrow_and_update();
                 let broker = image.brokers.get(&self.registration.id);
-                registered(broker, &self.registration, self.node.broker_epoch())
+                if image.balancing().is_decommissioned(self.registration.id) {
+                    Registered::Decommissioned
+                } else {
+                    registered(broker, &self.registration, self.node.broker_epoch())
+                }
             };
             match (before, now) {
                 (Registered::Well, Registered::Fenced) => tracing::warn!(
@@ -192,6 +198,9 @@ impl Lifecycle {
                 ),
                 (Registered::Fenced, Registered::Well) => {
                     tracing::info!("this broker is unfenced: it may lead and follow partitions");
+                }
+                (Registered::Well | Registered::Fenced, Registered::Decommissioned) => {
+                    tracing::info!("this broker is decommissioned, and can be stopped");
                 }
                 _ => {}
             }
@@ -265,6 +274,10 @@ impl Lifecycle {
     /// Hands over the leaderships that others can take. Returns when all live brokers have the change, or when no
     /// controller answers.
     pub async fn say_goodbye(&self) {
+        let image = self.node.quorum.image();
+        if image.balancing().is_decommissioned(self.registration.id) {
+            return;
+        }
         let command = Command::ShutDownBroker {
             id: self.registration.id,
             epoch: self.node.broker_epoch(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
+use strandline_metadata::balancing::BALANCE_THROTTLE;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
 use strandline_node::Node;
@@ -87,6 +88,7 @@ impl MetadataPublisher {
             .set_rate(rate("leader.replication.throttled.rate"));
         self.fetchers
             .set_throttled_rate(rate("follower.replication.throttled.rate"));
+        self.fetchers.set_balance_rate(rate(BALANCE_THROTTLE));
         if let Some(tier) = &self.tier {
             tier.follow(&config);
         }

@@ -32,6 +32,7 @@ use crate::admin::{AuditWriter, Observed, write_audit};
 use crate::api::fetch_session::FetchSessions;
 use crate::api::telemetry::ClientTelemetry;
 use crate::api::{RequestHandler, Services};
+use crate::balancing::Balancer;
 use crate::cluster::{Lifecycle, TopicCreator};
 use crate::coordinators::share::{ShareService, ShareStates, forget_deleted_topics};
 use crate::coordinators::transactions::{
@@ -69,6 +70,7 @@ pub(super) struct Components {
     pub partitions: Arc<PartitionManager>,
     cleaner: Arc<LogCleaner>,
     recovery: Option<Arc<Recovery>>,
+    balancer: Arc<Balancer>,
     pub fetchers: Arc<ReplicaFetchers>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
@@ -132,6 +134,7 @@ impl Components {
                 .clone()
                 .map(|tier| Box::new(RemoteStateReader(tier)) as Box<dyn RemoteStates>),
             throttle: Throttle::default(),
+            balance_throttle: Throttle::default(),
         }));
 
         let topics = Arc::new(TopicCreator::new(node.clone(), partitions.clone()));
@@ -161,7 +164,15 @@ impl Components {
         let recovery = tier
             .clone()
             .map(|tier| Recovery::new(node.clone(), partitions.clone(), connections.clone(), tier));
+        let balancer = Arc::new(Balancer {
+            node: node.clone(),
+            partitions: partitions.clone(),
+            connections: connections.clone(),
+            recovery: recovery.clone(),
+            planning: Arc::default(),
+        });
         let handler = RequestHandler::new(Services {
+            balancer: balancer.clone(),
             recovery: recovery.clone(),
             node: node.clone(),
             partitions: partitions.clone(),
@@ -207,6 +218,7 @@ impl Components {
             topics,
         });
         pages.show_broker(Arc::new(Observed {
+            balancer: balancer.clone(),
             recovery: recovery.clone(),
             node: node.clone(),
             partitions: partitions.clone(),
@@ -241,6 +253,7 @@ impl Components {
             partitions,
             cleaner,
             recovery,
+            balancer,
             fetchers,
             tier,
             groups,
@@ -295,6 +308,7 @@ impl Components {
             tokio::spawn(take_over_partitions(reconciler, stop())),
             tokio::spawn(monitor_log_dirs(node(), partitions(), stop())),
             tokio::spawn(lifecycle.clone().keep_registered(partitions(), stop())),
+            tokio::spawn(self.balancer.clone().run(stop())),
             tokio::spawn(write_audit(self.audit_writer.clone(), stop())),
             tokio::spawn(housekeeping(node(), partitions(), stop())),
             tokio::spawn(checkpoints(partitions(), stop())),

@@ -2,6 +2,7 @@
 //! answer. Nothing here acts; the quorum commits the records first. Brokers forward a command unchanged, so any of them
 //! can take a request and hand it to the active controller.
 
+mod balancing;
 mod brokers;
 mod bundles;
 mod client_metrics;
@@ -39,6 +40,7 @@ use strandline_types::{
 };
 use thiserror::Error;
 
+pub use balancing::BalancingCommand;
 pub use bundles::BundleCommand;
 pub use clones::{ClonedPartition, NewClone};
 pub use configs::{ConfigChange, ConfigOperation};
@@ -264,6 +266,9 @@ pub enum Command {
     /// The objects of these released entries, each given with its base offset, are deleted. Level 3.
     #[n(46)]
     ForgetSegments(#[n(0)] Vec<(TopicIdPartition, Offset, RemoteLogSegmentId)>),
+    /// A step of a decommission or a balance. Level 3.
+    #[n(47)]
+    Balancing(#[n(0)] BalancingCommand),
 }
 
 /// The records to commit, and the answer to the command's sender after the commit.
@@ -475,6 +480,7 @@ fn decide_at_any_level(
         Command::AlterQuotas(changes) => quotas::alter_quotas(image, &changes)?,
         Command::SetVoter { node_id, votes } => vec![MetadataRecord::Voter { node_id, votes }],
         Command::Recovery(command) => recovery::decide(image, context, *command)?,
+        Command::Balancing(command) => balancing::decide(image, context, command)?,
         Command::Bundle(command) => return bundles::decide(image, *command),
         Command::ForgetSegments(entries) => remote::forget_segments(image, entries),
         Command::Tier(request) => tiering::decide(image, *request)?,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use strandline_types::{BrokerId, PartitionId};
 
 use super::Refusal;
-use crate::image::{BrokerImage, ClusterImage, TopicImage};
+use crate::image::{ClusterImage, TopicImage};
 
 /// The replicas and leaders that a broker has already.
 #[derive(Clone, Copy, Default)]
@@ -31,7 +31,7 @@ impl Share {
 }
 
 /// Places `partitions` of a topic, which may have others already, with `replication_factor` replicas each. Brokers that are
-/// fenced or shutting down come last.
+/// fenced or shutting down come last, and those that are being decommissioned get none.
 pub(super) fn place(
     image: &ClusterImage,
     topic: Option<&TopicImage>,
@@ -39,18 +39,23 @@ pub(super) fn place(
     replication_factor: i16,
 ) -> Result<Vec<(PartitionId, Vec<BrokerId>)>, Refusal> {
     let wanted = replication_factor.max(0) as usize;
-    let registered = image.brokers.len();
+    let mut loads = loads(image, topic);
+    let registered = loads.len();
+    if wanted > registered && wanted <= image.brokers.len() {
+        return Err(Refusal::InvalidReplicationFactor(format!(
+            "Unable to replicate the partition {wanted} time(s): Only {registered} broker(s) are not being decommissioned."
+        )));
+    }
     if wanted > registered {
         return Err(Refusal::InvalidReplicationFactor(format!(
             "Unable to replicate the partition {wanted} time(s): The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered or some brokers have all their log directories cordoned."
         )));
     }
-    if !image.brokers.values().any(BrokerImage::is_active) {
+    if !loads.keys().any(|id| image.is_active(*id)) {
         return Err(Refusal::InvalidReplicationFactor(format!(
             "Unable to replicate the partition {wanted} time(s): All brokers are currently fenced."
         )));
     }
-    let mut loads = loads(image, topic);
     Ok(partitions
         .map(|p| (p, place_one(image, &mut loads, wanted)))
         .collect())
@@ -89,6 +94,7 @@ fn loads(image: &ClusterImage, topic: Option<&TopicImage>) -> BTreeMap<BrokerId,
     let mut loads: BTreeMap<BrokerId, Load> = image
         .brokers
         .keys()
+        .filter(|id| !image.balancing().is_draining(**id))
         .map(|id| (*id, Load::default()))
         .collect();
     for other in image.topics() {
@@ -162,7 +168,7 @@ pub(super) fn manual(
                 "partitions should be a consecutive 0-based integer sequence".into(),
             ));
         }
-        check_replicas(image, replicas)?;
+        check_replicas(image, replicas, &[])?;
         if !replicas.iter().any(|id| image.is_active(*id)) {
             return Err(Refusal::InvalidReplicaAssignment(format!(
                 "All brokers specified in the manual partition assignment for partition {partition} are fenced or in controlled shutdown."
@@ -172,8 +178,12 @@ pub(super) fn manual(
     Ok(assignments.iter().map(|(p, r)| (*p, r.clone())).collect())
 }
 
-/// Known and distinct brokers, at least one.
-pub(super) fn check_replicas(image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), Refusal> {
+/// Known and distinct brokers, at least one. A draining broker must be among the `current` replicas.
+pub(super) fn check_replicas(
+    image: &ClusterImage,
+    replicas: &[BrokerId],
+    current: &[BrokerId],
+) -> Result<(), Refusal> {
     let invalid = |text: String| Err(Refusal::InvalidReplicaAssignment(text));
     if replicas.is_empty() {
         return invalid("The manual partition assignment includes an empty replica list.".into());
@@ -183,6 +193,11 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[BrokerId]) -> Res
         if !seen.insert(broker) {
             return invalid(format!(
                 "The manual partition assignment includes the broker {broker} more than once."
+            ));
+        }
+        if image.balancing().is_draining(*broker) && !current.contains(broker) {
+            return invalid(format!(
+                "The manual partition assignment includes broker {broker}, which is being decommissioned."
             ));
         }
         if !image.brokers.contains_key(broker) {

@@ -42,7 +42,7 @@ pub(super) fn alter_reassignments(
     }
 }
 
-fn reassign(
+pub(super) fn reassign(
     image: &ClusterImage,
     context: &ControllerContext,
     wish: &Reassignment,
@@ -82,7 +82,7 @@ fn reassign(
             }
         }
         Some(target) => {
-            check_replicas(image, target)?;
+            check_replicas(image, target, &partition.replicas)?;
             state.adding_replicas = target
                 .iter()
                 .filter(|r| !original.contains(r))
@@ -93,6 +93,17 @@ fn reassign(
                 .filter(|r| !target.contains(r))
                 .copied()
                 .collect();
+            // Replicas that an earlier move added may be the only ones with all committed records.
+            let stays = |r: &BrokerId| original.contains(r) || target.contains(r);
+            if !partition.isr.iter().any(stays) {
+                let complete = partition
+                    .isr
+                    .iter()
+                    .chain(&partition.eligible_leader_replicas);
+                state
+                    .removing_replicas
+                    .extend(complete.filter(|r| !stays(r)));
+            }
             if image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 {
                 let epoch = partition.partition_epoch.saturating_add(1);
                 let added = target.iter().filter(|r| !partition.replicas.contains(r));
@@ -101,7 +112,7 @@ fn reassign(
             }
             state.replicas.clone_from(target);
             state.replicas.extend(&state.removing_replicas);
-            // Replicas that an earlier move was adding and this one does not want are gone at once.
+            // Other replicas that an earlier move was adding and this one does not want are gone at once.
             let stay = state.replicas.clone();
             state.isr.retain(|r| stay.contains(r));
             state.eligible_leader_replicas.retain(|r| stay.contains(r));

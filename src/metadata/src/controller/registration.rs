@@ -11,6 +11,7 @@ use minicbor::{Decode, Encode};
 use strandline_types::{BrokerEpoch, BrokerId, TopicIdPartition};
 use uuid::Uuid;
 
+use super::balancing::admit_registration;
 use super::partitions::{Loss, PartitionChange, TopicRules};
 use super::{ControllerContext, Refusal};
 use crate::features::founding_levels;
@@ -103,6 +104,7 @@ pub(super) fn register(
         }
         Some(_) => {}
     }
+    records.extend(admit_registration(image, &new)?);
     let mut log_dirs = new.log_dirs.clone();
     if let Some(before) = image.brokers.get(&new.id) {
         if before.incarnation == new.incarnation {

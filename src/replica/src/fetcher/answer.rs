@@ -15,7 +15,7 @@ use strandline_wire::ErrorCode;
 use super::append::append;
 use super::error::FollowError;
 use super::missing_marker::transaction_without_marker;
-use super::positions::is_throttled;
+use super::positions::throttle_of;
 use super::round::{BACKOFF, Fetcher};
 use super::truncation::{Cut, Truncation};
 use crate::partition::{Partition, PartitionError, has_gaps};
@@ -73,8 +73,10 @@ impl Fetcher {
                         let bytes = answer.records.as_ref().map_or(0, Bytes::len);
                         let counter = &self.parts.node.metrics.replication_bytes_in;
                         counter.fetch_add(bytes as u64, Ordering::Relaxed);
-                        if bytes > 0 && is_throttled(&self.parts, &one.partition) {
-                            self.parts.throttle.spend(bytes);
+                        if bytes > 0
+                            && let Some(throttle) = throttle_of(&self.parts, &one.partition)
+                        {
+                            throttle.spend(bytes);
                         }
                         let records = answer.records.as_deref().unwrap_or_default();
                         match self.leader_epochs_for(&one, records, open).await {

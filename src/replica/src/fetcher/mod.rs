@@ -57,6 +57,8 @@ pub struct FetcherParts {
     pub remote: Option<Box<dyn RemoteStates>>,
     /// `follower.replication.throttled.rate`
     pub throttle: Throttle,
+    /// For the replicas that a balance or a decommission adds.
+    pub balance_throttle: Throttle,
 }
 
 /// All fetchers of this broker, by leader.
@@ -81,6 +83,10 @@ impl ReplicaFetchers {
 
     pub fn set_throttled_rate(&self, bytes_per_second: i64) {
         self.parts.throttle.set_rate(bytes_per_second);
+    }
+
+    pub fn set_balance_rate(&self, bytes_per_second: i64) {
+        self.parts.balance_throttle.set_rate(bytes_per_second);
     }
 
     /// Starts and stops fetchers so that each partition is fetched from its present leader.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use strandline_node::limits::throttle::Throttle;
 use strandline_types::{BrokerId, TopicIdPartition};
 
 use super::FetcherParts;
@@ -72,9 +73,7 @@ fn must_wait(parts: &FetcherParts, partition: &Arc<Partition>, now: Instant) -> 
     if !partition.has_room() {
         return Some(FULL_BACKOFF);
     }
-    if is_throttled(parts, partition)
-        && let Some(wait) = parts.throttle.wait(now)
-    {
+    if let Some(wait) = throttle_of(parts, partition).and_then(|throttle| throttle.wait(now)) {
         return Some(wait);
     }
     let is_in_sync = || {
@@ -96,13 +95,28 @@ fn must_wait(parts: &FetcherParts, partition: &Arc<Partition>, now: Instant) -> 
     }
 }
 
-/// Named by `follower.replication.throttled.replicas`, and not in sync.
-pub(super) fn is_throttled(parts: &FetcherParts, partition: &Partition) -> bool {
-    let own = BrokerId(parts.node.id());
-    let number = partition.topic_partition.partition;
+/// The throttle of a replica that is not in sync, and that `follower.replication.throttled.replicas` names or the balancer adds.
+pub(super) fn throttle_of<'a>(
+    parts: &'a FetcherParts,
+    partition: &Partition,
+) -> Option<&'a Throttle> {
+    let (own, id) = (BrokerId(parts.node.id()), partition.id());
     let config = partition.config();
     let named = &config.follower_replication_throttled_replicas;
-    named.contains(number, own) && !parts.node.is_in_sync(partition.id(), own)
+    let image = parts.node.quorum.image();
+    let is_added = || {
+        image
+            .partition(id)
+            .is_some_and(|p| p.adding_replicas.contains(&own))
+    };
+    let throttle = if named.contains(id.partition, own) {
+        &parts.throttle
+    } else if image.balancing().moves.contains_key(&id) && is_added() {
+        &parts.balance_throttle
+    } else {
+        return None;
+    };
+    (!parts.node.is_in_sync(id, own)).then_some(throttle)
 }
 
 /// The replica's position. `None` while its end is not yet on disk, or another broker leads.

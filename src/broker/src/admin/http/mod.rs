@@ -1,7 +1,8 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`, `/tier/verify`,
-//! `/tier/orphans`, `/upgrade/status`. `recovery.rs` has more, and `access.rs` says who may use them.
+//! `/tier/orphans`, `/upgrade/status`. `cluster.rs` and `recovery.rs` have more, and `access.rs` says who may use them.
 
 mod access;
+mod cluster;
 mod listener;
 mod origin;
 mod recovery;
@@ -24,6 +25,7 @@ use strandline_node::telemetry::disconnects::Disconnects;
 use strandline_quorum::Quorum;
 use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::SweepError;
+use strandline_types::BrokerId;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -33,7 +35,7 @@ use self::listener::HttpListener;
 use crate::admin::Observed;
 use crate::admin::home::{self, Home};
 use crate::admin::metrics;
-use crate::admin::readiness::{facts, no_leader, reasons, restore_warning};
+use crate::admin::readiness::{facts, no_leader, out_of_sync, reasons, restore_warning};
 use crate::admin::releases::upgrade_status;
 use crate::recovery::recovery_warning;
 use crate::remote::status::PartitionTierStatus;
@@ -150,6 +152,7 @@ pub(crate) async fn serve(
         .route("/tier/verify", get(tier_verify))
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
         .route("/upgrade/status", get(upgrade))
+        .merge(cluster::routes())
         .merge(recovery::routes())
         .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);
@@ -203,7 +206,15 @@ async fn page(State(pages): State<Arc<Pages>>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
-async fn ready(State(pages): State<Arc<Pages>>) -> Response {
+/// With `?in_sync=true`, a broker is ready only while its replicas are in sync.
+async fn ready(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
+    let mut parameters = query.as_deref().unwrap_or_default().split('&');
+    if parameters.any(|parameter| parameter == "in_sync=true")
+        && let Some(broker) = pages.broker.get()
+        && let Some(reason) = out_of_sync(&broker.node.quorum.image(), BrokerId(pages.node_id))
+    {
+        return not_ready(&[pages.reasons(), vec![reason]].concat());
+    }
     if pages.reasons().is_empty() {
         let body = match pages.warnings() {
             warnings if warnings.is_empty() => json!({"status": "ready"}),
@@ -215,12 +226,24 @@ async fn ready(State(pages): State<Arc<Pages>>) -> Response {
     }
 }
 
-/// `reason` is one line for people, `reasons` has them one by one.
 fn not_yet(pages: &Pages) -> Response {
-    let reasons = pages.reasons();
+    not_ready(&pages.reasons())
+}
+
+/// `reason` is one line for people, `reasons` has them one by one.
+fn not_ready(reasons: &[String]) -> Response {
     let reason = reasons.join("; ");
     let body = json!({"status": "not ready", "reason": reason, "reasons": reasons});
     (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
+}
+
+/// The broker of this process, or the response for a process that has none.
+fn broker_only(pages: &Pages) -> Result<&Arc<Observed>, Box<Response>> {
+    if pages.is_controller_only {
+        let reason = "this node is a controller only; use the HTTP listener of a broker";
+        return Err(access::refused(StatusCode::NOT_FOUND, reason.into()).into());
+    }
+    pages.broker.get().ok_or_else(|| not_yet(pages).into())
 }
 
 async fn tier_status(State(pages): State<Arc<Pages>>) -> Json<Vec<PartitionTierStatus>> {

@@ -14,7 +14,7 @@ use strandline_quorum::SubmitError;
 use strandline_tiering::cost::PriceSheet;
 
 use super::access::refused;
-use super::{Pages, not_yet};
+use super::{Pages, broker_only, not_yet};
 use crate::recovery::{CloneRequest, ListedPoint, Recovery, RecoveryError, ScrubMode};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
@@ -112,14 +112,9 @@ where
     T: Serialize + Send + 'static,
     F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
 {
-    if pages.is_controller_only {
-        return refused(
-            StatusCode::NOT_FOUND,
-            "this node is a controller only; use the HTTP listener of a broker".into(),
-        );
-    }
-    let Some(broker) = pages.broker.get() else {
-        return not_yet(pages);
+    let broker = match broker_only(pages) {
+        Ok(broker) => broker,
+        Err(response) => return *response,
     };
     let Some(recovery) = &broker.recovery else {
         let reason = format!(

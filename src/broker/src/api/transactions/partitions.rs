@@ -133,6 +133,9 @@ async fn for_brokers(
     {
         return response;
     }
+    if let Some(response) = call.services.balancer.respond(&request) {
+        return response;
+    }
     if let Some(response) = respond_with_statuses(&call.services.transactions, &request).await {
         return response;
     }

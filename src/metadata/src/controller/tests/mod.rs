@@ -1,5 +1,6 @@
 //! Decisions against an image that checks itself after each.
 
+mod balancing;
 mod elections;
 mod group_configs;
 mod remote_segments;

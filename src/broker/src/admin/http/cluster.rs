@@ -1,0 +1,127 @@
+//! The routes of the cluster's status, decommissions and balances. POST starts an operation and
+//! DELETE cancels it. Both respond at once, with the state of all operations.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Json, Response};
+use axum::routing::{get, post};
+use serde::{Deserialize, Serialize};
+use strandline_metadata::controller::{BalancingCommand, Refusal};
+use strandline_quorum::SubmitError;
+use strandline_types::BrokerId;
+
+use super::access::refused;
+use super::{Pages, broker_only, not_yet};
+use crate::balancing::{Balancer, BalancingError};
+
+pub(super) fn routes() -> Router<Arc<Pages>> {
+    Router::new()
+        .route("/cluster/status", get(status))
+        .route("/cluster/operations", get(operations))
+        .route(
+            "/cluster/balance",
+            get(preview).post(balance).delete(balance),
+        )
+        .route(
+            "/cluster/decommission",
+            post(decommission).delete(decommission),
+        )
+}
+
+/// A parameter such as `dry_run` must not be ignored.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BalanceQuery {}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DecommissionQuery {
+    broker: i32,
+}
+
+async fn status(State(pages): State<Arc<Pages>>) -> Response {
+    run(
+        &pages,
+        |balancer| async move { Ok(balancer.status().await) },
+    )
+    .await
+}
+
+async fn operations(State(pages): State<Arc<Pages>>) -> Response {
+    run(
+        &pages,
+        |balancer| async move { Ok(balancer.operations().await) },
+    )
+    .await
+}
+
+async fn preview(State(pages): State<Arc<Pages>>) -> Response {
+    run(&pages, |balancer| async move { balancer.preview().await }).await
+}
+
+async fn balance(
+    State(pages): State<Arc<Pages>>,
+    method: Method,
+    Query(BalanceQuery {}): Query<BalanceQuery>,
+) -> Response {
+    let command = if method == Method::POST {
+        BalancingCommand::StartBalance
+    } else {
+        BalancingCommand::CancelBalance
+    };
+    run(&pages, |balancer| async move {
+        balancer.commit(command).await?;
+        Ok(balancer.operations().await)
+    })
+    .await
+}
+
+async fn decommission(
+    State(pages): State<Arc<Pages>>,
+    method: Method,
+    Query(query): Query<DecommissionQuery>,
+) -> Response {
+    let broker = BrokerId(query.broker);
+    run(&pages, |balancer| async move {
+        if method == Method::POST {
+            balancer.start_decommission(broker).await?;
+        } else {
+            balancer
+                .commit(BalancingCommand::CancelDecommission(broker))
+                .await?;
+        }
+        Ok(balancer.operations().await)
+    })
+    .await
+}
+
+async fn run<T: Serialize, F: Future<Output = Result<T, BalancingError>>>(
+    pages: &Pages,
+    work: impl FnOnce(Arc<Balancer>) -> F,
+) -> Response {
+    let broker = match broker_only(pages) {
+        Ok(broker) => broker,
+        Err(response) => return *response,
+    };
+    let working = work(broker.balancer.clone());
+    match broker.node.stopping.run_until_cancelled(working).await {
+        None => not_yet(pages),
+        Some(Ok(body)) => Json(body).into_response(),
+        Some(Err(error)) => refused(status_of(&error), error.to_string()),
+    }
+}
+
+fn status_of(error: &BalancingError) -> StatusCode {
+    match error {
+        BalancingError::Commit(SubmitError::Refused(Refusal::BrokerIdNotRegistered(_))) => {
+            StatusCode::NOT_FOUND
+        }
+        BalancingError::LevelTooLow
+        | BalancingError::Quorum(_)
+        | BalancingError::Commit(SubmitError::Refused(_)) => StatusCode::CONFLICT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}

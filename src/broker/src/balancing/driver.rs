@@ -1,0 +1,214 @@
+//! Carries out the committed decommissions and the balance, on the first live broker.
+//!
+//! The plan is only in memory. The next driver makes a new one from the image, which has the moves
+//! in flight. Two drivers at once do no harm, because the controller checks each command.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use strandline_metadata::ClusterImage;
+use strandline_metadata::balancing::{BALANCE_INTERVAL, Goal, PlannedMove};
+use strandline_metadata::controller::BalancingCommand;
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_quorum::VoterChange;
+use strandline_types::BrokerId;
+use tokio_util::sync::CancellationToken;
+
+use super::schedule::{MoveWatch, Premises, take_startable};
+use super::{Balancer, BalancingError, voters};
+
+/// The pause between steps while an operation runs, and while none does.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+/// The least time between two plans on the same premises, also as a multiple of a plan's time.
+const REPLAN_PAUSE: Duration = Duration::from_secs(2);
+const REPLAN_FACTOR: u32 = 5;
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+const VOTER_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Plan {
+    premises: Premises,
+    pending: Vec<PlannedMove>,
+    made_at: Instant,
+    replan_pause: Duration,
+    /// Partitions were in flight when the plan was made, or a move was skipped or cancelled.
+    is_incomplete: bool,
+}
+
+struct Driver<'a> {
+    balancer: &'a Balancer,
+    plan: Option<Plan>,
+    watch: MoveWatch,
+    idle_since: Instant,
+}
+
+impl Balancer {
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut driver = Driver {
+            balancer: &self,
+            plan: None,
+            watch: MoveWatch::default(),
+            idle_since: Instant::now(),
+        };
+        stop.run_until_cancelled(driver.run()).await;
+    }
+}
+
+impl Driver<'_> {
+    async fn run(&mut self) {
+        let node = &self.balancer.node;
+        let mut warned_at = None::<Instant>;
+        loop {
+            let image = node.quorum.image();
+            let first = image.brokers.values().find(|broker| broker.is_active());
+            let drives = first.is_some_and(|broker| broker.id.0 == node.id());
+            let (result, pause) = if drives && !image.balancing().is_idle() {
+                self.idle_since = Instant::now();
+                (self.step(image).await, BUSY_PAUSE)
+            } else {
+                self.plan = None;
+                self.watch = MoveWatch::default();
+                let automatic = self.balance_automatically(image);
+                (if drives { automatic.await } else { Ok(()) }, IDLE_PAUSE)
+            };
+            if let Err(error) = &result {
+                self.plan = None;
+                if warned_at.is_none_or(|at| at.elapsed() > WARNING_PAUSE) {
+                    warned_at = Some(Instant::now());
+                    tracing::warn!(%error, "a step of a decommission or a balance failed; it is retried");
+                }
+            }
+            tokio::time::sleep(result.map_or(IDLE_PAUSE, |()| pause)).await;
+        }
+    }
+
+    /// Starts a balance if the interval has passed, all brokers are up and a move would help.
+    async fn balance_automatically(
+        &mut self,
+        image: Arc<ClusterImage>,
+    ) -> Result<(), BalancingError> {
+        let interval = self.balancer.node.config().number(BALANCE_INTERVAL);
+        let interval = Duration::from_millis(u64::try_from(interval).unwrap_or(0));
+        if interval.is_zero()
+            || self.idle_since.elapsed() < interval
+            || image.feature_level(STRANDLINE_VERSION) < LEVEL_3
+            || !image.brokers.keys().all(|id| image.is_active(*id))
+        {
+            return Ok(());
+        }
+        self.idle_since = Instant::now();
+        let (_, moves) = self.balancer.plan(image, Goal::Balance).await?;
+        if !moves.is_empty() {
+            self.balancer.commit(BalancingCommand::StartBalance).await?;
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self, image: Arc<ClusterImage>) -> Result<(), BalancingError> {
+        let balancer = self.balancer;
+        let mut image = self.end_moves(image).await?;
+        let plan = self.current_plan(&image).await?;
+        let starting = take_startable(&image, &mut plan.pending);
+        if !starting.is_empty() {
+            image = balancer
+                .commit(BalancingCommand::StartMoves(starting.clone()))
+                .await?;
+            let moves = &image.balancing().moves;
+            plan.is_incomplete |= starting
+                .iter()
+                .any(|m| moves.get(&m.partition) != Some(&m.to));
+        }
+        let is_done = plan.pending.is_empty() && image.balancing().moves.is_empty();
+        if is_done && !plan.is_incomplete && plan.premises.goal == Goal::Balance {
+            balancer.commit(BalancingCommand::FinishBalance).await?;
+            tracing::info!("the balance is finished");
+        }
+        for broker in image.balancing().draining_brokers() {
+            if image
+                .partitions()
+                .all(|(_, state)| !state.replicas.contains(&broker))
+            {
+                self.finish_decommission(broker).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_moves(
+        &mut self,
+        image: Arc<ClusterImage>,
+    ) -> Result<Arc<ClusterImage>, BalancingError> {
+        let due = self.watch.due(&image, Instant::now());
+        if due.is_empty() {
+            return Ok(image);
+        }
+        if let Some(plan) = &mut self.plan {
+            let mut states = due.iter().filter_map(|id| image.partition(*id));
+            plan.is_incomplete |= states.any(|state| state.is_reassigning());
+        }
+        self.balancer.commit(BalancingCommand::EndMoves(due)).await
+    }
+
+    async fn current_plan(
+        &mut self,
+        image: &Arc<ClusterImage>,
+    ) -> Result<&mut Plan, BalancingError> {
+        let premises = Premises::of(image);
+        let moves = &image.balancing().moves;
+        let kept = self.plan.take().filter(|plan| {
+            let is_used_up = plan.pending.is_empty() && (moves.is_empty() || plan.is_incomplete);
+            let leaves_work = plan.is_incomplete || premises.goal == Goal::Drain;
+            let is_due = is_used_up && leaves_work && plan.made_at.elapsed() > plan.replan_pause;
+            plan.premises == premises && !is_due
+        });
+        if let Some(plan) = kept {
+            return Ok(self.plan.insert(plan));
+        }
+        let began = Instant::now();
+        let (_, pending) = self.balancer.plan(image.clone(), premises.goal).await?;
+        if !pending.is_empty() {
+            tracing::info!(goal = ?premises.goal, moves = pending.len(), "planned replica moves");
+        }
+        Ok(self.plan.insert(Plan {
+            premises,
+            pending,
+            made_at: Instant::now(),
+            replan_pause: REPLAN_PAUSE.max(began.elapsed().saturating_mul(REPLAN_FACTOR)),
+            is_incomplete: !moves.is_empty(),
+        }))
+    }
+
+    /// Removes the vote, if the quorum can lose it, and then the registration.
+    async fn finish_decommission(&self, broker: BrokerId) -> Result<(), BalancingError> {
+        let quorum = &self.balancer.node.quorum;
+        let described = self.balancer.describe_quorum().await?;
+        if let Some(voter) = described.voters.iter().find(|v| v.node_id == broker.0) {
+            // The operator may have cancelled since this step began.
+            if !quorum.confirm_image(Instant::now()).await {
+                return Err(BalancingError::NoController);
+            }
+            let image = quorum.image();
+            if !image.balancing().is_draining(broker) {
+                return Ok(());
+            }
+            if let Some(reason) = voters::objection(&image, &described, broker) {
+                return Err(BalancingError::Quorum(reason));
+            }
+            let change = VoterChange {
+                node_id: voter.node_id,
+                directory_id: voter.directory_id,
+                votes: false,
+                timeout: VOTER_TIMEOUT,
+            };
+            quorum.change_voter(change).await?;
+        }
+        let image = self
+            .balancer
+            .commit(BalancingCommand::FinishDecommission(broker))
+            .await?;
+        if image.balancing().is_decommissioned(broker) {
+            tracing::info!(%broker, "the broker is decommissioned");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! The figures that only each broker knows, as CBOR in a tagged field of an empty
+//! AddPartitionsToTxn (`docs/FORMATS.md`). This version needs `ClusterAction`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::messages as m;
+use minicbor::{Decode, Encode};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::balancing::Layout;
+use strandline_types::{BrokerId, TopicIdPartition};
+use strandline_wire::ApiKey;
+
+use super::Balancer;
+
+const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
+const TAG: i32 = 10_002;
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// A plan fills at most this percentage of a broker's free space.
+const FILLED_PERCENT: u64 = 80;
+
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub(super) struct BrokerReport {
+    /// The local bytes of each replica.
+    #[n(0)]
+    pub replicas: Vec<(TopicIdPartition, u64)>,
+    /// Of the usable log directory with the most, because directories may share a file system.
+    #[n(1)]
+    pub free_bytes: u64,
+    /// Sealed bytes that wait for their upload, in the partitions that the broker leads.
+    #[n(2)]
+    pub copy_lag_bytes: u64,
+    #[n(3)]
+    pub copy_lag_ms: i64,
+}
+
+/// Each live broker's report, or the reason why there is none.
+pub(super) type Reports = BTreeMap<BrokerId, Result<BrokerReport, String>>;
+
+impl Balancer {
+    /// `None` if `request` does not ask for a report.
+    pub fn respond(
+        &self,
+        request: &m::AddPartitionsToTxnRequest,
+    ) -> Option<m::AddPartitionsToTxnResponse> {
+        request.unknown_tagged_fields.get(&TAG)?;
+        let report = minicbor::to_vec(self.own_report()).unwrap_or_default();
+        Some(m::AddPartitionsToTxnResponse::default().with_unknown_tagged_field(TAG, report.into()))
+    }
+
+    pub(super) async fn reports(&self, image: &ClusterImage) -> Reports {
+        let asking = image.live_brokers().map(|broker| async {
+            let report = tokio::time::timeout(TIMEOUT, self.report_of(broker.id)).await;
+            let late = |_| Err(format!("no response within {TIMEOUT:?}"));
+            (broker.id, report.unwrap_or_else(late))
+        });
+        join_all(asking).await.into_iter().collect()
+    }
+
+    async fn report_of(&self, broker: BrokerId) -> Result<BrokerReport, String> {
+        if broker.0 == self.node.id() {
+            return Ok(self.own_report());
+        }
+        let request =
+            m::AddPartitionsToTxnRequest::default().with_unknown_tagged_field(TAG, Bytes::new());
+        let response = self.connections.call(broker, API, &request, TIMEOUT).await;
+        let response: m::AddPartitionsToTxnResponse = response.map_err(|e| e.to_string())?;
+        let report = response.unknown_tagged_fields.get(&TAG);
+        let report = report.ok_or("the broker runs an older release, or denies ClusterAction")?;
+        minicbor::decode(report).map_err(|e| e.to_string())
+    }
+
+    fn own_report(&self) -> BrokerReport {
+        let replicas = self.partitions.all().into_iter();
+        let log_dirs = self.partitions.log_dirs.usable();
+        let free_bytes = log_dirs.map(|(_, dir)| dir.space.available_bytes()).max();
+        let mut report = BrokerReport {
+            replicas: replicas.map(|p| (p.id(), p.view().local_bytes())).collect(),
+            free_bytes: free_bytes.unwrap_or(0),
+            ..BrokerReport::default()
+        };
+        let tiered = self.recovery.iter().flat_map(|r| r.tier.status.all());
+        for partition in tiered.filter(|partition| partition.leads) {
+            report.copy_lag_bytes = report
+                .copy_lag_bytes
+                .saturating_add(partition.copy_lag_bytes);
+            report.copy_lag_ms = report.copy_lag_ms.max(partition.copy_lag_ms);
+        }
+        report
+    }
+}
+
+/// A partition has the size of its largest replica.
+pub(super) fn layout(image: &ClusterImage, reports: &Reports) -> Layout {
+    let (mut free_bytes, mut sizes) = (BTreeMap::new(), HashMap::new());
+    for (broker, report) in reports {
+        let Ok(report) = report else { continue };
+        free_bytes.insert(
+            *broker,
+            (report.free_bytes / 100).saturating_mul(FILLED_PERCENT),
+        );
+        for (partition, bytes) in &report.replicas {
+            let size: &mut u64 = sizes.entry(*partition).or_default();
+            *size = (*size).max(*bytes);
+        }
+    }
+    Layout::of(image, &free_bytes, &sizes)
+}

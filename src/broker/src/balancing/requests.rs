@@ -1,0 +1,167 @@
+//! An operator's requests: start, cancel or preview a decommission or a balance.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::balancing::{BrokerRole, Goal, Layout, PlannedMove, plan};
+use strandline_metadata::controller::{BalancingCommand, Command};
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_quorum::{QuorumDescription, SubmitError, VoterRefusal};
+use strandline_types::BrokerId;
+use thiserror::Error;
+
+use super::{Balancer, report, voters};
+
+#[derive(Debug, Error)]
+pub enum BalancingError {
+    #[error(
+        "this needs {STRANDLINE_VERSION} {LEVEL_3}: kafka-features upgrade --feature {STRANDLINE_VERSION}={LEVEL_3}"
+    )]
+    LevelTooLow,
+    /// The quorum needs the broker's vote.
+    #[error("{0}")]
+    Quorum(String),
+    #[error("the metadata quorum has no leader that responds")]
+    NoController,
+    #[error("the vote was not removed: {0}")]
+    Voter(#[from] VoterRefusal),
+    #[error(transparent)]
+    Commit(#[from] SubmitError),
+    #[error("the broker is stopping")]
+    Stopping,
+}
+
+/// The response of `GET /cluster/balance`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BalancePlan {
+    pub brokers: Vec<BrokerChange>,
+    pub moves: Vec<ListedMove>,
+    /// Partitions that have no leader, are under-replicated or are being reassigned.
+    pub unmovable_partitions: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerChange {
+    pub id: i32,
+    /// Whether the broker can get replicas.
+    pub active: bool,
+    pub before: Share,
+    pub after: Share,
+}
+
+/// A broker's part of the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub replicas: u64,
+    pub preferred_leaders: u64,
+    pub local_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedMove {
+    pub topic: String,
+    pub partition: i32,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+    /// The number of new replicas; 0 if only the preferred leader changes.
+    pub copies: usize,
+    /// The bytes of all these copies.
+    pub bytes: u64,
+}
+
+impl Balancer {
+    pub async fn start_decommission(&self, broker: BrokerId) -> Result<(), BalancingError> {
+        let (image, quorum) = (self.node.quorum.image(), self.describe_quorum().await?);
+        let is_new = !image.balancing().decommissions.contains_key(&broker);
+        if let Some(reason) = voters::objection(&image, &quorum, broker).filter(|_| is_new) {
+            return Err(BalancingError::Quorum(reason));
+        }
+        let command = BalancingCommand::StartDecommission(broker);
+        self.commit(command).await.map(drop)
+    }
+
+    /// Returns the image with the command's effect.
+    pub async fn commit(
+        &self,
+        command: BalancingCommand,
+    ) -> Result<Arc<ClusterImage>, BalancingError> {
+        // The active controller may run a release that cannot decode the command.
+        if self.node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_3 {
+            return Err(BalancingError::LevelTooLow);
+        }
+        let change = self.node.quorum.submit(Command::Balancing(command)).await?;
+        Ok(change.image)
+    }
+
+    /// The moves that a balance would begin with now.
+    pub async fn preview(&self) -> Result<BalancePlan, BalancingError> {
+        let image = self.node.quorum.image();
+        let (layout, moves) = self.plan(image.clone(), Goal::Balance).await?;
+        Ok(describe(&image, &layout, &moves))
+    }
+
+    pub(super) async fn plan(
+        &self,
+        image: Arc<ClusterImage>,
+        goal: Goal,
+    ) -> Result<(Layout, Vec<PlannedMove>), BalancingError> {
+        let reports = self.reports(&image).await;
+        let turn = self.planning.clone().lock_owned().await;
+        let planning = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let layout = report::layout(&image, &reports);
+            let moves = plan(&layout, goal);
+            (layout, moves)
+        });
+        planning.await.map_err(|_| BalancingError::Stopping)
+    }
+
+    pub(super) async fn describe_quorum(&self) -> Result<QuorumDescription, BalancingError> {
+        let quorum = self.node.quorum.describe().await;
+        quorum.ok_or(BalancingError::NoController)
+    }
+}
+
+fn describe(image: &ClusterImage, layout: &Layout, moves: &[PlannedMove]) -> BalancePlan {
+    let moves: HashMap<_, _> = moves.iter().map(|m| (m.partition, m)).collect();
+    let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
+    let mut plan = BalancePlan::default();
+    let numbers = |replicas: &[BrokerId]| replicas.iter().map(|id| id.0).collect();
+    for partition in &layout.partitions {
+        let planned = moves.get(&partition.id);
+        add_shares(&mut before, &partition.replicas, partition.bytes);
+        let target = planned.map_or(&partition.replicas, |planned| &planned.to);
+        add_shares(&mut after, target, partition.bytes);
+        plan.unmovable_partitions += usize::from(!partition.is_movable);
+        if let Some((planned, topic)) = planned.zip(image.topic_by_id(partition.id.topic_id)) {
+            let copies = planned.added().count();
+            plan.moves.push(ListedMove {
+                topic: topic.name.to_string(),
+                partition: partition.id.partition,
+                from: numbers(&planned.from),
+                to: numbers(&planned.to),
+                copies,
+                bytes: partition.bytes.saturating_mul(copies as u64),
+            });
+        }
+    }
+    let brokers = layout.brokers.iter().map(|broker| BrokerChange {
+        id: broker.id.0,
+        active: broker.role == BrokerRole::Active,
+        before: before.get(&broker.id).copied().unwrap_or_default(),
+        after: after.get(&broker.id).copied().unwrap_or_default(),
+    });
+    plan.brokers = brokers.collect();
+    plan
+}
+
+fn add_shares(shares: &mut BTreeMap<BrokerId, Share>, replicas: &[BrokerId], bytes: u64) {
+    for (place, broker) in replicas.iter().enumerate() {
+        let share = shares.entry(*broker).or_default();
+        share.replicas += 1;
+        share.preferred_leaders += u64::from(place == 0);
+        share.local_bytes = share.local_bytes.saturating_add(bytes);
+    }
+}
