@@ -16,6 +16,9 @@ const CONNECT: Duration = Duration::from_secs(15);
 /// For a page that the broker makes from its memory, the connection included.
 const RESPONSE: Duration = Duration::from_secs(20);
 
+/// For the choice between several brokers.
+const PROBE: Duration = Duration::from_secs(3);
+
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9644";
 
 /// How a command reaches the pages of brokers.
@@ -64,6 +67,23 @@ impl Pages {
     ) -> Result<T, String> {
         self.call_at(self.first_address(), method, route, parameters)
             .await
+    }
+
+    /// As [`Self::call`], at the first broker that is alive.
+    pub async fn call_any<T: serde::de::DeserializeOwned>(
+        &self,
+        method: &str,
+        route: &str,
+        parameters: &[(&str, Option<&str>)],
+    ) -> Result<T, String> {
+        let mut address = self.first_address();
+        for next in self.addresses().skip(1) {
+            if self.get_within(PROBE, address, "/livez").await.is_ok() {
+                break;
+            }
+            address = next;
+        }
+        self.call_at(address, method, route, parameters).await
     }
 
     pub async fn call_at<T: serde::de::DeserializeOwned>(

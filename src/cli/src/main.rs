@@ -96,6 +96,16 @@ enum Command {
         #[command(subcommand)]
         command: TierCommand,
     },
+    /// The whole cluster: status, decommission of a broker, balance.
+    Cluster {
+        #[command(subcommand)]
+        command: commands::cluster::ClusterCommand,
+    },
+    /// Help with bug reports.
+    Debug {
+        #[command(subcommand)]
+        command: DebugCommand,
+    },
     /// Releases and levels of the cluster's processes.
     Upgrade {
         #[command(subcommand)]
@@ -126,6 +136,12 @@ enum Command {
         #[command(flatten)]
         pages: Pages,
     },
+}
+
+#[derive(Subcommand)]
+enum DebugCommand {
+    /// Writes the status, metrics and settings of nodes into one archive, without records or secrets.
+    Bundle(commands::debug_bundle::DebugBundle),
 }
 
 #[derive(Subcommand)]
@@ -258,10 +274,7 @@ fn main() -> ExitCode {
     let result = runtime.block_on(run(arguments.command, signal));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => failed(&message),
-    }
+    result.unwrap_or_else(|message| failed(&message))
 }
 
 /// One of Kafka's tools, if the name of the program or the first argument is one, and the tool's own arguments.
@@ -314,8 +327,8 @@ fn failed(message: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn run(command: Command, signal: Option<StopSignal>) -> Result<(), String> {
-    match command {
+async fn run(command: Command, signal: Option<StopSignal>) -> Result<ExitCode, String> {
+    let done = match command {
         Command::Dev {
             listen,
             http,
@@ -344,6 +357,10 @@ async fn run(command: Command, signal: Option<StopSignal>) -> Result<(), String>
             pages,
             bytes,
         } => commands::demo::run(&bootstrap, &pages, bytes).await,
+        Command::Cluster { command } => return commands::cluster::run(command).await,
+        Command::Debug {
+            command: DebugCommand::Bundle(arguments),
+        } => commands::debug_bundle::run(arguments).await,
         Command::Tier { command } => tier(command).await,
         Command::Upgrade {
             command: UpgradeCommand::Status { json, pages },
@@ -369,7 +386,8 @@ async fn run(command: Command, signal: Option<StopSignal>) -> Result<(), String>
             commands::help_files::man_pages(Arguments::command(), &directory)
         }
         Command::Health { pages } => commands::health::run(&pages).await,
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 async fn tier(command: TierCommand) -> Result<(), String> {

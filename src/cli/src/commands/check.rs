@@ -11,6 +11,8 @@ use strandline_tiering::cost::PriceSheet;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::RemoteStore;
 
+pub(super) const HIDDEN: &str = "[hidden]";
+
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
     let overrides = super::parse_overrides(overrides)?;
@@ -112,18 +114,17 @@ fn print_values(properties: &Properties, settings: &Settings) {
             None => "default",
         };
         let value = match entry.value {
-            Some(_) if entry.def.sensitive => "[hidden]".to_owned(),
-            // A stray backslash may have appended a line with passwords.
-            Some(value)
-                if ["password=", "jaas.config", "secret"]
-                    .iter()
-                    .any(|key| value.contains(key) && value.contains('=')) =>
-            {
-                "[hidden]".to_owned()
-            }
+            Some(_) if entry.def.sensitive => HIDDEN.to_owned(),
+            Some(value) if may_hold_secret(&value) => HIDDEN.to_owned(),
             Some(value) => value,
             None => "null".to_owned(),
         };
         println!("{}={value} ({source})", entry.def.name);
     }
+}
+
+/// A stray backslash may have appended a line with passwords to the value.
+pub(super) fn may_hold_secret(value: &str) -> bool {
+    let mut keys = ["password=", "jaas.config", "secret", ".key=", ".key.id="].into_iter();
+    keys.any(|key| value.contains(key) && value.contains('='))
 }

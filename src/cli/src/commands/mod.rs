@@ -2,6 +2,8 @@
 
 pub mod authority;
 pub mod check;
+pub mod cluster;
+pub mod debug_bundle;
 pub mod demo;
 pub mod dev;
 mod dev_security;

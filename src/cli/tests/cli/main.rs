@@ -2,7 +2,9 @@
 
 mod check;
 mod clouds;
+mod cluster;
 mod container;
+mod debug_bundle;
 mod dev;
 mod dump_log;
 mod founder;

@@ -1,0 +1,109 @@
+//! `strandline cluster status`.
+
+use std::process::ExitCode;
+
+use indicatif::HumanBytes;
+use strandline_broker::operations::{ClusterHealth, ClusterStatus, QuorumStatus};
+
+use super::{balance, decommission};
+use crate::commands::print;
+use crate::http_get::Pages;
+
+#[derive(clap::Args)]
+pub struct Status {
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pages: Pages,
+}
+
+pub async fn run(arguments: Status) -> Result<ExitCode, String> {
+    let status: ClusterStatus = arguments
+        .pages
+        .call_any("GET", "/cluster/status", &[])
+        .await?;
+    // 1 is an error of the command, and 2 one of its arguments.
+    let (health, exit_status) = match status.health {
+        ClusterHealth::Healthy => ("healthy", 0),
+        ClusterHealth::Degraded => ("degraded", 3),
+        ClusterHealth::Unavailable => ("partly unavailable", 4),
+    };
+    print(&status, arguments.json, |status| {
+        let id = status.cluster_id.as_deref().unwrap_or("-");
+        println!("Cluster {id} is {health}.");
+        status
+            .problems
+            .iter()
+            .for_each(|problem| println!("  {problem}"));
+        print_brokers(status);
+        print_summary(status);
+    })?;
+    Ok(ExitCode::from(exit_status))
+}
+
+fn print_brokers(status: &ClusterStatus) {
+    let bytes = |bytes: Option<u64>| bytes.map_or("-".to_owned(), |b| HumanBytes(b).to_string());
+    println!(
+        "\n{:<8} {:<9} {:>9} {:>8} {:>12} {:>12}  RACK",
+        "BROKER", "STATE", "REPLICAS", "LEADERS", "LOCAL", "FREE"
+    );
+    for broker in &status.brokers {
+        println!(
+            "{:<8} {:<9} {:>9} {:>8} {:>12} {:>12}  {}",
+            broker.id,
+            broker.state,
+            broker.replicas,
+            broker.leaders,
+            bytes(broker.local_bytes),
+            bytes(broker.free_bytes),
+            broker.rack.as_deref().unwrap_or("-").escape_debug()
+        );
+    }
+}
+
+fn print_summary(status: &ClusterStatus) {
+    let quorum = status.quorum.as_ref();
+    println!(
+        "\nquorum         {}",
+        quorum.map_or("no leader".to_owned(), quorum_line)
+    );
+    println!(
+        "partitions     {}: {} under-replicated, {} below min.insync.replicas, {} offline",
+        status.partitions,
+        status.under_replicated_partitions,
+        status.under_min_isr_partitions,
+        status.offline_partitions
+    );
+    println!(
+        "upload lag     {}, {} s",
+        HumanBytes(status.copy_lag_bytes),
+        status.copy_lag_ms / 1000
+    );
+    let age = status.restore_point_age_ms;
+    let age = age.map_or("none".to_owned(), |ms| format!("{} s old", ms / 1000));
+    println!("restore point  {age}");
+    let decommissions = status.operations.decommissions.iter();
+    let running = decommissions
+        .filter(|p| !p.finished)
+        .map(decommission::line);
+    for line in running.chain(balance::line(&status.operations)) {
+        println!("{line}");
+    }
+}
+
+fn quorum_line(quorum: &QuorumStatus) -> String {
+    let voters = quorum.voters.iter().map(|voter| {
+        let note = if voter.reachable {
+            ""
+        } else {
+            " (unreachable)"
+        };
+        format!("{}{note}", voter.id)
+    });
+    let voters = voters.collect::<Vec<_>>().join(", ");
+    format!(
+        "leader {} in epoch {}; voters {voters}",
+        quorum.leader, quorum.epoch
+    )
+}

@@ -1,0 +1,147 @@
+//! `strandline debug bundle`: the state of nodes in one archive, for a bug report.
+//!
+//! The archive has no records and no secrets. A property's value is included only if its key is known
+//! and not sensitive, and references such as `${file:…}` stay unresolved.
+
+use std::fmt::Write as _;
+use std::fs::OpenOptions;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use strandline_broker::settings::Properties;
+use strandline_metadata::config::BrokerConfig;
+
+use super::check::{HIDDEN, may_hold_secret};
+use crate::http_get::Pages;
+
+/// Each route, and the file for its response.
+const ROUTES: [(&str, &str); 6] = [
+    ("/readyz", "readiness.json"),
+    ("/metrics", "metrics.txt"),
+    ("/cluster/status", "cluster.json"),
+    ("/upgrade/status", "releases.json"),
+    ("/tier/status", "tier.json"),
+    ("/tier/restore-points", "restore-points.json"),
+];
+
+#[derive(clap::Args)]
+pub struct DebugBundle {
+    /// The node's properties file. Its values are included, without secrets.
+    config: Option<PathBuf>,
+    /// The archive to create. An existing file is not overwritten.
+    #[arg(long, default_value = "strandline-bundle.tar.gz")]
+    output: PathBuf,
+    #[command(flatten)]
+    pages: Pages,
+}
+
+pub async fn run(arguments: DebugBundle) -> Result<(), String> {
+    let DebugBundle {
+        config,
+        output,
+        pages,
+    } = arguments;
+    let mut summary = format!(
+        "strandline {}{}\n{} on {}; {}\n",
+        env!("CARGO_PKG_VERSION"),
+        env!("STRANDLINE_OF_COMMIT"),
+        std::env::consts::OS,
+        std::env::consts::ARCH,
+        super::resources()
+    );
+    let mut files = Vec::new();
+    if let Some(config) = config {
+        // The error may quote a line with a secret, so it goes to the terminal only.
+        let properties = Properties::load(Some(&config), super::environment(), &[]);
+        let properties = properties.map_err(|e| e.to_string())?;
+        files.push(("server.properties".to_owned(), redacted(&properties)));
+    }
+    for (address, number) in pages.addresses().zip(1..) {
+        for (route, file) in ROUTES {
+            match pages.get(address, route).await {
+                Ok((status, body)) => {
+                    let _ = writeln!(summary, "node-{number}: {address}{route}: status {status}");
+                    files.push((format!("node-{number}/{file}"), body));
+                    if status == 401 || status == 403 {
+                        eprintln!(
+                            "warning: {address}{route} responded with {status}; see --command-config"
+                        );
+                        break;
+                    }
+                }
+                Err(error) => {
+                    eprintln!("warning: {error}");
+                    let _ = writeln!(summary, "node-{number}: {route}: no response");
+                    break;
+                }
+            }
+        }
+    }
+    files.push(("summary.txt".to_owned(), summary));
+    write_archive(&output, &files).map_err(|e| format!("{}: {e}", output.display()))?;
+    println!(
+        "Wrote {}. It has no records or secrets, but it names hosts, topics, groups and users.",
+        output.display()
+    );
+    Ok(())
+}
+
+fn redacted(properties: &Properties) -> String {
+    let defaults = BrokerConfig::default();
+    let mut open = Vec::new();
+    for entry in defaults
+        .describe_all()
+        .into_iter()
+        .filter(|entry| !entry.def.sensitive)
+    {
+        open.push(entry.def.name.clone());
+    }
+    let mut text = String::new();
+    for (key, (value, source)) in &properties.values {
+        let of_listener = key
+            .strip_prefix("listener.name.")
+            .and_then(|rest| rest.split_once('.'));
+        let name = of_listener.map_or(key.as_str(), |(_, name)| name);
+        // A URL can have a password before `@`, and a token after `?`.
+        let has_login = value.contains("://") && value.contains(['@', '?']);
+        let is_open =
+            open.iter().any(|known| known == name) && !may_hold_secret(value) && !has_login;
+        // A wrapped line can turn a part of a secret into a key.
+        let is_key = key.contains('.')
+            && !key.contains(|c: char| !c.is_ascii_lowercase() && !"0123456789._-".contains(c));
+        let _ = writeln!(
+            text,
+            "{}={} ({source:?})",
+            if is_key || is_open { key } else { HIDDEN },
+            if is_open { value } else { HIDDEN }
+        );
+    }
+    text
+}
+
+fn write_archive(path: &Path, files: &[(String, String)]) -> io::Result<()> {
+    let file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+    let created = std::fs::metadata(path)?
+        .modified()?
+        .duration_since(std::time::UNIX_EPOCH);
+    for (name, text) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(created.as_ref().map_or(0, std::time::Duration::as_secs));
+        archive.append_data(
+            &mut header,
+            format!("strandline-bundle/{name}"),
+            text.as_bytes(),
+        )?;
+    }
+    archive.into_inner()?.finish().map(drop)
+}
