@@ -1,0 +1,119 @@
+{{/* Renders a map as properties. Helm reads a number in YAML as a float, and would print 8.64e+07. */}}
+{{- define "strandline.render" -}}
+{{- range $key, $value := . }}
+{{- if and (kindIs "float64" $value) (eq $value (floor $value)) }}
+{{- if ge $value 9007199254740992.0 }}{{ fail (printf "config: quote the value of %s, because Helm rounds large numbers" $key) }}{{ end }}
+{{- $value = int64 $value }}
+{{- end }}
+{{ $key }}={{ toString $value | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
+{{- end }}
+{{- end -}}
+
+{{/* The properties that all nodes share. A change of them restarts every pod. */}}
+{{- define "strandline.sharedProperties" -}}
+{{- $name := include "strandline.name" . -}}
+{{- $voters := list -}}
+{{- range until (int .Values.controller.replicas) -}}
+{{- $voters = printf "%d@%s-controller-%d.%s:9093" (add 1000 .) $name . (include "strandline.podDomain" $) | append $voters -}}
+{{- end -}}
+{{- $derivedId := printf "%s/%s" .Release.Namespace .Release.Name | sha256sum | trunc 16 | b64enc | trimSuffix "==" -}}
+{{- $fixed := dict
+  "strandline.cluster.id" (.Values.clusterId | default $derivedId)
+  "controller.quorum.voters" (join "," $voters)
+  "controller.listener.names" "CONTROLLER"
+  "listener.security.protocol.map" "CLIENT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
+  "log.dirs" "/var/lib/strandline/data"
+  "strandline.http.listener" "0.0.0.0:9644"
+-}}
+{{- $replicas := min 3 .Values.broker.replicas -}}
+{{- $inSync := max 1 (sub $replicas 1) -}}
+{{- $defaults := dict
+  "auto.create.topics.enable" false
+  "default.replication.factor" $replicas
+  "min.insync.replicas" $inSync
+  "num.partitions" 6
+  "offsets.topic.replication.factor" $replicas
+  "replica.selector.class" "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+  "share.coordinator.state.topic.min.isr" $inSync
+  "share.coordinator.state.topic.replication.factor" $replicas
+  "transaction.state.log.min.isr" $inSync
+  "transaction.state.log.replication.factor" $replicas
+-}}
+{{- if .Values.store.url -}}
+{{- $_ := set $fixed "remote.log.storage.system.enable" true -}}
+{{- $_ := set $defaults "log.remote.storage.enable" true -}}
+{{- $_ := set $defaults "log.local.retention.ms" 86400000 -}}
+{{- $_ := set $defaults "strandline.remote.restore.point.interval.ms" 60000 -}}
+{{- end -}}
+{{- if .Values.security.enabled -}}
+{{- $_ := required "set security.existingSecret, or security.enabled=false" .Values.security.existingSecret -}}
+{{- $login := "org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"${file:/etc/secrets/security/admin-password}\"" -}}
+{{- $_ := set $fixed "listener.security.protocol.map" "CLIENT:SASL_SSL,EXTERNAL:SASL_SSL,INTERNAL:SSL,CONTROLLER:SSL" -}}
+{{- $_ := set $fixed "strandline.authority.secret" "${file:/etc/secrets/security/authority}" -}}
+{{- $_ := set $fixed "strandline.http.security.protocol" "SASL_SSL" -}}
+{{- $_ := set $fixed "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" -}}
+{{- $_ := set $defaults "super.users" "User:admin;User:CN=broker" -}}
+{{- $_ := set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512,PLAIN" -}}
+{{- $_ := set $defaults "strandline.http.readers" "User:metrics" -}}
+{{- $_ := set $defaults "listener.name.http.plain.sasl.jaas.config" (printf "%s user_metrics=\"${file:/etc/secrets/security/metrics-password}\";" $login) -}}
+{{- end -}}
+{{- range $key, $value := .Values.config -}}
+{{- if or (hasKey $fixed $key) (has $key (list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "inter.broker.listener.name")) -}}
+{{- fail (printf "config: the chart sets %s" $key) -}}
+{{- end -}}
+{{- $_ := set $defaults $key $value -}}
+{{- end -}}
+{{- include "strandline.render" $defaults -}}
+{{- include "strandline.render" $fixed -}}
+{{- end -}}
+
+{{/* The properties that all brokers share. Those of `config` take precedence. */}}
+{{- define "strandline.brokerProperties" -}}
+{{- $all := dict "process.roles" "broker" "inter.broker.listener.name" "INTERNAL" "listeners" "CLIENT://:9092,INTERNAL://:9094" -}}
+{{- $store := .Values.store -}}
+{{- if $store.url -}}
+{{- range $key := list "url" "endpoint" "region" -}}
+{{- with get $store $key }}{{ $_ := set $all (printf "strandline.remote.store.%s" $key) . }}{{ end -}}
+{{- end -}}
+{{- if $store.existingSecret -}}
+{{- $_ := set $all "strandline.remote.store.access.key.id" "${file:/etc/secrets/store/access-key-id}" -}}
+{{- $_ := set $all "strandline.remote.store.secret.access.key" "${file:/etc/secrets/store/secret-access-key}" -}}
+{{- end -}}
+{{- end -}}
+{{- $login := "org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"${file:/etc/secrets/security/admin-password}\";" -}}
+{{- if .Values.security.enabled -}}
+{{- $_ := set $all "listener.name.internal.ssl.client.auth" "required" -}}
+{{- $_ := set $all "listener.name.client.plain.sasl.jaas.config" $login -}}
+{{- if $store.url }}{{ $_ := set $all "strandline.remote.restore.point.key" "${file:/etc/secrets/security/authority}" }}{{ end -}}
+{{- end -}}
+{{- if .Values.external.enabled -}}
+{{- if not .Values.security.enabled }}{{ fail "external.enabled needs security.enabled" }}{{ end -}}
+{{- $_ := set $all "listeners" "CLIENT://:9092,INTERNAL://:9094,EXTERNAL://:9095" -}}
+{{- $_ := set $all "listener.name.external.plain.sasl.jaas.config" $login -}}
+{{- if .Values.external.tlsSecret -}}
+{{- $_ := set $all "listener.name.external.ssl.keystore.type" "PEM" -}}
+{{- $_ := set $all "listener.name.external.ssl.keystore.key" "${file:/etc/secrets/tls/tls.key}" -}}
+{{- $_ := set $all "listener.name.external.ssl.keystore.certificate.chain" "${file:/etc/secrets/tls/tls.crt}" -}}
+{{- end -}}
+{{- end -}}
+{{- range $key, $_ := .Values.config }}{{ $_ := unset $all $key }}{{ end -}}
+{{- include "strandline.render" $all -}}
+{{- end -}}
+
+{{/* The address that a broker advertises outside. Takes the root and the broker's number. */}}
+{{- define "strandline.externalAddress" -}}
+{{- $root := first . -}}
+{{- $number := last . -}}
+{{- $external := $root.Values.external -}}
+{{- $isNodePort := eq $external.type "NodePort" -}}
+{{- if gt (len $external.hosts) $number -}}
+{{ index $external.hosts $number }}
+{{- else if $external.domain -}}
+{{ include "strandline.name" $root }}-broker-{{ $number }}.{{ $external.domain }}
+{{- else if and $isNodePort (not $external.hosts) -}}
+${env:HOST_IP}
+{{- else -}}
+{{ fail "set external.domain, or one of external.hosts for each broker" }}
+{{- end -}}
+:{{ ternary (add $external.firstNodePort $number) 9095 $isNodePort }}
+{{- end -}}

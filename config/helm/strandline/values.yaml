@@ -1,0 +1,89 @@
+# docs/KUBERNETES.md explains the installation, and values.schema.json has the types.
+
+image:
+  repository: strandline
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# 22 characters of URL-safe Base64. Empty: derived from the namespace and the release's name.
+clusterId: ""
+clusterDomain: cluster.local
+
+store:
+  # s3://bucket/prefix, gs://… or az://…; empty disables tiered storage.
+  url: ""
+  endpoint: ""
+  region: ""
+  # A Secret with access-key-id and secret-access-key. Empty: the pod's workload identity.
+  existingSecret: ""
+
+security:
+  # TLS, SASL and ACLs on every listener.
+  enabled: true
+  # A Secret with authority, ca.crt, admin-password, metrics-user and metrics-password.
+  existingSecret: ""
+
+# Properties of all nodes. They override the chart's defaults.
+config: {}
+
+broker:
+  # Decommission a broker before you lower this number.
+  replicas: 3
+  storage:
+    size: 100Gi
+    # Empty: the default class.
+    className: ""
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 4Gi}
+  nodeSelector: {}
+  tolerations: []
+
+controller:
+  # Cannot change after the installation.
+  replicas: 3
+  storage:
+    size: 10Gi
+    className: ""
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+
+# With DoNotSchedule, a pod stays pending rather than crowd a zone or a node.
+spread:
+  zones: ScheduleAnyway
+  nodes: DoNotSchedule
+
+# One Service for each broker, for clients outside the Kubernetes cluster.
+external:
+  enabled: false
+  # LoadBalancer or NodePort.
+  type: LoadBalancer
+  # Each broker advertises POD.DOMAIN, and its Service asks external-dns for that name.
+  domain: ""
+  # Or one host for each broker. With NodePort and neither of the two: the node's address.
+  hosts: []
+  # With NodePort, broker N has this port plus N.
+  firstNodePort: 31090
+  annotations: {}
+  # A Secret with tls.crt and tls.key, such as cert-manager's. Empty: the cluster's own CA.
+  tlsSecret: ""
+
+# For workload identity, such as eks.amazonaws.com/role-arn or iam.gke.io/gcp-service-account.
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}

@@ -1,0 +1,202 @@
+"""Tests the Helm chart: its schema and manifests, and real nodes that start from the rendered configuration.
+
+Usage: tests/deploy/run helm    # which passes HELM, MINIO and STRANDLINE, in new network and mount namespaces
+"""
+
+import base64
+import json
+import os
+import pathlib
+import shutil
+import ssl
+import subprocess
+import tempfile
+import time
+import unittest
+
+import kubernetes_validate
+import pods
+import yaml
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CHART = ROOT / "config/helm/strandline"
+STRANDLINE = os.environ["STRANDLINE"]
+OPEN = {"security": {"enabled": False}, "broker": {"replicas": 1}, "controller": {"replicas": 1}}
+SECURED = {"security": {"existingSecret": "security"}}
+FULL = SECURED | {
+    "store": {"url": "s3://bucket/prefix", "endpoint": f"http://{pods.NODE_ADDRESS}:9000", "region": "us-east-1", "existingSecret": "keys"},
+    "external": {"enabled": True, "domain": "kafka.test", "tlsSecret": "tls"},
+    "serviceMonitor": {"enabled": True},
+    "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::123456789012:role/strandline"}},
+    "config": {"strandline.remote.store.create.bucket": True, "log.retention.ms": 604800000},
+}
+NODE_PORTS = SECURED | {"external": {"enabled": True, "type": "NodePort"}, "broker": {"replicas": 1}, "controller": {"replicas": 1}}
+ADMIN = ("--command-config", "/etc/strandline/admin.properties")
+
+
+def helm(*arguments, values):
+    command = [os.environ["HELM"], *arguments, CHART, "--namespace", "data", "--kube-version", "1.35.0", "--values", "-"]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+
+
+def render(values):
+    done = helm("template", "strandline", values=values)
+    assert done.returncode == 0, done.stderr
+    return [manifest for manifest in yaml.safe_load_all(done.stdout) if manifest]
+
+
+def eventually(what, condition):
+    deadline = time.monotonic() + 90
+    while not condition():
+        assert time.monotonic() < deadline, f"never: {what}"
+        time.sleep(0.2)
+
+
+class Manifests(unittest.TestCase):
+    def test_manifests_fit_the_schemas_of_kubernetes(self):
+        for values in (OPEN, SECURED, FULL, NODE_PORTS):
+            linted = helm("lint", "--strict", values=values)
+            self.assertEqual(linted.returncode, 0, linted.stdout)
+            for manifest in render(values):
+                # Kubernetes has no schema of this custom resource.
+                if manifest["kind"] != "ServiceMonitor":
+                    kubernetes_validate.validate(manifest, "1.35", strict=True)
+
+    def test_mistakes_are_rejected_by_name(self):
+        for values, words in (
+            ({}, "security.existingSecret"),
+            (SECURED | {"brokers": {"replicas": 3}}, "brokers"),
+            (SECURED | {"controller": {"replicas": 2}}, "replicas"),
+            (SECURED | {"store": {"url": "bucket"}}, "url"),
+            (SECURED | {"config": {"node.id": 7}}, "the chart sets node.id"),
+            (SECURED | {"config": {"log.flush.interval.messages": 2**63 - 1}}, "quote the value"),
+            (SECURED | {"external": {"enabled": True, "hosts": ["only.one"]}}, "for each broker"),
+            (OPEN | {"external": {"enabled": True, "domain": "a.test"}}, "needs security.enabled"),
+        ):
+            done = helm("template", "strandline", values=values)
+            self.assertNotEqual(done.returncode, 0, values)
+            self.assertIn(words, done.stderr)
+
+    def test_a_setting_restarts_pods_and_a_new_broker_does_not(self):
+        def templates(values):
+            return [manifest["spec"]["template"] for manifest in render(values) if manifest["kind"] == "StatefulSet"]
+
+        self.assertEqual(templates(FULL), templates(FULL | {"broker": {"replicas": 5}}))
+        for before, after in zip(templates(FULL), templates(FULL | {"config": {"num.partitions": 2}}), strict=True):
+            self.assertNotEqual(before, after)
+
+    def test_a_value_cannot_add_a_property(self):
+        (files,) = (m["data"] for m in render(OPEN | {"config": {"a": "1\nnode.id=7"}}) if m["kind"] == "ConfigMap")
+        self.assertIn("a=1\\nnode.id=7", files["strandline-broker-0.properties"].splitlines())
+
+    def test_the_chart_has_the_version_of_the_program(self):
+        version = subprocess.check_output([STRANDLINE, "--version"], text=True).split()[1]
+        chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+        self.assertEqual((chart["version"], chart["appVersion"]), (version, version))
+
+
+class Nodes(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        pods.prepare_node()
+
+    def setUp(self):
+        self.directory = pathlib.Path(tempfile.mkdtemp())
+        self.addCleanup(self.remove)
+        self.node = pods.Node(self.directory, STRANDLINE, self.make_secrets())
+
+    def remove(self):
+        self.node.kill()
+        for name in self.node.pods:
+            pods.shell('ip -n "$1" link delete eth0; ip netns delete "$1"', name)
+        pods.shell("umount /etc/hosts")
+        pods.unmount(self.directory)
+        shutil.rmtree(self.directory)
+
+    def make_secrets(self):
+        """With the commands of the manual."""
+        blocks = (ROOT / "docs/KUBERNETES.md").read_text().split("```sh\n")
+        script = next(block for block in blocks if block.startswith("mkdir secret")).split("kubectl")[0]
+        path = f"{os.path.dirname(STRANDLINE)}:{os.environ['PATH']}"
+        subprocess.run(["sh", "-ec", script], cwd=self.directory, env={"PATH": path}, check=True)
+        certificate = "req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=DNS:*.kafka.test -keyout tls.key -out tls.crt"
+        subprocess.run(["openssl", *certificate.split()], cwd=self.directory, check=True, capture_output=True)
+        return {
+            "security": {file.name: file.read_text() for file in (self.directory / "secret").iterdir()},
+            "keys": {"access-key-id": "strandline", "secret-access-key": "strandline-secret"},
+            "tls": {name: (self.directory / name).read_text() for name in ("tls.key", "tls.crt")},
+        }
+
+    def install(self, values):
+        self.node.apply(render(values))
+        for pod in filter(lambda pod: pod.process, self.node.pods.values()):
+            eventually(f"{pod.name} is ready", lambda pod=pod: pod.passes("readinessProbe") and pod.passes("livenessProbe"))
+        return self.node.pods["strandline-broker-0"]
+
+    def write(self, pod, count):
+        at = ("--bootstrap-server", f"{pod.host}:9092", "--topic", "t", *ADMIN)
+        pod.execute("kafka-topics", *at, "--create")
+        pod.execute("kafka-console-producer", *at, text="".join(f"{n}\n" for n in range(count)))
+
+    def read(self, pod, count, address=None, settings=ADMIN):
+        at = ("--bootstrap-server", address or f"{pod.host}:9092", "--topic", "t", *settings)
+        lines = pod.execute("kafka-console-consumer", *at, "--from-beginning", "--max-messages", str(count))
+        self.assertEqual(sorted(map(int, lines.split())), list(range(count)))
+
+    def test_the_smallest_cluster_keeps_its_records(self):
+        pod = self.install(OPEN)
+        self.write(pod, 100)
+        pod.stop()
+        self.read(self.install(OPEN), 100)
+
+    def test_a_node_port_is_advertised_with_the_address_of_the_node(self):
+        pod = self.install(NODE_PORTS)
+        listed = pod.execute("kafka-cluster", "list-endpoints", "--bootstrap-server", f"{pod.host}:9095", *ADMIN)
+        self.assertRegex(listed, rf"{pods.NODE_ADDRESS} +31090")
+
+    def test_a_secured_tiered_cluster_grows_restarts_and_shrinks(self):
+        keys = {"MINIO_ROOT_USER": "strandline", "MINIO_ROOT_PASSWORD": "strandline-secret", "HOME": str(self.directory)}
+        store = [os.environ["MINIO"], "server", "--quiet", "--address", f"{pods.NODE_ADDRESS}:9000", self.directory / "minio"]
+        minio = subprocess.Popen(store, env=keys, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(lambda: (minio.kill(), minio.wait()))
+        pod = self.install(FULL)
+        http = ("--http", f"https://{pod.host}:9644", *ADMIN)
+
+        def brokers():
+            return json.loads(pod.execute("cluster", "status", "--json", *http))["brokers"]
+
+        self.write(pod, 1000)
+        pod.execute("tier", "restore-points", "--create", *http)
+        self.assertEqual([broker["rack"] for broker in brokers()], ["zone-0", "zone-1", "zone-2"])
+        self.check_metrics()
+        grown = FULL | {"broker": {"replicas": 4}}
+        self.install(grown)
+        pod.execute("cluster", "balance", *http)
+        self.assertEqual([broker["replicas"] for broker in brokers()], [3, 6, 6, 3])
+        for other in list(self.node.pods.values()):
+            other.stop()
+            self.install(grown)
+        pod.execute("cluster", "decommission", "3", *http)
+        self.install(FULL)
+        self.assertEqual([broker["id"] for broker in brokers()], [0, 1, 2])
+        outside = (pod.root / "etc/strandline/admin.properties").read_text().replace("security/ca.crt", "tls/tls.crt")
+        (pod.root / "var/lib/strandline/outside.properties").write_text(outside)
+        self.read(pod, 1000, f"{pod.name}.kafka.test:9095", ("--command-config", "/var/lib/strandline/outside.properties"))
+
+    def check_metrics(self):
+        """Scrapes every pod as the ServiceMonitor says."""
+        (endpoint,) = self.node.of_kind("ServiceMonitor")["strandline"]["spec"]["endpoints"]
+
+        def value(reference):
+            return self.node.secrets[reference["name"]][reference["key"]]
+
+        context = ssl.create_default_context(cadata=value(endpoint["tlsConfig"]["ca"]["secret"]))
+        login = base64.b64encode(":".join(value(endpoint["basicAuth"][part]) for part in ("username", "password")).encode()).decode()
+        for name in self.node.pods:
+            url = f"{endpoint['scheme']}://{endpoint['relabelings'][0]['replacement'].replace('${1}', name)}{endpoint['path']}"
+            self.assertIn("activecontrollercount", pods.get(url, context, {"Authorization": f"Basic {login}"}))
+            self.assertRaises(OSError, pods.get, url, context)
+
+
+if __name__ == "__main__":
+    unittest.main()
