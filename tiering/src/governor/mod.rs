@@ -1,6 +1,5 @@
 //! Paces remote reads while they delay producers (ADR 49). `pace.rs` decides the rate.
 
-mod latency;
 mod pace;
 
 use std::io;

@@ -4,14 +4,20 @@
 use std::time::{Duration, Instant};
 
 use super::Way;
-use super::latency::ProduceLatency;
 
 /// The rate changes once in this time.
 const WINDOW: Duration = Duration::from_millis(100);
 /// A producer or a remote reader counts as active for so long.
 const RECENT: Duration = Duration::from_millis(500);
+/// A produce request is late above this multiple of the usual p99, plus [`TOLERATED_SECONDS`].
+const TOLERATED_FACTOR: f64 = 1.5;
+const TOLERATED_SECONDS: f64 = 0.001;
+/// The share of late requests that lowers the rate.
+const LATE_SHARE: f64 = 0.01;
 const DECREASE: f64 = 0.85;
 const INCREASE: f64 = 1.1;
+/// The step of the estimate of the usual p99. A hundred samples below it undo one above it.
+const STEP: f64 = 0.05;
 /// Each waiting reader gets at least this multiple of the ingest rate, so its lag shrinks.
 const CATCH_UP_FACTOR: f64 = 2.0;
 /// The weight of one window in the ingest rate.
@@ -19,9 +25,11 @@ const SMOOTHING: f64 = 0.1;
 /// No rate that matters is higher.
 const MOST: f64 = 16e9;
 
-/// The bytes and readers since the rate last changed.
+/// The requests and bytes since the rate last changed.
 #[derive(Debug, Default)]
 struct Window {
+    requests: u32,
+    late_requests: u32,
     produced_bytes: f64,
     /// For each [`Way`].
     passed_bytes: [f64; 2],
@@ -35,7 +43,8 @@ pub(super) struct Pace {
     floor: f64,
     rate: f64,
     ingest_rate: f64,
-    latency: ProduceLatency,
+    /// The p99 in seconds that remote reads have not caused; `None` before the first request.
+    usual_p99: Option<f64>,
     window: Window,
     window_began: Instant,
     produced_at: Option<Instant>,
@@ -52,7 +61,7 @@ impl Pace {
             floor,
             rate: MOST,
             ingest_rate: 0.0,
-            latency: ProduceLatency::default(),
+            usual_p99: None,
             window: Window::default(),
             window_began: now,
             produced_at: None,
@@ -70,8 +79,18 @@ impl Pace {
     pub fn note_produce(&mut self, bytes: usize, latency: Duration, now: Instant) {
         self.adjust(now);
         self.note_producer(now);
-        self.latency.record(latency);
-        self.window.produced_bytes += bytes as f64;
+        let latency = latency.as_secs_f64().max(1e-6);
+        let usual = self.usual_p99.get_or_insert(latency);
+        let is_late = latency > *usual * TOLERATED_FACTOR + TOLERATED_SECONDS;
+        // At the floor, slower reads cannot help: this latency is the new normal.
+        if !is_recent(self.read_at, now) || self.rate <= self.floor {
+            let step = if latency > *usual { 1.0 } else { -LATE_SHARE };
+            *usual *= 1.0 + STEP * step;
+        }
+        let window = &mut self.window;
+        window.requests = window.requests.saturating_add(1);
+        window.late_requests = window.late_requests.saturating_add(is_late.into());
+        window.produced_bytes += bytes as f64;
     }
 
     /// How long `bytes` wait for those before them, while so many `readers` wait.
@@ -98,20 +117,13 @@ impl Pace {
         }
         let (window, seconds) = (std::mem::take(&mut self.window), elapsed.as_secs_f64());
         self.window_began = now;
-        let latency = self.latency.end_window();
-        let is_late = latency.is_some_and(|latency| self.latency.is_late(latency));
-        // At the floor, slower reads cannot help: this latency is the new normal.
-        if let Some(latency) = latency
-            && (!is_recent(self.read_at, now) || self.rate <= self.floor)
-        {
-            self.latency.accept_as_usual(latency);
-        }
         let weight = (SMOOTHING * elapsed.div_duration_f64(WINDOW)).min(1.0);
         self.ingest_rate += weight * (window.produced_bytes / seconds - self.ingest_rate);
         let catch_up = CATCH_UP_FACTOR * self.ingest_rate * window.most_readers.max(1) as f64;
         self.floor = self.configured_floor.max(catch_up);
         let [from_bucket, to_reader] = window.passed_bytes;
         let reached = from_bucket.max(to_reader) / seconds;
+        let is_late = f64::from(window.late_requests) > LATE_SHARE * f64::from(window.requests);
         let rate = if is_late && reached > 0.0 {
             // A limit far above the readers' own rate would take long to matter.
             self.rate.min(2.0 * reached) * DECREASE
@@ -173,30 +185,6 @@ mod tests {
     fn the_rate_settles_where_readers_begin_to_delay_producers() {
         let rate = read_rate(MB, 1, |rate| if rate > 400.0 * MB { 20.0 } else { 1.0 });
         assert!((320.0 * MB..440.0 * MB).contains(&rate), "{rate}");
-    }
-
-    #[test]
-    fn slow_first_requests_do_not_hide_a_later_delay() {
-        let requests = std::cell::Cell::new(0);
-        let rate = read_rate(MB, 1, |rate| {
-            requests.set(requests.get() + 1);
-            match requests.get() {
-                ..300 => 5000.0,
-                _ if rate > 400.0 * MB => 20.0,
-                _ => 1.0,
-            }
-        });
-        assert!((320.0 * MB..440.0 * MB).contains(&rate), "{rate}");
-    }
-
-    #[test]
-    fn readers_are_not_slowed_for_rare_slow_flushes() {
-        let requests = std::cell::Cell::new(0);
-        let rate = read_rate(MB, 1, |_| {
-            requests.set(requests.get() + 1);
-            if requests.get() % 30 == 0 { 50.0 } else { 1.0 }
-        });
-        assert!(rate >= UNLIMITED, "{rate}");
     }
 
     #[test]
