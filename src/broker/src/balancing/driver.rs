@@ -120,6 +120,8 @@ impl Driver<'_> {
         }
         let is_done = plan.pending.is_empty() && image.balancing().moves.is_empty();
         if is_done && !plan.is_incomplete && plan.premises.goal == Goal::Balance {
+            // A balance that starts before the next step needs a plan of its own.
+            self.plan = None;
             balancer.commit(BalancingCommand::FinishBalance).await?;
             tracing::info!("the balance is finished");
         }
@@ -184,7 +186,8 @@ impl Driver<'_> {
         let described = self.balancer.describe_quorum().await?;
         if let Some(voter) = described.voters.iter().find(|v| v.node_id == broker.0) {
             // The operator may have cancelled since this step began.
-            if !quorum.confirm_image(Instant::now()).await {
+            let confirming = quorum.confirm_image(Instant::now());
+            if tokio::time::timeout(VOTER_TIMEOUT, confirming).await != Ok(true) {
                 return Err(BalancingError::NoController);
             }
             let image = quorum.image();
