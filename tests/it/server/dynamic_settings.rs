@@ -62,6 +62,14 @@ const REPLICAS: [Row; 2] = [
     ("leader.replication.throttled.rate", "0", UNLIMITED),
     ("follower.replication.throttled.rate", "0", UNLIMITED),
 ];
+const BALANCE: [Row; 2] = [
+    ("strandline.balance.interval.ms", "-1", "100"),
+    (
+        "strandline.balance.throttle.bytes.per.second",
+        "65536",
+        UNLIMITED,
+    ),
+];
 const DIRECTORIES: [Row; 4] = [
     ("strandline.log.dir.reserved.bytes", UNLIMITED, "0"),
     (
@@ -141,6 +149,7 @@ async fn a_setting_without_a_row_is_reported() {
         &TIER,
         &RECOVERY,
         &REPLICAS,
+        &BALANCE,
         &DIRECTORIES,
         &PRODUCERS,
         &CONNECTIONS,
@@ -325,6 +334,40 @@ async fn tiered_storage_follows() {
         );
         offset += records.len();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_balancer_follows() {
+    use strandline_tests::numbered::{expected, read, send};
+    let more = [
+        ("default.replication.factor", "1"),
+        ("replica.fetch.max.bytes", "100000"),
+    ];
+    let mut cluster = TestCluster::start(1, &[&of_file(&BALANCE)[..], &more].concat()).await;
+    // The file's rate would need two minutes for either topic.
+    for topic in ["a", "b"] {
+        cluster
+            .client(1)
+            .await
+            .create_topic(topic, 1, &[])
+            .await
+            .unwrap();
+        for batch in 0..20 {
+            send(&cluster, topic, batch * 20_000..(batch + 1) * 20_000).await;
+        }
+    }
+    cluster.add_broker(2).await;
+    set_configs(&mut cluster.connection(1).await, 4, "", &dynamic(&BALANCE)).await;
+    let moved = eventually("a topic has moved", || async {
+        for topic in ["a", "b"] {
+            if cluster.partition(topic, 0).await?.replicas == [2] {
+                return Some(topic);
+            }
+        }
+        None
+    })
+    .await;
+    assert_eq!(read(&cluster, moved).await, expected(0..400_000));
 }
 
 #[tokio::test(flavor = "multi_thread")]
