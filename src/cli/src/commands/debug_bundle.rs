@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use strandline_broker::settings::Properties;
-use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::config::broker_defs;
 
 use super::check::{HIDDEN, may_hold_secret};
 use crate::http_get::Pages;
@@ -90,15 +90,6 @@ pub async fn run(arguments: DebugBundle) -> Result<(), String> {
 }
 
 fn redacted(properties: &Properties) -> String {
-    let defaults = BrokerConfig::default();
-    let mut open = Vec::new();
-    for entry in defaults
-        .describe_all()
-        .into_iter()
-        .filter(|entry| !entry.def.sensitive)
-    {
-        open.push(entry.def.name.clone());
-    }
     let mut text = String::new();
     for (key, (value, source)) in &properties.values {
         let of_listener = key
@@ -107,8 +98,9 @@ fn redacted(properties: &Properties) -> String {
         let name = of_listener.map_or(key.as_str(), |(_, name)| name);
         // A URL can have a password before `@`, and a token after `?`.
         let has_login = value.contains("://") && value.contains(['@', '?']);
-        let is_open =
-            open.iter().any(|known| known == name) && !may_hold_secret(value) && !has_login;
+        let is_open = broker_defs().any(|def| def.name == name && !def.sensitive)
+            && !may_hold_secret(value)
+            && !has_login;
         // A wrapped line can turn a part of a secret into a key.
         let is_key = key.contains('.')
             && !key.contains(|c: char| !c.is_ascii_lowercase() && !"0123456789._-".contains(c));

@@ -36,7 +36,7 @@ fn a_bundle_has_the_state_of_a_node_and_no_secret() {
          ssl.keystore.pasword=hunter2\n\
          hunter2\n\
          broker.rack=${env:RACK}\n\
-         num.partitions=3\\\nssl.truststore.password=hunter2\n",
+         strandline.remote.store.region=a\\\nssl.truststore.password=hunter2\n",
     );
     node.set_variable("RACK", "hunter2");
     node.set_variable("KAFKA_STRANDLINE_AUTHORITY_SECRET", "hunter2");
