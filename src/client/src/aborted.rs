@@ -7,7 +7,7 @@ use strandline_wire::batch::{BatchHeader, Records};
 
 /// The aborted transactions of one partition, whose records must not be seen.
 #[derive(Default)]
-pub(crate) struct AbortedTransactions {
+pub struct AbortedTransactions {
     /// First offset and producer id, ascending.
     to_come: VecDeque<(i64, i64)>,
     producers: HashSet<i64>,

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::protocol::Encodable;
+use strandline_wire::primitive::Reader;
 use strandline_wire::text;
 
 /// `ConsumerProtocolSubscription`, version 1.
@@ -20,17 +21,26 @@ pub(crate) fn encode_subscription(topics: &[String]) -> Bytes {
     out.freeze()
 }
 
+/// The array with which every version of both messages begins. Another client has chosen the bytes,
+/// and `kafka-protocol` would allocate from their counts.
+fn first_array<T>(bytes: &Bytes, element: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
+    let mut reader = Reader::new(bytes.clone());
+    let _version = reader.i16().ok()?;
+    array(&mut reader, element)
+}
+
+fn array<T>(reader: &mut Reader, element: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
+    (0..reader.array_length(false).ok()?)
+        .map(|_| element(reader))
+        .collect()
+}
+
+fn string(reader: &mut Reader) -> Option<String> {
+    String::from_utf8(reader.string(false).ok()?.to_vec()).ok()
+}
+
 pub(crate) fn decode_subscription(bytes: &Bytes) -> Vec<String> {
-    let mut bytes = bytes.clone();
-    if bytes.len() < 2 {
-        return Vec::new();
-    }
-    let version = bytes.get_i16().clamp(0, 3);
-    let decoded = m::ConsumerProtocolSubscription::decode(&mut bytes, version);
-    decoded.map_or_else(
-        |_| Vec::new(),
-        |s| s.topics.iter().map(ToString::to_string).collect(),
-    )
+    first_array(bytes, string).unwrap_or_default()
 }
 
 pub(crate) fn encode_assignment(topics: BTreeMap<String, Vec<i32>>) -> Bytes {
@@ -51,15 +61,36 @@ pub(crate) fn encode_assignment(topics: BTreeMap<String, Vec<i32>>) -> Bytes {
 
 /// Topic and partition of everything in a `ConsumerProtocolAssignment`; `None` where it is none.
 pub fn decode_assignment(bytes: &Bytes) -> Option<Vec<(String, i32)>> {
-    let mut bytes = bytes.clone();
-    if bytes.len() < 2 {
-        return None;
-    }
-    let version = bytes.get_i16().clamp(0, 3);
-    let decoded = m::ConsumerProtocolAssignment::decode(&mut bytes, version).ok()?;
-    let all = decoded.assigned_partitions.iter().flat_map(|t| {
-        let topic = t.topic.to_string();
-        t.partitions.iter().map(move |p| (topic.clone(), *p))
-    });
+    let topics = decode_assigned_topics(bytes)?.into_iter();
+    let all = topics
+        .flat_map(|(topic, partitions)| partitions.into_iter().map(move |p| (topic.clone(), p)));
     Some(all.collect())
+}
+
+/// The same, with each topic's name once.
+pub fn decode_assigned_topics(bytes: &Bytes) -> Option<Vec<(String, Vec<i32>)>> {
+    first_array(bytes, |reader| {
+        Some((string(reader)?, array(reader, |reader| reader.i32().ok())?))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_read_back_and_impossible_counts_allocate_nothing() {
+        let assignment = encode_assignment([("t".to_owned(), vec![0, 2])].into());
+        assert_eq!(
+            decode_assignment(&assignment).unwrap(),
+            [("t".into(), 0), ("t".into(), 2)]
+        );
+        assert_eq!(
+            decode_subscription(&encode_subscription(&["t".into()])),
+            ["t"]
+        );
+        let impossible = Bytes::from_static(b"\0\x01\x7f\xff\xff\xff");
+        assert_eq!(decode_assignment(&impossible), None);
+        assert!(decode_subscription(&impossible).is_empty());
+    }
 }

@@ -21,13 +21,14 @@ mod partitioner;
 mod producer;
 mod share_consumer;
 
+pub use aborted::AbortedTransactions;
 pub use channel::Channel;
 pub use client::Client;
 pub use cluster::{ClientOptions, Cluster, CoordinatorType, Node};
 pub use connection::Connection;
 pub use consumer::{Consumed, Consumer, ConsumerOptions, OffsetReset};
 pub use error::{ClientError, check};
-pub use group_protocol::decode_assignment;
+pub use group_protocol::{decode_assigned_topics, decode_assignment};
 pub use mirrored::{Mirrored, mirrored_position};
 pub use offsets::{CommittedOffset, Key, commit_offsets, committed, list_offsets};
 pub use opening::authenticate;
