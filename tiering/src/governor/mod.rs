@@ -69,6 +69,11 @@ impl Governor {
         }
     }
 
+    /// The bytes per second to which remote reads are limited now, if at all.
+    pub fn limit(&self) -> Option<f64> {
+        self.pace().limit(Instant::now())
+    }
+
     fn pace(&self) -> MutexGuard<'_, Pace> {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }

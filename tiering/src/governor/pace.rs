@@ -70,6 +70,12 @@ impl Pace {
         }
     }
 
+    /// The rate that holds remote reads back now, if any.
+    pub fn limit(&self, now: Instant) -> Option<f64> {
+        let applies = is_recent(self.produced_at, now) && is_recent(self.read_at, now);
+        (applies && self.rate < MOST).then_some(self.rate)
+    }
+
     /// A producer is active.
     pub fn note_producer(&mut self, now: Instant) {
         self.produced_at = Some(now);
@@ -209,7 +215,9 @@ mod tests {
         let waits =
             |pace: &mut Pace, way| [(); 2].map(|()| pace.reserve(way, 1000, 1, now).as_millis());
         assert_eq!(waits(&mut pace, Way::ToReader), [0, 0]);
+        assert_eq!(pace.limit(now), None);
         pace.note_producer(now);
+        assert_eq!(pace.limit(now), Some(1000.0));
         assert_eq!(waits(&mut pace, Way::ToReader), [0, 1000]);
         assert_eq!(waits(&mut pace, Way::FromBucket), [0, 1000]);
     }

@@ -34,6 +34,9 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
             tier.store.meter.read(operation).2,
         );
     }
+    let limit = "strandline_remote_read_limit_bytes_per_second";
+    page.family(limit, "gauge", "The rate to which remote reads are slowed to protect produce latency; 0 while there is no limit.");
+    page.sample(limit, &[], tier.governor.limit().unwrap_or(0.0).round());
     let mut topics: BTreeMap<String, (u64, f64, u64)> = BTreeMap::new();
     for status in tier.status.all().into_iter().filter(|s| s.leads) {
         let sums = topics.entry(status.topic).or_default();
