@@ -55,9 +55,13 @@ pub async fn run(arguments: DebugBundle) -> Result<(), String> {
     let mut files = Vec::new();
     if let Some(config) = config {
         // The error may quote a line with a secret, so it goes to the terminal only.
-        let properties = Properties::load(Some(&config), super::environment(), &[]);
-        let properties = properties.map_err(|e| e.to_string())?;
-        files.push(("server.properties".to_owned(), redacted(&properties)));
+        match Properties::load(Some(&config), super::environment(), &[]) {
+            Ok(properties) => files.push(("server.properties".to_owned(), redacted(&properties))),
+            Err(error) => {
+                eprintln!("warning: the bundle has no properties: {error}");
+                summary.push_str("the properties file is invalid or unreadable\n");
+            }
+        }
     }
     for (address, number) in pages.addresses().zip(1..) {
         for (route, file) in ROUTES {

@@ -56,4 +56,15 @@ fn a_bundle_has_the_state_of_a_node_and_no_secret() {
         assert!(text.contains(expected), "{expected}: {text}");
     }
     assert!(node.run(&bundle).unwrap_err().contains("File exists"));
+
+    node.configure("num.partitions=hunter2\n");
+    let output = node
+        .run(&[&bundle[..], &["--output", "second"]].concat())
+        .unwrap();
+    assert!(output.contains("has no properties"), "{output}");
+    let text = unpacked(&node, "second");
+    assert!(
+        text.contains("healthy") && !text.contains("hunter2"),
+        "{text}"
+    );
 }
