@@ -4,6 +4,7 @@ mod admin;
 mod api;
 mod clients;
 mod cluster;
+mod console;
 mod coordinators;
 mod limits;
 mod network;

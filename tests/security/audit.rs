@@ -15,13 +15,13 @@ use crate::{produce, read_all};
 
 const LOG: &str = "strandline.audit.log";
 
-fn lines_of(path: &Path) -> Vec<Value> {
+pub(super) fn lines_of(path: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(path).unwrap();
     text.lines().map(|line| line.parse().unwrap()).collect()
 }
 
 /// The number of lines that have all fields of `wanted`.
-fn count(lines: &[Value], wanted: &Value) -> usize {
+pub(super) fn count(lines: &[Value], wanted: &Value) -> usize {
     let fields = wanted.as_object().unwrap();
     lines
         .iter()

@@ -3,6 +3,7 @@
 mod apis;
 mod audit;
 mod certificates;
+mod console;
 mod controllers;
 mod dynamic;
 mod key_stores;

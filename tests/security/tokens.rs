@@ -39,7 +39,7 @@ impl Issuer {
     }
 
     /// A token of alice that ends in so many seconds.
-    fn token(&self, seconds: u64) -> String {
+    pub fn token(&self, seconds: u64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         self.sign(&json!({"sub": "alice", "aud": "kafka", "exp": now.as_secs() + seconds}))
     }

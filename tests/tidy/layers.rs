@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "server",
             "admin",
+            "console",
             "network",
             "api",
             "coordinators",

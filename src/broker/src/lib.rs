@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `server` | start, stop and wiring; publishes metadata to the other layers |
 //! | `admin` | HTTP routes, readiness, the export of metrics and of the audit log |
+//! | `console` | the web console's operations, as Kafka requests of its user |
 //! | `network` | listeners and connections |
 //! | [`api`] | decodes and authorizes a request, calls a component, encodes the response |
 //! | `coordinators` | group and transaction coordinators |
@@ -18,6 +19,7 @@ mod admin;
 pub mod api;
 mod balancing;
 mod cluster;
+mod console;
 mod coordinators;
 mod network;
 mod recovery;

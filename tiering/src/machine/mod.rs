@@ -13,6 +13,7 @@
 //!
 //! A leader makes entries unreadable and never deletes an object. [`take_over`] runs before a replica leads.
 
+mod explanation;
 mod observation;
 mod pages;
 mod retention;
@@ -31,6 +32,7 @@ use strandline_types::{
 
 use crate::manifest::ManifestPage;
 use crate::reconciliation::Election;
+pub use explanation::Explanation;
 pub use observation::{LocalReplica, Observation, Role, Sealed, is_urgent};
 use pages::Draft;
 pub use takeover::{Takeover, start_after_disabling, take_over};

@@ -142,7 +142,7 @@ pub(super) fn expire(seen: &Observation, progress: &mut Progress, now: Timestamp
 }
 
 /// The log start that retention asks for where the oldest records are remote, or the action that reads the page which tells.
-fn remote_start(
+pub(super) fn remote_start(
     seen: &Observation,
     progress: &Progress,
     now: TimestampMs,
@@ -178,7 +178,7 @@ fn remote_start(
 }
 
 /// The log start that retention asks for where the oldest records have no copy.
-fn local_start(seen: &Observation, now: TimestampMs) -> Option<Offset> {
+pub(super) fn local_start(seen: &Observation, now: TimestampMs) -> Option<Offset> {
     let replica = &seen.replica;
     if replica.local_start_offset > replica.log_start_offset {
         return None;

@@ -194,7 +194,7 @@ impl Uploads {
         self.queue.retain(|u| u.is_waiting() || !u.is_cancelled);
     }
 
-    fn next_segments(&self, seen: &Observation, now: TimestampMs) -> Vec<Sealed> {
+    pub(super) fn next_segments(&self, seen: &Observation, now: TimestampMs) -> Vec<Sealed> {
         let queued = self.queue.back().map(|upload| upload.entry.end_offset);
         let from = match queued {
             Some(end) => seen
@@ -226,7 +226,7 @@ impl Uploads {
 
 /// Where the uploads of a compacted topic wait for the log cleaner. The wait is counted from the last append, since the
 /// timestamps of mirrored records may be of any age.
-fn cleaned_end(seen: &Observation, last_copied: Offset, now: TimestampMs) -> Offset {
+pub(super) fn cleaned_end(seen: &Observation, last_copied: Offset, now: TimestampMs) -> Offset {
     let Some(cleaning) = seen.cleaning else {
         return Offset::MAX;
     };

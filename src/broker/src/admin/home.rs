@@ -12,6 +12,7 @@ pub(crate) struct Home {
     /// `host:port` under which the page was asked for.
     pub http: String,
     pub has_cold_tier: bool,
+    pub has_console: bool,
     /// Everything that keeps clients from being served.
     pub missing: Vec<String>,
 }
@@ -41,6 +42,9 @@ pub(crate) fn page(home: &Home) -> String {
         ("/livez", "whether the process runs"),
         ("/metrics", "metrics for Prometheus"),
     ];
+    if home.has_console {
+        pages.push(("/console", "the web console"));
+    }
     if home.has_cold_tier {
         pages.push(("/tier/status", "the remote segments of each partition"));
         pages.push(("/tier/usage", "the bytes and requests of each topic"));
@@ -87,6 +91,7 @@ mod tests {
             clients: Some("host:9092".into()),
             http: "host:9644".into(),
             has_cold_tier: true,
+            has_console: true,
             missing: vec![],
         };
         let text = page(&well);
@@ -94,6 +99,7 @@ mod tests {
             "node 3",
             "Cluster abc",
             "Ready.",
+            "href=\"/console\"",
             "href=\"/metrics\"",
             "href=\"/tier/status\"",
             "--bootstrap-server host:9092 --create",

@@ -23,6 +23,7 @@ use strandline_replica::BrokerConnections;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::PartitionManager;
 
+use crate::api::RequestHandler;
 use crate::api::fetch_session::FetchSessions;
 use crate::api::telemetry::ClientTelemetry;
 use crate::balancing::Balancer;
@@ -33,6 +34,8 @@ use crate::remote::Tier;
 
 /// The components that pages and metrics report on.
 pub(crate) struct Observed {
+    /// Serves the console's requests.
+    pub handler: RequestHandler,
     pub node: Arc<Node>,
     pub partitions: Arc<PartitionManager>,
     pub cleaner: Arc<LogCleaner>,

@@ -15,6 +15,7 @@ mod deletion;
 mod error_codes;
 mod fetch;
 pub(crate) mod fetch_session;
+pub(crate) mod forwarding;
 mod groups;
 mod internal_topics;
 mod list_offsets;
@@ -69,11 +70,16 @@ fn times_named<T: Ord>(names: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
 }
 
 /// Serves the requests of all connections.
+#[derive(Clone)]
 pub(crate) struct RequestHandler(Arc<Services>);
 
 impl RequestHandler {
     pub fn new(services: Services) -> Self {
         Self(Arc::new(services))
+    }
+
+    pub fn services(&self) -> &Services {
+        &self.0
     }
 
     /// Ends the share sessions of a connection whose last request is complete.

@@ -13,6 +13,7 @@ use strandline_replica::{BrokerConnections, LeadershipCheck, wait_until_current}
 use strandline_security::delegation::TokenSecret;
 
 use super::fetch_session::FetchSessions;
+use super::forwarding::Outbox;
 use super::telemetry::ClientTelemetry;
 use crate::balancing::Balancer;
 use crate::cluster::TopicCreator;
@@ -46,6 +47,7 @@ pub(crate) struct Services {
     pub token_secret: Option<Arc<TokenSecret>>,
     pub dynamic_security: Arc<DynamicSecurity>,
     pub listeners: Arc<ListenerTable>,
+    pub outbox: Outbox,
 }
 
 impl Services {

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::Recovery;
 use super::clone_source::{Defect, Source};
 use super::error::RecoveryError;
-use super::requests::ListedPoint;
+use super::requests::{ListedPoint, finished_point};
 
 /// An election may make the source unavailable in a fresh restore point.
 const ATTEMPTS: usize = 3;
@@ -151,15 +151,8 @@ impl Recovery {
         id: u64,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
-        let point = image
-            .recovery()
-            .point(id)
-            .filter(|point| point.is_finished());
-        let point = point.ok_or_else(|| {
-            RecoveryError::NotFound(format!("this cluster has no restore point {id}"))
-        })?;
         let source = self
-            .named_source(PointKey::of(point), &request.topic)
+            .named_source(finished_point(image, id)?, &request.topic)
             .await?;
         match source.defect(&self.tier.store).await? {
             Some(defect) => Err(RecoveryError::NotFound(defect.to_string())),

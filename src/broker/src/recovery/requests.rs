@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::recovery::PointRequest;
-use strandline_tiering::restore_point::PointKey;
+use strandline_metadata::{ClusterImage, decode_image};
+use strandline_tiering::restore_point::{PointKey, read_point};
 use strandline_types::TimestampMs;
 
 use super::Recovery;
@@ -43,7 +43,23 @@ impl From<PointKey> for ListedPoint {
     }
 }
 
+pub(super) fn finished_point(image: &ClusterImage, id: u64) -> Result<PointKey, RecoveryError> {
+    let point = image
+        .recovery()
+        .point(id)
+        .filter(|point| point.is_finished());
+    point
+        .map(PointKey::of)
+        .ok_or_else(|| RecoveryError::NotFound(format!("this cluster has no restore point {id}")))
+}
+
 impl Recovery {
+    /// The metadata that a restore point has saved.
+    pub async fn image_at(&self, id: u64) -> Result<ClusterImage, RecoveryError> {
+        let (_, point) = read_point(&self.tier.store, finished_point(&self.image(), id)?).await?;
+        Ok(decode_image(&point.image)?)
+    }
+
     pub fn list_points(&self) -> PointList {
         let image = self.image();
         let finished = image

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use strandline_metadata::config::TopicConfig;
+use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
-use strandline_replica::partition::{OwnedPartition, Partition, Reach};
+use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager, Reach};
 use strandline_tiering::machine::{LocalReplica, LogChange, Observation, Role, Sealed};
 use strandline_tiering::planner::{CleaningProgress, LocalSegment, TierRules};
 use strandline_types::{BrokerId, LeaderEpoch, Mutant, is_mutant};
 
+use super::Tier;
 use super::error::RemoteLogError;
 use super::passes::RemoteLogManager;
 
@@ -76,6 +78,46 @@ fn local_replica(owned: &OwnedPartition) -> LocalReplica {
     }
 }
 
+fn cleaning_progress(partitions: &PartitionManager, partition: &Partition) -> CleaningProgress {
+    let directories = &partitions.log_dirs.dirs;
+    let space = directories.get(partition.log_dir()).map(|dir| &dir.space);
+    CleaningProgress {
+        cleaned_offset: partition.cleaned.get(Reach::BehindCopies).unwrap_or(0),
+        disk_is_nearly_full: space.is_some_and(|space| {
+            !space.has_room_again()
+                || space.available_bytes() < space.total_bytes() / NEARLY_FULL_SHARE
+        }),
+    }
+}
+
+/// An observation without the work in flight. `None` if the replica is gone or offline.
+pub(super) async fn observe_replica(
+    node: &Node,
+    partitions: &PartitionManager,
+    tier: Option<&Tier>,
+    partition: &Partition,
+) -> Option<Observation> {
+    let replica = partition.run(|owned| local_replica(owned)).await.ok()?;
+    let config = partition.config();
+    let seen = Observation {
+        image: node.quorum.image(),
+        partition: partition.id(),
+        broker_id: BrokerId(node.id()),
+        replica,
+        rules: rules(&config),
+        owns_prefix: tier.is_some_and(Tier::is_owned),
+        store_id: tier.and_then(|tier| tier.uploader.store_id.clone()),
+        is_being_cleaned: false,
+        is_being_rewritten: false,
+        bundling: None,
+        cleaning: (config.cleanup_policy.compact).then(|| cleaning_progress(partitions, partition)),
+        lost_pages: tier
+            .map(|tier| tier.lost_pages().clone())
+            .unwrap_or_default(),
+    };
+    (!partition.is_offline()).then_some(seen)
+}
+
 impl RemoteLogManager {
     /// `None` if the replica is gone or offline.
     pub(super) async fn observe(
@@ -83,16 +125,9 @@ impl RemoteLogManager {
         partition: &Partition,
         is_being_cleaned: bool,
     ) -> Option<Observation> {
-        let replica = partition.run(|owned| local_replica(owned)).await.ok()?;
-        let config = partition.config();
-        let seen = Observation {
-            image: self.node.quorum.image(),
-            partition: partition.id(),
-            broker_id: BrokerId(self.node.id()),
-            replica,
-            rules: rules(&config),
-            owns_prefix: self.tier.is_owned(),
-            store_id: self.tier.uploader.store_id.clone(),
+        let seen =
+            observe_replica(&self.node, &self.partitions, Some(&self.tier), partition).await?;
+        Some(Observation {
             is_being_cleaned,
             is_being_rewritten: self.rewriting.contains(partition),
             bundling: partition
@@ -102,22 +137,8 @@ impl RemoteLogManager {
                         .rules_for_uploads(&self.node.quorum.image(), partition)
                 })
                 .flatten(),
-            cleaning: (config.cleanup_policy.compact).then(|| self.cleaning_progress(partition)),
-            lost_pages: self.tier.lost_pages().clone(),
-        };
-        (!partition.is_offline()).then_some(seen)
-    }
-
-    fn cleaning_progress(&self, partition: &Partition) -> CleaningProgress {
-        let directories = &self.partitions.log_dirs.dirs;
-        let space = directories.get(partition.log_dir()).map(|dir| &dir.space);
-        CleaningProgress {
-            cleaned_offset: partition.cleaned.get(Reach::BehindCopies).unwrap_or(0),
-            disk_is_nearly_full: space.is_some_and(|space| {
-                !space.has_room_again()
-                    || space.available_bytes() < space.total_bytes() / NEARLY_FULL_SHARE
-            }),
-        }
+            ..seen
+        })
     }
 
     pub(super) async fn change_log(

@@ -155,6 +155,10 @@ impl TierStatus {
         self.lock().retain(|tp, _| keep(tp));
     }
 
+    pub fn last_error(&self, partition: &TopicPartition) -> Option<String> {
+        self.lock().get(partition)?.last_error.clone()
+    }
+
     pub fn all(&self) -> Vec<PartitionTierStatus> {
         self.lock().values().cloned().collect()
     }

@@ -30,6 +30,7 @@ use super::start_error::StartError;
 use crate::admin::http::Pages;
 use crate::admin::{AuditWriter, Observed, write_audit};
 use crate::api::fetch_session::FetchSessions;
+use crate::api::forwarding::Outbox;
 use crate::api::telemetry::ClientTelemetry;
 use crate::api::{RequestHandler, Services};
 use crate::balancing::Balancer;
@@ -172,6 +173,7 @@ impl Components {
             planning: Arc::default(),
         });
         let handler = RequestHandler::new(Services {
+            outbox: Outbox::default(),
             balancer: balancer.clone(),
             recovery: recovery.clone(),
             node: node.clone(),
@@ -197,7 +199,7 @@ impl Components {
 
         let socket_server = Arc::new(SocketServer::new(ConnectionParts {
             node: node.clone(),
-            handler,
+            handler: handler.clone(),
             listeners: listeners.clone(),
             memory: memory.clone(),
             quotas: quotas.clone(),
@@ -218,6 +220,7 @@ impl Components {
             topics,
         });
         pages.show_broker(Arc::new(Observed {
+            handler,
             balancer: balancer.clone(),
             recovery: recovery.clone(),
             node: node.clone(),

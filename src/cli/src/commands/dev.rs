@@ -137,12 +137,23 @@ fn welcome(
     config: Option<&Path>,
 ) -> String {
     let binary = quoted(&binary.display().to_string());
+    let console = match config {
+        _ if http.is_empty() => String::new(),
+        None => format!("Console: {http}/console\n"),
+        Some(path) => format!(
+            "Console: {http}/console (user and password are in {})\n",
+            path.display()
+        ),
+    };
+    let console = console
+        .replace("//0.0.0.0:", "//127.0.0.1:")
+        .replace("//[::]:", "//[::1]:");
     let config = config.map_or(String::new(), |path| {
         format!(" --command-config {}", quoted(&path.display().to_string()))
     });
     format!(
         "strandline is ready: Kafka clients on {address}, {http}/, data in {}\n\
-         New topics use tiered storage in {remote}.\n\n\
+         New topics use tiered storage in {remote}.\n{console}\n\
          Try, in another terminal:\n\
          \x20 {binary} kafka-topics --bootstrap-server {address}{config} --create --topic first\n\
          \x20 {binary} kafka-console-producer --bootstrap-server {address}{config} --topic first\n\
@@ -180,6 +191,7 @@ mod tests {
         );
         let lines: Vec<&str> = text.lines().filter(|l| l.starts_with("  ")).collect();
         assert_eq!(lines.len(), 5, "{text}");
+        assert!(text.contains("Console: https://127.0.0.1:9644/console"));
         for line in lines {
             assert!(
                 line.starts_with("  '/opt/it'\\''s here/strandline' "),

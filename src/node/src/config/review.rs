@@ -24,7 +24,7 @@ const BUILT_IN: &str = "tiered storage is built in (strandline.remote.store.url)
 const A_CLIENTS: &str = "a client's property";
 
 /// Keys whose absence admits more clients.
-const RESTRICTING: [&str; 11] = [
+const RESTRICTING: [&str; 13] = [
     "authorizer.class.name",
     "connections.max.reauth.ms",
     "listener.security.protocol.map",
@@ -34,6 +34,8 @@ const RESTRICTING: [&str; 11] = [
     "sasl.oauthbearer.jwt.validator.class",
     "sasl.server.callback.handler.class",
     "ssl.client.auth",
+    "strandline.console.enable",
+    "strandline.console.listeners",
     "strandline.http.security.protocol",
     "strandline.ssl.crl.location",
 ];

@@ -46,6 +46,7 @@ pub fn security_warnings(settings: &Settings) -> Vec<SecurityWarning> {
     let texts = open_controller_listeners(settings, &config, &listeners)
         .chain(idle_keys(settings, &config, &listeners))
         .chain(certificates_beside_sasl(&config, &listeners))
+        .chain(unknown_console_listeners(settings, &config))
         .chain(inter_broker_fault(settings));
     let mut found: Vec<_> = texts
         .map(|text| SecurityWarning {
@@ -62,6 +63,28 @@ pub fn security_warnings(settings: &Settings) -> Vec<SecurityWarning> {
         }
     }
     found
+}
+
+fn unknown_console_listeners(settings: &Settings, config: &BrokerConfig) -> Vec<String> {
+    const KEY: &str = "strandline.console.listeners";
+    let named = config
+        .get(KEY)
+        .filter(|_| settings.roles.broker)
+        .unwrap_or_default();
+    let known = || {
+        settings
+            .listeners
+            .iter()
+            .map(|e| e.name.as_str())
+            .chain(["HTTP", ""])
+    };
+    let unknown = named
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !known().any(|one| one.eq_ignore_ascii_case(name)));
+    unknown
+        .map(|name| format!("{KEY}: this broker has no listener {name} for clients"))
+        .collect()
 }
 
 fn open_controller_listeners(

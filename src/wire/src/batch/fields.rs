@@ -3,10 +3,8 @@
 
 use std::io;
 
-use bytes::Bytes;
-
 use super::input::Input;
-use super::record::{RecordHeader, RecordOutline};
+use super::record::RecordOutline;
 use super::varint::{VarintError, varint, varlong};
 
 /// The reason why a record's fields are refused.
@@ -152,16 +150,9 @@ pub(super) fn whole(mut record: &[u8]) -> Result<RecordFields<'_>, FieldError> {
 }
 
 /// The headers of a record that [`whole`] has read.
-pub(super) fn headers(mut rest: &[u8]) -> Result<Vec<RecordHeader>, FieldError> {
-    let rest = &mut rest;
-    let mut headers = Vec::new();
-    for _ in 0..count(rest)? {
-        headers.push(RecordHeader {
-            key: Bytes::copy_from_slice(nullable(rest)?.ok_or(FieldError::Length)?),
-            value: nullable(rest)?.map(Bytes::copy_from_slice),
-        });
-    }
-    Ok(headers)
+pub(super) fn headers(mut rest: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    let count = count(&mut rest).unwrap_or(0);
+    (0..count).map_while(move |_| Some((nullable(&mut rest).ok()??, nullable(&mut rest).ok()?)))
 }
 
 /// Passes over the attributes, which have no meaning yet, and reads the timestamp delta and the offset delta.

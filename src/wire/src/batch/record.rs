@@ -64,15 +64,24 @@ pub struct RecordView<'a> {
 }
 
 impl RecordView<'_> {
+    /// The key and the value of each header.
+    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        // Their form was checked when the record was read.
+        fields::headers(self.headers)
+    }
+
     /// A copy that may be kept.
     pub fn to_record(&self) -> Record {
+        let headers = self.headers().map(|(key, value)| RecordHeader {
+            key: Bytes::copy_from_slice(key),
+            value: value.map(Bytes::copy_from_slice),
+        });
         Record {
             offset: self.offset,
             timestamp: self.timestamp,
             key: self.key.map(Bytes::copy_from_slice),
             value: self.value.map(Bytes::copy_from_slice),
-            // Their form was checked when the record was read.
-            headers: fields::headers(self.headers).unwrap_or_default(),
+            headers: headers.collect(),
         }
     }
 }

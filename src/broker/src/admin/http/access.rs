@@ -7,6 +7,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -47,7 +48,7 @@ pub(super) struct AccessControl {
     pub disconnects: Arc<Disconnects>,
     pub authorization: Authorization,
     /// Checking a password takes milliseconds, so one is checked at a time: guessing leaves the processors to others.
-    pub checking: Mutex<()>,
+    pub checking: Arc<Mutex<()>>,
 }
 
 pub(super) async fn admit(
@@ -225,8 +226,7 @@ impl AccessControl {
         };
         let (scheme, value) = (scheme.to_ascii_lowercase(), value.trim().to_owned());
         let (security, image) = (self.security.clone(), image.clone());
-        let one = self.checking.lock().await;
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = self.authenticate(caller, move || {
             let sasl = security.sasl();
             let users = Users {
                 settings: &sasl,
@@ -248,10 +248,28 @@ impl AccessControl {
             let checked = check_password(&sasl.mechanisms, user, password, &users);
             checked.map_err(|error| error.to_string())
         });
-        let checked = checking.await;
-        drop(one);
-        match checked.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(principal) => Ok(principal),
+        checking
+            .await
+            .ok_or_else(|| unknown("authentication failed"))
+    }
+
+    /// Runs a blocking check of credentials. A failure is logged, audited and delayed.
+    pub async fn authenticate<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        check: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Option<T> {
+        let turn = self.checking.clone().lock_owned().await;
+        let checking = tokio::task::spawn_blocking(move || {
+            // The thread keeps the turn even if the client disconnects.
+            let _turn = turn;
+            check()
+        });
+        match checking
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()))
+        {
+            Ok(user) => Some(user),
             Err(reason) => {
                 let disconnect = Disconnect {
                     cause: Cause::Authentication,
@@ -265,8 +283,13 @@ impl AccessControl {
                         .audit
                         .note_disconnect(caller.address, name, &disconnect);
                 }
-                tokio::time::sleep(self.security.sasl().refusal_delay).await;
-                Err(unknown("authentication failed"))
+                // A listener without SASL has no settings of SASL, but the console authenticates there too.
+                let delay_ms = self
+                    .config()
+                    .of_listener(name, "connection.failed.authentication.delay.ms");
+                let delay_ms = delay_ms.and_then(|ms| ms.trim().parse().ok());
+                tokio::time::sleep(Duration::from_millis(delay_ms.unwrap_or(0))).await;
+                None
             }
         }
     }

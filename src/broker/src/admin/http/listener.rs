@@ -56,6 +56,7 @@ impl HttpListener {
             };
             match accepted {
                 Ok((stream, from)) => {
+                    let _ = stream.set_nodelay(true);
                     let address = SocketAddr::new(from.ip().to_canonical(), from.port());
                     let securing = secure(
                         self.pages.clone(),

@@ -1,8 +1,10 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`, `/tier/verify`,
 //! `/tier/orphans`, `/upgrade/status`. `cluster.rs` and `recovery.rs` have more, and `access.rs` says who may use them.
+//! `console/` has its own rules.
 
 mod access;
 mod cluster;
+mod console;
 mod listener;
 mod origin;
 mod recovery;
@@ -27,7 +29,6 @@ use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::SweepError;
 use strandline_types::BrokerId;
 use tokio::net::TcpListener;
-use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use self::access::AccessControl;
@@ -136,7 +137,7 @@ pub(crate) async fn serve(
         security: security.clone(),
         disconnects: disconnects.clone(),
         authorization: Authorization::default(),
-        checking: Mutex::default(),
+        checking: Arc::default(),
     });
     let listener = HttpListener {
         listener,
@@ -156,6 +157,12 @@ pub(crate) async fn serve(
         .merge(recovery::routes())
         .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);
+    let router = if control.file.boolean(console::ENABLE) {
+        // The router that is merged last decides about unknown paths.
+        console::routes(control.clone()).merge(router)
+    } else {
+        router
+    };
     tokio::select! {
         () = listener.serve(router, stop) => {}
         // A broker follows the files of all its listeners.
@@ -191,6 +198,7 @@ async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<
         clients: broker.and_then(|b| b.listeners.address_for_clients()),
         http: host.unwrap_or_default().to_owned(),
         has_cold_tier: broker.is_some_and(|b| b.tier.is_some()),
+        has_console: broker.is_some_and(|b| b.node.config().boolean(console::ENABLE)),
         missing: pages.reasons(),
     }))
 }

@@ -31,7 +31,7 @@ pub(super) fn may_be_rebound(headers: &HeaderMap) -> bool {
     headers.contains_key(header::ORIGIN) && !host(headers).is_some_and(is_address)
 }
 
-fn host(headers: &HeaderMap) -> Option<Authority> {
+pub(super) fn host(headers: &HeaderMap) -> Option<Authority> {
     headers.get(header::HOST)?.to_str().ok()?.parse().ok()
 }
 

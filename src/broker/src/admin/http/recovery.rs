@@ -136,7 +136,7 @@ where
     )
 }
 
-fn status_of(error: &RecoveryError) -> StatusCode {
+pub(super) fn status_of(error: &RecoveryError) -> StatusCode {
     match error {
         RecoveryError::Invalid(_) => StatusCode::BAD_REQUEST,
         RecoveryError::NotFound(_) => StatusCode::NOT_FOUND,

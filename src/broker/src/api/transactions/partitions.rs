@@ -11,7 +11,7 @@ use strandline_types::{OFFSETS_TOPIC, TopicPartition, is_internal_topic};
 use strandline_wire::ErrorCode;
 
 use super::{coordinator, failure, fenced};
-use crate::api::Call;
+use crate::api::{Call, forwarding};
 use crate::coordinators::partition_for;
 use crate::coordinators::transactions::{VerificationRequest, answer, respond_with_statuses};
 
@@ -131,6 +131,9 @@ async fn for_brokers(
     if let Some(recovery) = &call.services.recovery
         && let Some(response) = recovery.respond(&request).await
     {
+        return response;
+    }
+    if let Some(response) = forwarding::respond(&call.services, &request).await {
         return response;
     }
     if let Some(response) = call.services.balancer.respond(&request) {

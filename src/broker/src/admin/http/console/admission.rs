@@ -1,0 +1,181 @@
+//! Decides whom the console serves. The HTTP listener is often open to monitoring, so by default
+//! the console admits nobody whom the Kafka listeners and their ACLs would keep out.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, header};
+use strandline_metadata::config::BrokerConfig;
+use strandline_node::security::{ListenerSecurity, has_authorizer};
+use strandline_security::{Principal, SecurityProtocol};
+
+use crate::admin::Observed;
+use crate::admin::http::listener::Caller;
+use crate::admin::http::origin::{host, is_cross_origin};
+use crate::console::ConsoleError;
+
+const ANONYMOUS: &str = "strandline.console.anonymous.enable";
+const HOSTS: &str = "strandline.console.allowed.hosts";
+const LISTENERS: &str = "strandline.console.listeners";
+
+/// A proxy on the broker's machine connects over loopback for clients elsewhere.
+const PROXY_HEADERS: [&str; 6] = [
+    "forwarded",
+    "via",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
+
+pub(super) struct Admission {
+    /// The user of a client certificate, or the anonymous one.
+    pub without_login: Option<Principal>,
+    /// The listeners whose SASL users may log in.
+    pub login_listeners: Vec<Arc<ListenerSecurity>>,
+}
+
+impl Admission {
+    pub fn of(
+        broker: &Observed,
+        http: &Arc<ListenerSecurity>,
+        caller: &Caller,
+        headers: &HeaderMap,
+    ) -> Result<Self, ConsoleError> {
+        let config = broker.node.config();
+        let host = check_request(headers)?;
+        http.check(caller.certificate.as_deref())
+            .map_err(|reason| ConsoleError::Denied(reason.into()))?;
+        // Any site can point its own name at this listener, but has no certificate for it.
+        if !http.protocol.has_tls() && !is_known_host(&host, broker, &config) {
+            return Err(ConsoleError::Denied(format!(
+                "the host name {host} is not in {HOSTS}"
+            )));
+        }
+        let is_local = is_local(caller.address.ip(), &host, headers);
+        let named = list(&config, LISTENERS);
+        // The HTTP listener's own users may be meant for metrics only.
+        let denies_by_default =
+            has_authorizer(&config) && !config.boolean("allow.everyone.if.no.acl.found");
+        let counts = |listener: &Arc<ListenerSecurity>| {
+            if !named.is_empty() {
+                named.contains(&listener.name.to_lowercase())
+            } else if Arc::ptr_eq(listener, http) {
+                denies_by_default
+            } else {
+                is_local || http.protocol != SecurityProtocol::Plaintext
+            }
+        };
+        let (mut login_listeners, mut kafka_is_open) = (Vec::new(), false);
+        for listener in broker.listeners.securities() {
+            let is_http = Arc::ptr_eq(&listener, http);
+            // A password is not enough for a Kafka listener that also demands a certificate.
+            if !counts(&listener) || !is_http && listener.check(None).is_err() {
+                continue;
+            }
+            if listener.protocol.has_sasl() {
+                login_listeners.push(listener);
+            } else {
+                kafka_is_open |= !is_http;
+            }
+        }
+        let admits_anonymous = config.boolean(ANONYMOUS) || is_local && kafka_is_open;
+        let without_login = match &caller.principal {
+            None => {
+                return Err(ConsoleError::Denied(
+                    "no rule has a user for the certificate (ssl.principal.mapping.rules)".into(),
+                ));
+            }
+            Some(_) if http.protocol.has_sasl() => None,
+            Some(user) if *user != Principal::anonymous() && counts(http) => Some(user.clone()),
+            Some(_) => admits_anonymous.then(Principal::anonymous),
+        };
+        if without_login.is_none() && login_listeners.is_empty() {
+            return Err(ConsoleError::Denied(format!(
+                "Without authentication, the console serves only a browser on the broker's own machine, and only if a Kafka listener \
+                 admits anonymous clients. To let users log in, set strandline.http.security.protocol or {LISTENERS}. To admit \
+                 everyone who reaches this port, set {ANONYMOUS}."
+            )));
+        }
+        Ok(Self {
+            without_login,
+            login_listeners,
+        })
+    }
+}
+
+/// Returns the host that the browser has addressed.
+fn check_request(headers: &HeaderMap) -> Result<String, ConsoleError> {
+    if is_cross_origin(headers) {
+        return Err(ConsoleError::Denied(
+            "the request's Origin differs from its Host".into(),
+        ));
+    }
+    let content_type = headers.get(header::CONTENT_TYPE);
+    if !content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json")) {
+        return Err(ConsoleError::Invalid(
+            "the request's Content-Type must be application/json".into(),
+        ));
+    }
+    let host = host(headers)
+        .ok_or_else(|| ConsoleError::Invalid("the request has no valid Host".into()))?;
+    Ok(host.host().trim_matches(['[', ']']).to_lowercase())
+}
+
+fn is_known_host(host: &str, broker: &Observed, config: &BrokerConfig) -> bool {
+    host == "localhost"
+        || host.parse::<IpAddr>().is_ok()
+        || list(config, HOSTS)
+            .iter()
+            .any(|allowed| allowed.split(':').next() == Some(host))
+        || broker
+            .listeners
+            .advertised
+            .load()
+            .iter()
+            .any(|listener| listener.host.eq_ignore_ascii_case(host))
+}
+
+fn is_local(client: IpAddr, host: &str, headers: &HeaderMap) -> bool {
+    client.is_loopback()
+        && (host == "localhost"
+            || host
+                .parse()
+                .is_ok_and(|address: IpAddr| address.is_loopback()))
+        && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
+}
+
+/// In lower case.
+fn list(config: &BrokerConfig, key: &str) -> Vec<String> {
+    let text = config.get(key).unwrap_or_default().to_lowercase();
+    text.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_direct_loopback_request_is_local() {
+        for (client, host, header, expected) in [
+            ("127.0.0.1", "localhost", "accept", true),
+            ("::1", "::1", "accept", true),
+            ("192.0.2.1", "localhost", "accept", false),
+            ("127.0.0.6", "192.0.2.7", "accept", false),
+            ("127.0.0.1", "localhost.example", "accept", false),
+            ("127.0.0.1", "127.0.0.1", "x-forwarded-for", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(header, "x".parse().unwrap());
+            assert_eq!(
+                is_local(client.parse().unwrap(), host, &headers),
+                expected,
+                "{client} {host} {header}"
+            );
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The failures of console operations.
+
+use strandline_wire::ErrorCode;
+use thiserror::Error;
+
+use crate::recovery::RecoveryError;
+
+#[derive(Debug, Error)]
+pub(crate) enum ConsoleError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Denied(String),
+    #[error("{0}")]
+    NotFound(String),
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+}
+
+/// Turns the error code of a Kafka response into a result.
+pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), ConsoleError> {
+    let code = match ErrorCode::from_code(code) {
+        Some(ErrorCode::None) => return Ok(()),
+        code => code.unwrap_or(ErrorCode::UnknownServerError),
+    };
+    let message = message.filter(|message| !message.is_empty());
+    let reason = format!("{} ({})", message.unwrap_or(code.message()), code.name());
+    Err(match code {
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed => ConsoleError::Denied(reason),
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::GroupIdNotFound => ConsoleError::NotFound(reason),
+        _ if code.is_retriable() => ConsoleError::Unavailable(reason),
+        _ => ConsoleError::Invalid(reason),
+    })
+}
+
+/// The entry of a response to a request with one entry.
+pub(super) fn only<T>(entries: Vec<T>) -> Result<T, ConsoleError> {
+    let first = entries.into_iter().next();
+    first.ok_or_else(|| ConsoleError::Unavailable("the broker's response is empty".into()))
+}

@@ -1,0 +1,175 @@
+//! Classic, consumer, share and streams groups, with their lag.
+
+mod committed;
+mod members;
+mod reset;
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use kafka_protocol::messages as m;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use strandline_security::authorizer::Resource;
+use strandline_types::acl::AclOperation::Describe;
+use strandline_types::{BrokerId, OFFSETS_TOPIC};
+
+use self::committed::total_lag;
+use super::error::check;
+use super::page::{name_filter, page_of};
+use super::warnings::Warnings;
+use super::{ConsoleError, Reply, UserClient};
+use crate::coordinators::partition_for;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum GroupKind {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+#[derive(Serialize)]
+pub(super) struct ListedGroup {
+    id: String,
+    kind: GroupKind,
+    state: String,
+    coordinator: i32,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct GroupsQuery {
+    filter: String,
+    page: usize,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GroupQuery {
+    group: String,
+    /// Of the partitions.
+    #[serde(default)]
+    page: usize,
+    #[serde(default)]
+    member_page: usize,
+}
+
+impl UserClient {
+    pub async fn list_groups(self, query: GroupsQuery) -> Reply {
+        let (matches, mut warnings) = (name_filter(&query.filter), Warnings::default());
+        let mut groups = self
+            .visible_groups(self.live_brokers(), &mut warnings)
+            .await;
+        groups.retain(|group| matches(&group.id));
+        if self.image().topic(OFFSETS_TOPIC).is_some_and(|topic| {
+            topic
+                .partitions
+                .values()
+                .any(|state| state.leader.is_none())
+        }) {
+            warnings.add(format!(
+                "partitions of {OFFSETS_TOPIC} have no leader, so their groups are missing"
+            ));
+        }
+        let (groups, paging) = page_of(groups, query.page);
+        let progress = self.progress(&groups, &mut warnings).await;
+        let rows = groups.iter().map(|group| {
+            let offsets = progress.get(&group.id);
+            let topics: BTreeSet<_> = offsets
+                .into_iter()
+                .flatten()
+                .map(|(partition, _)| &partition.topic)
+                .collect();
+            json!({"group": group, "topics": topics, "lag": offsets.and_then(total_lag)})
+        });
+        Ok(json!({"groups": rows.collect::<Vec<_>>(), "paging": paging, "warnings": warnings}))
+    }
+
+    pub async fn describe_group(self, query: GroupQuery) -> Reply {
+        let (group, mut warnings) = (self.group(&query.group).await?, Warnings::default());
+        let members = warnings
+            .note(self.members(&group).await)
+            .unwrap_or_default();
+        let (members, member_paging) = page_of(members, query.member_page);
+        let mut progress = self
+            .progress(std::slice::from_ref(&group), &mut warnings)
+            .await;
+        let offsets = progress.remove(&group.id).unwrap_or_default();
+        let (rows, paging) = page_of(offsets.iter().collect(), query.page);
+        let rows = rows.into_iter().map(|(partition, at)| {
+            json!({"topic": partition.topic, "partition": partition.partition, "offset": at.offset, "end_offset": at.end_offset, "lag": at.lag})
+        });
+        Ok(json!({
+            "group": group,
+            "lag": total_lag(&offsets),
+            "topics": offsets.keys().map(|partition| &partition.topic).collect::<BTreeSet<_>>(),
+            "offsets": rows.collect::<Vec<_>>(),
+            "paging": paging,
+            "members": members,
+            "member_paging": member_paging,
+            "warnings": warnings,
+        }))
+    }
+
+    /// The groups of these coordinators that the user may describe, by name.
+    pub(super) async fn visible_groups(
+        &self,
+        brokers: Vec<BrokerId>,
+        warnings: &mut Warnings,
+    ) -> Vec<ListedGroup> {
+        let calls = brokers.into_iter().map(|broker| async move {
+            (
+                broker,
+                self.call_broker(broker, 5, m::ListGroupsRequest::default())
+                    .await,
+            )
+        });
+        let mut groups = Vec::new();
+        for (broker, response) in join_all(calls).await {
+            let response = warnings.note(response).unwrap_or_default();
+            warnings.note(check(response.error_code, None));
+            groups.extend(response.groups.iter().map(|group| ListedGroup {
+                id: group.group_id.to_string(),
+                kind: match group.group_type.to_lowercase().as_str() {
+                    "consumer" => GroupKind::Consumer,
+                    "share" => GroupKind::Share,
+                    "streams" => GroupKind::Streams,
+                    _ => GroupKind::Classic,
+                },
+                state: group.group_state.to_string(),
+                coordinator: broker.0,
+            }));
+        }
+        if let Some(topic) = self.image().topic(OFFSETS_TOPIC) {
+            // A former coordinator may still list a group.
+            let leader = |id: &str| {
+                topic
+                    .partitions
+                    .get(&partition_for(id, topic.partitions.len() as i32))?
+                    .leader
+            };
+            groups.retain(|group| leader(&group.id) == Some(BrokerId(group.coordinator)));
+        }
+        groups.retain(|group| self.may(Describe, Resource::group(&group.id)));
+        groups.sort_by(|a, b| a.id.cmp(&b.id));
+        groups
+    }
+
+    async fn group(&self, id: &str) -> Result<ListedGroup, ConsoleError> {
+        self.require(Describe, Resource::group(id))?;
+        let missing = || ConsoleError::NotFound(format!("group {id} does not exist"));
+        let partitions = self
+            .image()
+            .topic(OFFSETS_TOPIC)
+            .ok_or_else(missing)?
+            .partitions
+            .len();
+        let coordinator = self.leader(OFFSETS_TOPIC, partition_for(id, partitions as i32))?;
+        let mut warnings = Warnings::default();
+        let groups = self.visible_groups(vec![coordinator], &mut warnings).await;
+        let found = groups.into_iter().find(|group| group.id == id);
+        found.ok_or_else(|| warnings.into_result().err().unwrap_or_else(missing))
+    }
+}

@@ -1,0 +1,29 @@
+//! The operations of the web console (`docs/CONSOLE.md`), as methods of [`UserClient`].
+//!
+//! Records, settings and offsets are reached only through Kafka requests in the user's name, so the
+//! `api` layer applies ACLs, quotas and the audit log. An operation without a Kafka API calls
+//! [`UserClient::require`] first. HTTP and authentication are in `admin/http/console`.
+
+mod client;
+mod cluster;
+mod error;
+mod groups;
+mod offsets;
+mod page;
+mod produce;
+mod search;
+mod settings;
+mod storage;
+mod topics;
+mod warnings;
+
+pub(crate) use client::UserClient;
+pub(crate) use error::ConsoleError;
+
+/// The parameters of an operation that has none.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoParameters {}
+
+/// The JSON of a response has its type in `web/types.d.ts`.
+type Reply = Result<serde_json::Value, ConsoleError>;

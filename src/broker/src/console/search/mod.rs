@@ -1,0 +1,247 @@
+//! The record browser: reads partitions in turns, within a budget of bytes and seconds.
+//!
+//! The broker keeps no state between searches. A response has the offset ranges that are left, and
+//! a request with these ranges continues without a gap or a repeat.
+
+mod filter;
+mod merge;
+mod preview;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use strandline_metadata::TopicImage;
+use strandline_security::authorizer::Resource;
+use strandline_types::TopicPartition;
+use strandline_types::acl::AclOperation;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use self::filter::{Filter, FilterQuery};
+use self::merge::{Direction, Merge, Read, UnreadRange};
+use self::scan::Scanner;
+use super::error::{check, only};
+use super::offsets::{Isolation, Seek, partitions_of};
+use super::warnings::Warnings;
+use super::{ConsoleError, Reply, UserClient};
+
+const MAX_RECORDS: u64 = 500;
+const MAX_BYTES: u64 = 1 << 30;
+const MAX_SECONDS: u64 = 60;
+/// The keys, values and headers of one response. Each record has an equal share.
+const SHOWN_BYTES: u64 = 4 << 20;
+const MAX_FETCH_BYTES: u64 = 1 << 20;
+const MIN_FETCH_BYTES: u64 = 16 << 10;
+const FETCH_WAIT_MS: i32 = 200;
+const MIN_PAUSE_MS: i32 = 10;
+
+/// Each search may use a core, and the memory of one decompressed record.
+static SEARCHES: Semaphore = Semaphore::const_new(4);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Search {
+    topic: String,
+    /// Offsets mean nothing in a successor with the same name.
+    topic_id: Option<Uuid>,
+    partition: Option<i32>,
+    direction: Direction,
+    /// `None` is the end at which `direction` begins.
+    from: Option<Seek>,
+    /// Reads only these offsets.
+    ranges: Option<Vec<UnreadRange>>,
+    filter: Option<FilterQuery>,
+    #[serde(default)]
+    isolation: Isolation,
+    limit: u64,
+    max_bytes: u64,
+    max_seconds: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Stop {
+    End,
+    Limit,
+    Bytes,
+    Time,
+    /// A partition could not be read.
+    Error,
+}
+
+impl Search {
+    fn validate(&self, topic: &TopicImage) -> Result<(), ConsoleError> {
+        for (name, value, most) in [
+            ("limit", self.limit, MAX_RECORDS),
+            ("max_bytes", self.max_bytes, MAX_BYTES),
+            ("max_seconds", self.max_seconds, MAX_SECONDS),
+        ] {
+            if !(1..=most).contains(&value) {
+                return Err(ConsoleError::Invalid(format!(
+                    "{name} must be between 1 and {most}"
+                )));
+            }
+        }
+        if self.topic_id.is_some_and(|id| id != topic.id.0) {
+            return Err(ConsoleError::NotFound(format!(
+                "topic {} was deleted and created again; start a new search",
+                topic.name
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl UserClient {
+    pub async fn search(self, mut search: Search) -> Reply {
+        self.require(AclOperation::Read, Resource::topic(&search.topic))?;
+        let (topic, mut warnings) = (self.topic(&search.topic)?, Warnings::default());
+        search.validate(&topic)?;
+        let scanner = Scanner {
+            filter: search.filter.take().map(Filter::new).transpose()?,
+            direction: search.direction,
+            limit: search.limit as usize,
+            shown_bytes: SHOWN_BYTES.checked_div(search.limit).unwrap_or(0) as usize,
+            began: Instant::now(),
+            budget: Duration::from_secs(search.max_seconds),
+        };
+        let late = |what: &str| {
+            ConsoleError::Unavailable(format!(
+                "the time budget ended while the search waited for {what}"
+            ))
+        };
+        let permit = tokio::time::timeout(scanner.time_left(), SEARCHES.acquire()).await;
+        let mut permit = permit.map_err(|_| late("other searches"))?;
+
+        let partitions = partitions_of(&topic, search.partition)?;
+        let from = search.from.unwrap_or(match search.direction {
+            Direction::Forward => Seek::Earliest,
+            Direction::Backward => Seek::Latest,
+        });
+        let seeking = self.seek(&partitions, from, search.isolation, &mut warnings);
+        let positions = tokio::time::timeout(scanner.time_left(), seeking)
+            .await
+            .map_err(|_| late("the leaders' offsets"))?;
+        let ranges = search.ranges.take().unwrap_or_else(|| {
+            positions
+                .keys()
+                .map(|p| UnreadRange::whole(p.partition))
+                .collect()
+        });
+        let mut merge = Merge::new(search.direction, scanner.limit);
+        for range in ranges {
+            let position = positions.get(&TopicPartition::new(topic.name.clone(), range.partition));
+            merge.add(
+                range,
+                position.map(|at| match search.direction {
+                    Direction::Forward => at.offset..at.log_end,
+                    Direction::Backward => at.log_start..at.offset,
+                }),
+            );
+        }
+
+        // Half of the budget suffices for a first look at every partition.
+        let share = (search.max_bytes / 2)
+            .checked_div(merge.open_ranges() as u64)
+            .unwrap_or(0);
+        let (mut scanned_bytes, mut scanned_records) = (0, 0);
+        let mut has_failed = positions.len() < partitions.len();
+        let stop = loop {
+            let bytes_left = search.max_bytes.saturating_sub(scanned_bytes);
+            let read = match merge.next_read(
+                share
+                    .clamp(MIN_FETCH_BYTES, MAX_FETCH_BYTES)
+                    .min(bytes_left),
+            ) {
+                None if has_failed => break Stop::Error,
+                None if merge.is_exhausted() => break Stop::End,
+                None => break Stop::Limit,
+                Some(_) if bytes_left == 0 => break Stop::Bytes,
+                Some(_) if scanner.time_left().is_zero() => break Stop::Time,
+                Some(read) => read,
+            };
+            let fetching = self.fetch(&topic, search.isolation, &read);
+            let scanned = match tokio::time::timeout(scanner.time_left(), fetching).await {
+                Err(_) => break Stop::Time,
+                Ok(Err(error)) => Err(error.to_string()),
+                Ok(Ok(data)) => {
+                    scanned_bytes += data.records.as_ref().map_or(0, |bytes| bytes.len() as u64);
+                    let (scanner, scanned) = (scanner.clone(), read.clone());
+                    // The permit stays with the thread, which outlives a cancelled request.
+                    let joined = tokio::task::spawn_blocking(move || {
+                        (scanner.scan(&scanned, &data), permit)
+                    })
+                    .await;
+                    let result;
+                    (result, permit) =
+                        joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
+                    result
+                }
+            };
+            match scanned {
+                Ok(scanned) => scanned_records += merge.complete(&read, scanned),
+                Err(error) => {
+                    warnings.add(format!("{}-{}: {error}", topic.name, read.partition));
+                    has_failed = true;
+                    merge.give_up(&read);
+                }
+            }
+        };
+        let (records, ranges) = merge.finish();
+        let logs = positions.iter().map(
+            |(p, at)| json!({"partition": p.partition, "start": at.log_start, "end": at.log_end}),
+        );
+        Ok(json!({
+            "topic_id": topic.id.0,
+            "records": records,
+            "ranges": ranges,
+            "logs": logs.collect::<Vec<_>>(),
+            "stop": stop,
+            "scanned_bytes": scanned_bytes,
+            "scanned_records": scanned_records,
+            "elapsed_ms": scanner.began.elapsed().as_millis() as u64,
+            "warnings": warnings,
+        }))
+    }
+
+    async fn fetch(
+        &self,
+        topic: &TopicImage,
+        isolation: Isolation,
+        read: &Read,
+    ) -> Result<PartitionData, ConsoleError> {
+        let partition = FetchPartition::default()
+            .with_partition(read.partition)
+            .with_fetch_offset(read.offsets.start)
+            .with_partition_max_bytes(read.max_bytes as i32);
+        let request = m::FetchRequest::default()
+            .with_max_wait_ms(FETCH_WAIT_MS)
+            .with_min_bytes(1)
+            .with_max_bytes(read.max_bytes as i32)
+            .with_isolation_level(isolation as i8)
+            .with_topics(vec![
+                FetchTopic::default()
+                    .with_topic_id(topic.id.0)
+                    .with_partitions(vec![partition]),
+            ]);
+        let response = self
+            .call_broker(self.leader(&topic.name, read.partition)?, 13, request)
+            .await?;
+        check(response.error_code, None)?;
+        let data = only(only(response.responses)?.partitions)?;
+        check(data.error_code, None)?;
+        // A user above a quota gets empty responses.
+        if data.records.as_ref().is_none_or(bytes::Bytes::is_empty) {
+            let pause_ms = response.throttle_time_ms.max(MIN_PAUSE_MS).unsigned_abs();
+            tokio::time::sleep(Duration::from_millis(pause_ms.into())).await;
+        }
+        Ok(data)
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds the matching records in one fetch response. Blocks.
+
+use std::error::Error;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::fetch_response::PartitionData;
+use strandline_client::AbortedTransactions;
+use strandline_wire::batch::{Records, split_batches, verify_crc};
+
+use super::filter::Filter;
+use super::merge::{Direction, Read, Scanned};
+use super::preview::RecordPreview;
+
+#[derive(Clone)]
+pub(super) struct Scanner {
+    pub filter: Option<Filter>,
+    pub direction: Direction,
+    pub limit: usize,
+    /// Of each record.
+    pub shown_bytes: usize,
+    pub began: Instant,
+    pub budget: Duration,
+}
+
+impl Scanner {
+    pub fn time_left(&self) -> Duration {
+        self.budget.saturating_sub(self.began.elapsed())
+    }
+
+    pub fn scan(&self, read: &Read, data: &PartitionData) -> Result<Scanned, String> {
+        let mut scanned = Scanned::at(read.offsets.start);
+        match self.walk(read, data, &mut scanned) {
+            Ok(()) => Ok(scanned),
+            Err(error) => Err(format!("offset {}: {error}", scanned.offsets.end)),
+        }
+    }
+
+    fn walk(
+        &self,
+        read: &Read,
+        data: &PartitionData,
+        scanned: &mut Scanned,
+    ) -> Result<(), Box<dyn Error>> {
+        let bytes = data.records.as_deref().unwrap_or_default();
+        let mut aborted = AbortedTransactions::default();
+        aborted.learn(data.aborted_transactions.as_deref().unwrap_or_default());
+        for batch in split_batches(bytes) {
+            let (at, header) = batch?;
+            let batch = bytes.get(at..at + header.size()).unwrap_or_default();
+            verify_crc(&header, batch)?;
+            let mut records = Records::new(header, batch)?;
+            let is_hidden = aborted.hides(&header, &mut records) || header.is_control();
+            while !is_hidden && let Some(record) = records.next_view()? {
+                let is_full =
+                    self.direction == Direction::Forward && scanned.matches.len() >= self.limit;
+                if is_full || self.time_left().is_zero() {
+                    return Ok(());
+                } else if record.offset >= read.offsets.end {
+                    break;
+                } else if record.offset < read.offsets.start {
+                    continue;
+                }
+                if self
+                    .filter
+                    .as_ref()
+                    .is_none_or(|filter| filter.matches(&record))
+                {
+                    scanned.push(
+                        RecordPreview::new(read.partition, &record, self.shown_bytes),
+                        self.limit,
+                    );
+                }
+                scanned.records += 1;
+                scanned.offsets.end = record.offset.saturating_add(1);
+            }
+            scanned.offsets.end = scanned
+                .offsets
+                .end
+                .max(header.end_offset())
+                .min(read.offsets.end);
+            if scanned.offsets.end == read.offsets.end {
+                break;
+            }
+            scanned.bytes += batch.len() as u64;
+        }
+        Ok(())
+    }
+}

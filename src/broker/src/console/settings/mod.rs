@@ -1,0 +1,157 @@
+//! Describes the settings of topics and brokers, and changes those of topics.
+
+mod effects;
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use serde::Deserialize;
+use serde_json::json;
+use strandline_metadata::config::{TopicConfig, topic_value};
+use strandline_node::runtime::clock::now_ms;
+use strandline_types::BrokerId;
+use strandline_wire::text;
+
+use self::effects::{effects, shortened_retention_ms};
+use super::error::{check, only};
+use super::offsets::{Isolation, Seek, partitions_of};
+use super::warnings::Warnings;
+use super::{ConsoleError, Reply, UserClient};
+
+// Kafka's codes.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum SettingsQuery {
+    Topic(String),
+    Broker(i32),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SettingChange {
+    topic: String,
+    name: String,
+    /// Null restores the default. The field must not be missing.
+    #[serde(deserialize_with = "Option::deserialize")]
+    value: Option<String>,
+}
+
+impl SettingChange {
+    fn request(&self) -> m::IncrementalAlterConfigsRequest {
+        let config = AlterableConfig::default()
+            .with_name(text(&self.name))
+            .with_config_operation(if self.value.is_some() { SET } else { DELETE })
+            .with_value(self.value.as_ref().map(text));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(&self.topic))
+            .with_configs(vec![config]);
+        m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+    }
+}
+
+fn source_name(source: i8) -> &'static str {
+    match source {
+        1 => "topic",
+        2 => "broker",
+        3 => "cluster",
+        4 => "file",
+        _ => "default",
+    }
+}
+
+impl UserClient {
+    pub async fn describe_settings(self, query: SettingsQuery) -> Reply {
+        let (broker, kind, name) = match query {
+            SettingsQuery::Topic(name) => (self.services().node.id(), TOPIC, name),
+            SettingsQuery::Broker(id) if self.image().brokers.contains_key(&BrokerId(id)) => {
+                (id, BROKER, id.to_string())
+            }
+            SettingsQuery::Broker(id) => {
+                return Err(ConsoleError::NotFound(format!(
+                    "broker {id} is not registered"
+                )));
+            }
+        };
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configuration_keys(None);
+        let request = m::DescribeConfigsRequest::default()
+            .with_resources(vec![resource])
+            .with_include_documentation(true);
+        let result = only(
+            self.call_broker(BrokerId(broker), 4, request)
+                .await?
+                .results,
+        )?;
+        check(result.error_code, result.error_message.as_deref())?;
+        let settings = result.configs.iter().map(|config| {
+            json!({
+                "name": config.name.as_str(),
+                "value": config.value.as_deref(),
+                "source": source_name(config.config_source),
+                "sensitive": config.is_sensitive,
+                "documentation": config.documentation.as_deref(),
+            })
+        });
+        Ok(json!({"settings": settings.collect::<Vec<_>>()}))
+    }
+
+    pub async fn change_setting(self, change: SettingChange) -> Reply {
+        self.alter_configs(change.request()).await?;
+        Ok(json!({}))
+    }
+
+    /// Validates a change, and says which records it would delete or endanger.
+    pub async fn preview_setting(self, change: SettingChange) -> Reply {
+        self.alter_configs(change.request().with_validate_only(true))
+            .await?;
+        let (image, broker) = (self.image(), self.services().node.config());
+        let current = image.topic_configs(&change.topic);
+        let mut changed = current.clone();
+        changed.remove(&change.name);
+        changed.extend(change.value.map(|value| (change.name.clone(), value)));
+        let [before, after] =
+            [current, &changed].map(|overrides| TopicConfig::resolve(overrides, &broker));
+        let (mut effects, mut warnings) = (effects(&before, &after), Warnings::default());
+        if let Some(retention_ms) = shortened_retention_ms(&before, &after) {
+            let partitions = partitions_of(&*self.topic(&change.topic)?, None)?;
+            let oldest_kept = Seek::Time(now_ms().saturating_sub(retention_ms));
+            let positions = self
+                .seek(
+                    &partitions,
+                    oldest_kept,
+                    Isolation::ReadUncommitted,
+                    &mut warnings,
+                )
+                .await;
+            if positions.len() == partitions.len() {
+                let expired: i64 = positions.values().map(|p| p.offset - p.log_start).sum();
+                let all: i64 = positions.values().map(|p| p.log_end - p.log_start).sum();
+                effects.push(format!("{expired} of the topic's {all} offsets are older than the new retention.ms now."));
+            }
+        }
+        Ok(json!({
+            "before": topic_value(&change.name, current, &broker),
+            "after": topic_value(&change.name, &changed, &broker),
+            "effects": effects,
+            "warnings": warnings,
+        }))
+    }
+
+    async fn alter_configs(
+        &self,
+        request: m::IncrementalAlterConfigsRequest,
+    ) -> Result<(), ConsoleError> {
+        let result = only(self.call(1, request).await?.responses)?;
+        check(result.error_code, result.error_message.as_deref())
+    }
+}

@@ -1,0 +1,177 @@
+//! Costs, restore points and clones, under the same ACLs as the routes below `/tier`.
+
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::json;
+use strandline_metadata::recovery::{PointRequest, PointState};
+use strandline_security::authorizer::Resource;
+use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf};
+use strandline_types::acl::AclOperation::{self, Alter, Describe};
+use strandline_types::is_internal_topic;
+
+use super::page::{name_filter, page_of};
+use super::{ConsoleError, NoParameters, Reply, UserClient};
+use crate::recovery::{CloneRequest, ListedPoint, Recovery, RecoveryError};
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct CostQuery {
+    topic: Option<String>,
+    /// As `strandline tier cost --what-if` takes it.
+    what_if: Option<String>,
+    page: usize,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PointQuery {
+    point: u64,
+    #[serde(default)]
+    filter: String,
+    #[serde(default)]
+    page: usize,
+}
+
+impl UserClient {
+    pub async fn cost(self, query: CostQuery) -> Reply {
+        let what_if = query
+            .what_if
+            .as_deref()
+            .map(WhatIf::parse)
+            .transpose()
+            .map_err(ConsoleError::Invalid)?;
+        let address = self
+            .services()
+            .listeners
+            .address_for_clients()
+            .unwrap_or_default();
+        let measuring = self.on_store(Describe, |recovery| async move {
+            let prices = PriceSheet::of_broker(&recovery.node.config())
+                .map_err(RecoveryError::Unavailable)?;
+            Ok(crate::usage::measure(&recovery, prices, address).await)
+        });
+        let mut usage = measuring.await?;
+        usage.topics.retain(|topic| self.sees_topic(&topic.topic));
+        let mut report =
+            CostReport::new(&usage, query.topic.as_deref(), what_if.unwrap_or_default())
+                .map_err(ConsoleError::Invalid)?;
+        let [mut current, mut projected, mut current_projected] =
+            [report.other_dollars_per_month; 3];
+        let mut without_tiering = 0.0;
+        for topic in &report.topics {
+            current += topic.current_dollars_per_month;
+            projected += topic.projected_dollars_per_month;
+            current_projected += topic.current_projected_dollars_per_month;
+            without_tiering += topic.dollars_per_month_without_tiering;
+        }
+        if report.has_failing_uploads() {
+            report.missing.push(format!(
+                "{} uploads failed, and are priced too",
+                report.failed_put_requests
+            ));
+        }
+        let paging;
+        (report.topics, paging) = page_of(std::mem::take(&mut report.topics), query.page);
+        Ok(json!({
+            "report": report,
+            "current": current,
+            "projected": projected,
+            "current_projected": current_projected,
+            "without_tiering": without_tiering,
+            "paging": paging,
+        }))
+    }
+
+    pub async fn list_restore_points(self, _: NoParameters) -> Reply {
+        let warnings = self.recovery(Describe)?.list_points().warnings;
+        let image = self.image();
+        let points = image
+            .recovery()
+            .points()
+            .filter(|point| point.is_finished())
+            .map(|point| {
+                json!({
+                    "id": point.id,
+                    "time_ms": point.time_ms,
+                    "complete": point.state == PointState::Complete,
+                    "precedes_deletion": point.precedes_deletion,
+                })
+            });
+        Ok(json!({"points": points.collect::<Vec<_>>(), "warnings": warnings}))
+    }
+
+    /// The topics in a restore point, the deleted ones first.
+    pub async fn describe_restore_point(self, query: PointQuery) -> Reply {
+        let id = query.point;
+        let then = self
+            .on_store(
+                Describe,
+                |recovery| async move { recovery.image_at(id).await },
+            )
+            .await?;
+        let (now, matches) = (self.image(), name_filter(&query.filter));
+        let is_listed =
+            |name: &str| !is_internal_topic(name) && matches(name) && self.sees_topic(name);
+        let mut topics: Vec<_> = then
+            .topics()
+            .filter(|topic| is_listed(&topic.name))
+            .collect();
+        topics.sort_by_key(|topic| (now.topic_by_id(topic.id).is_some(), &topic.name));
+        let (topics, paging) = page_of(topics, query.page);
+        let topics = topics.into_iter().map(|topic| {
+            json!({
+                "name": topic.name,
+                "partitions": topic.partitions.len(),
+                "deleted": now.topic_by_id(topic.id).is_none(),
+                "name_is_taken": now.topic(&topic.name).is_some(),
+            })
+        });
+        Ok(json!({"topics": topics.collect::<Vec<_>>(), "paging": paging}))
+    }
+
+    pub async fn take_restore_point(self, _: NoParameters) -> Reply {
+        let taking = self.on_store(Alter, |recovery| async move {
+            recovery.fresh_point(PointRequest::Incremental).await
+        });
+        Ok(json!(ListedPoint::from(taking.await?)))
+    }
+
+    pub async fn clone_topic(self, request: CloneRequest) -> Reply {
+        let cloning = self.on_store(Alter, |recovery| async move {
+            recovery.clone_topic(&request).await
+        });
+        Ok(json!(cloning.await?))
+    }
+
+    pub async fn undelete_topic(self, request: CloneRequest) -> Reply {
+        let cloning = self.on_store(Alter, |recovery| async move {
+            recovery.undelete_topic(&request).await
+        });
+        Ok(json!(cloning.await?))
+    }
+
+    fn recovery(&self, operation: AclOperation) -> Result<&Arc<Recovery>, ConsoleError> {
+        self.require(operation, Resource::CLUSTER)?;
+        let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
+        self.services()
+            .recovery
+            .as_ref()
+            .ok_or_else(|| ConsoleError::NotFound(reason.into()))
+    }
+
+    /// Runs `work` on the store's threads. Dropping the future cancels the work.
+    async fn on_store<T, F>(
+        &self,
+        operation: AclOperation,
+        work: impl FnOnce(Arc<Recovery>) -> F,
+    ) -> Result<T, ConsoleError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
+    {
+        let recovery = self.recovery(operation)?;
+        let joined = recovery.tier.spawn(work(recovery.clone())).await;
+        Ok(joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))??)
+    }
+}

@@ -1,0 +1,79 @@
+// One topic: its summary, its tabs and its actions.
+
+/** @import { View } from "../lib/route.js" */
+import { call } from "../lib/api.js";
+import { openDialog } from "../lib/dialog.js";
+import { h } from "../lib/dom.js";
+import { field, input } from "../lib/fields.js";
+import { counted, size } from "../lib/format.js";
+import { live, REFRESH_MS } from "../lib/live.js";
+import { href, navigate } from "../lib/route.js";
+import { announce, button, heading, note, warnings } from "../lib/widgets.js";
+import { costPanel } from "./cost.js";
+import { partitionsPanel } from "./partitions.js";
+import { produceRecord } from "./produce.js";
+import { recordsPanel } from "./records.js";
+import { cloneTopic } from "./restore.js";
+import { settingsPanel } from "./settings.js";
+import { topicBadges } from "./topics.js";
+
+/** @type {View} */
+export function topicView(parameters, signal) {
+  const [name, chosen] = [parameters.get("name") ?? "", parameters.get("tab") ?? "partitions"];
+  /** @type {[string, string, () => Child][]} */
+  const tabs = [
+    ["partitions", "Partitions", () => partitionsPanel(name, signal)],
+    ["records", "Records", () => recordsPanel(name, parameters, signal)],
+    ["settings", "Settings", () => settingsPanel({ topic: name }, signal)],
+    ["cost", "Cost", () => costPanel(name, signal)],
+  ];
+  const links = tabs.map(([tab, label]) => h("a", { href: href("topic", { name, tab }), "aria-current": tab === chosen && "page" }, label));
+  const panel = h(
+    "div",
+    { class: "stack", hidden: true },
+    h("nav", { class: "tabs", "aria-label": "Topic" }, links),
+    tabs.find(([tab]) => tab === chosen)?.[2](),
+  );
+  const summary = live(signal, {
+    load: (_, signal) => call("describe_topic", { topic: name }, signal),
+    render: (found) => {
+      // A missing topic shows one error, and no tabs.
+      panel.hidden = false;
+      const { topic } = found;
+      const actions = !topic.internal && [
+        button("Produce record", () => produceRecord(name), { class: "primary" }),
+        button("Clone", () => cloneTopic(name)),
+        button("Delete", () => deleteTopic(topic, found.warnings)),
+      ];
+      return h("div", { class: "heading" }, note(topicBadges(topic), ` ${contents(topic)}`), actions);
+    },
+    everyMs: REFRESH_MS,
+  });
+  return [heading(name || "Topic"), summary.element, panel];
+}
+
+/** @type {(topic: Topic) => string} */
+function contents(topic) {
+  return `${counted(topic.partitions, "partition")}, ${counted(topic.offsets, "offset")}, ${size(topic.local_bytes)} local and ${size(topic.remote_bytes)} remote`;
+}
+
+/** @type {(topic: Topic, missing: string[]) => void} */
+function deleteTopic(topic, missing) {
+  const typed = input({ required: true });
+  const run = async () => {
+    if (typed.value !== topic.name) throw new Error("The name differs, so nothing was deleted.");
+    await call("delete_topic", { id: topic.id });
+    announce(`Deleted topic ${topic.name}.`);
+    navigate("topics");
+  };
+  const isPartial = topic.offline > 0 || missing.length > 0;
+  const body = [
+    warnings([
+      `This deletes ${isPartial ? "at least " : ""}${contents(topic)}, and the committed offsets of all groups for this topic.`,
+      ...missing,
+    ]),
+    note("The topic can be undeleted only while a restore point has it."),
+    field("Type the topic's name", typed),
+  ];
+  openDialog({ title: `Delete ${topic.name}?`, body, action: { label: "Delete topic", destructive: true, run } });
+}
