@@ -4,6 +4,7 @@
 
 mod admin;
 mod connection;
+mod console;
 mod coordinators;
 mod fetch;
 mod produce;

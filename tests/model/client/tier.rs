@@ -90,10 +90,20 @@ impl Client<'_> {
 }
 
 pub(super) fn http(address: SocketAddr, method: &str, path: &str) -> std::io::Result<String> {
+    http_with(address, method, path, "\r\n")
+}
+
+/// `rest` has further headers, the empty line and the body.
+pub(super) fn http_with(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    rest: &str,
+) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP_TIMEOUT)?;
     stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
     let request =
-        format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+        format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{rest}");
     stream.write_all(request.as_bytes())?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;

@@ -55,6 +55,27 @@ impl Model {
         fetched: &Fetched,
         now_ms: i64,
     ) -> Result<(), Violation> {
+        self.check_records(before, fetched, now_ms)?;
+        self.check_gaps(before, fetched, Isolation::ReadUncommitted, now_ms)
+    }
+
+    /// The same for a search of the console, which drops aborted records by itself.
+    pub fn check_search(
+        &mut self,
+        before: Before,
+        found: &Fetched,
+        now_ms: i64,
+    ) -> Result<(), Violation> {
+        self.check_records(before, found, now_ms)?;
+        self.check_gaps(before, found, found.isolation, now_ms)
+    }
+
+    fn check_records(
+        &mut self,
+        before: Before,
+        fetched: &Fetched,
+        now_ms: i64,
+    ) -> Result<(), Violation> {
         self.check_log_start(before, fetched.log_start_offset, now_ms)?;
         let topic = before.topic;
         if !fetched.records.is_sorted_by(|a, b| a.offset < b.offset) {
@@ -82,7 +103,7 @@ impl Model {
                 }
             }
         }
-        self.check_gaps(before, fetched, now_ms)
+        Ok(())
     }
 
     /// Runs the checks of responses that were read after the last request had ended and a full scan had followed. A
@@ -166,11 +187,12 @@ impl Model {
         }
     }
 
-    /// Every known record that the response skips needs a reason.
+    /// Every known record that the response skips needs a reason. `listed` says which records the response must have.
     fn check_gaps(
         &mut self,
         before: Before,
         fetched: &Fetched,
+        listed: Isolation,
         now_ms: i64,
     ) -> Result<(), Violation> {
         let topic = before.topic;
@@ -178,7 +200,9 @@ impl Model {
         let (mut missing, mut tombstones) = (Vec::new(), Vec::new());
         for (offset, record) in self.records_in(topic, start, fetched.next_offset) {
             let found = fetched.records.binary_search_by_key(&offset, |r| r.offset);
-            if found.is_ok() {
+            if found.is_ok()
+                || listed == Isolation::ReadCommitted && self.outcome(record) != Outcome::Committed
+            {
                 continue;
             }
             let key = record.payload.key.clone();

@@ -4,6 +4,7 @@
 //! permits before it sends the request, and what it has achieved after the response.
 
 mod admin;
+mod console;
 mod faults;
 mod power;
 mod reads;
@@ -124,6 +125,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Reader, 2, read_tail),
     operation!(Reader, 3, look_up_timestamp),
     operation!(SlowReader, 1, read_slowly),
+    operation!(SlowReader, 2, search_in_console),
     operation!(Sharer, 9, consume_as_share_member),
     operation!(Sharer, 1, check_share_start),
     operation!(Admin, 6, change_settings),
