@@ -1,5 +1,6 @@
 # Three brokers, MinIO for tiered storage. Clients on this machine: localhost:9092,localhost:9093,localhost:9094; clients in
 # containers of the network `strandline`: strandline-1:19092,strandline-2:19092,strandline-3:19092.
+# The console: http://localhost:9644/console
 #
 #   docker compose up -d --build --wait
 #   docker compose --profile five up -d --wait          # two more brokers
@@ -23,6 +24,8 @@ x-broker: &broker
 
 x-environment: &environment
   STRANDLINE_LOG: ${STRANDLINE_LOG:-info,openraft=off}
+  # Docker forwards the published ports, so their clients do not come from loopback.
+  KAFKA_STRANDLINE_CONSOLE_ANONYMOUS_ENABLE: "true"
   KAFKA_PROCESS_ROLES: broker,controller
   KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092,CONTROLLER://:29093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT

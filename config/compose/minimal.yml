@@ -15,6 +15,8 @@ services:
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9644:9644"]
     volumes: ["strandline:/var/lib/strandline"]
     environment:
+      # For http://localhost:9644/console: clients of a published port do not come from loopback.
+      KAFKA_STRANDLINE_CONSOLE_ANONYMOUS_ENABLE: "true"
       KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE: "true"
       KAFKA_LOG_REMOTE_STORAGE_ENABLE: "true"
       KAFKA_STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS: 60000

@@ -19,6 +19,8 @@ x-secured: &secured
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
     KAFKA_SUPER_USERS: User:admin;User:CN=broker
     KAFKA_STRANDLINE_HTTP_READERS: User:ANONYMOUS
+    KAFKA_STRANDLINE_CONSOLE_ANONYMOUS_ENABLE: "false"
+    KAFKA_STRANDLINE_CONSOLE_LISTENERS: EXTERNAL
 
 services:
   strandline-1:

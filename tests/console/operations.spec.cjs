@@ -1,0 +1,154 @@
+// Topics, settings, groups, costs, restore points and logins. Kafka's tools check each change.
+
+const fs = require("node:fs");
+const { expect, test } = require("./fixtures.cjs");
+
+test("a bar has the tiers that ListOffsets reports, the groups and the reasons", async ({ page, ui, broker }) => {
+  await ui.open(broker, "topic?name=orders");
+  const first = page.locator("details").first();
+  await expect(async () => {
+    const [local, tiered, end] = ["earliest-local", "latest-tiered", "latest"].map((time) => broker.offsets("orders", time)[0]);
+    const expected = `Remote only: 0 to ${local - 1}, Local and remote: ${local} to ${tiered}, Not yet uploaded: ${tiered + 1} to ${end - 1}`;
+    await expect(first.getByRole("img")).toHaveAccessibleName(expected, { timeout: 6000 });
+  }).toPass({ timeout: 60_000 });
+  await expect(first.locator(".mark")).toHaveCount(2);
+  await first.locator("summary").click();
+  await ui.sees(/backfill at 2500, [\d,]+ behind, in remote segments/);
+  await ui.sees("fill local.retention.bytes=2000000");
+});
+
+test("a topic is created, and a shorter retention shows its effect before it applies", async ({ page, ui, broker }) => {
+  await ui.open(broker, "topics");
+  await ui.click("Create topic");
+  await ui.enter({ Name: "no spaces", Partitions: "60", Settings: "retention.ms = 86400000\n\n" });
+  await ui.click("Create");
+  await ui.sees("INVALID_TOPIC");
+  await ui.enter({ Name: "created" });
+  await ui.click("Create");
+  await ui.click("Next");
+  await ui.sees("Partition 59");
+  broker.produce("created", ["k\tv"]);
+
+  const stored = () => broker.tool("configs", "--describe --topic created");
+  await ui.follow("Settings");
+  await ui.click("Edit retention.ms");
+  await ui.enter({ Value: "1" });
+  await page.keyboard.press("Enter");
+  await ui.sees("1 of the topic's 1 offsets are older");
+  await page.keyboard.press("Enter");
+  await ui.inspect("review");
+  expect(stored()).toContain("retention.ms=86400000");
+  await ui.click("Back");
+  await ui.enter({ Value: "7200000" });
+  await ui.click("Review");
+  await ui.click("Apply");
+  await ui.sees("Changed retention.ms");
+  expect(stored()).toContain("retention.ms=7200000");
+  await ui.click("Edit retention.ms");
+  await ui.enter({ "Use the default": true });
+  await ui.click("Review");
+  await ui.click("Apply");
+  await expect.poll(stored).not.toContain("retention.ms");
+});
+
+test("a reset commits the offsets that it has shown, and the lag chart follows", async ({ page, ui, broker }) => {
+  broker.produce("jobs", Array(10).fill("k\tv"));
+  broker.commit("workers", "jobs", 3);
+  await ui.open(broker, "group?id=workers");
+  await ui.click("Reset offsets");
+  await ui.click("Review");
+  await ui.sees("skip 7 offsets");
+  await ui.inspect("reset");
+  broker.produce("jobs", ["k\tlater"]);
+  await ui.click("Reset");
+  await expect(page.getByRole("img", { name: "Lag from 7 to 1" })).toBeVisible();
+  expect(broker.tool("consumer-groups", "--describe --group workers")).toMatch(/jobs +0 +10 +11 +1 /);
+});
+
+test("a what-if changes the projection and no setting", async ({ page, ui, broker }) => {
+  await ui.open(broker, "topic?name=orders&tab=cost");
+  await ui.enter({ Retention: "365 d" });
+  await ui.click("What if?");
+  await ui.sees("nothing was changed");
+  const [longer, current] = (await page.locator(".stats dd").nth(1).textContent())
+    .replaceAll(",", "")
+    .match(/\d+\.\d\d/g)
+    .map(Number);
+  expect(longer).toBeGreaterThan(current);
+  expect(broker.tool("configs", "--describe --topic orders")).toContain("retention.ms=2592000000");
+  await ui.enter({ "Other settings": "nonsense" });
+  await ui.click("What if?");
+  await ui.sees("not KEY=VALUE");
+});
+
+test("a restore point gives a clone, and undeletes a topic", async ({ page, ui, broker }) => {
+  broker.produce("ledger", ["a\t1", "b\t2"]);
+  await ui.open(broker, "restore");
+  await ui.click("Take restore point");
+  await ui.click("Take");
+  await ui.sees("Took restore point");
+  const [point] = /\d+/.exec(await page.getByRole("status").textContent());
+  await ui.click("Clone ledger");
+  broker.produce("ledger", ["c\t3"]);
+  await ui.click("Clone");
+  await ui.sees("Created ledger-clone");
+  expect(broker.offsets("ledger-clone", "latest")).toEqual([2]);
+
+  await ui.open(broker, "topic?name=ledger");
+  await ui.sees("3 offsets");
+  await ui.click("Delete");
+  await ui.enter({ "Type the topic's name": "ledge" });
+  await ui.click("Delete topic");
+  await ui.sees("nothing was deleted");
+  await ui.enter({ "Type the topic's name": "ledger" });
+  await ui.click("Delete topic");
+  await ui.sees("Deleted topic ledger");
+
+  await ui.follow("Restore points");
+  await page.locator("circle", { hasText: new RegExp(`^${point}:`) }).dispatchEvent("click");
+  await ui.inspect("deleted");
+  await ui.click("Undelete ledger");
+  await ui.enter({ "New topic": "ledger-then" });
+  await ui.click("Undelete");
+  await ui.sees(`Created ledger-then from restore point ${point}`);
+  await ui.follow("Restore points");
+  await ui.click("Undelete a topic");
+  await ui.enter({ "Deleted topic": "ledger" });
+  await ui.click("Next");
+  await ui.click("Undelete");
+  await ui.sees("Created ledger from");
+  for (const topic of ["ledger", "ledger-then"]) expect(broker.consume(topic, 2)).toBe("a\t1\nb\t2\n");
+});
+
+test("a user logs in, sees what the ACLs allow, and is logged out by a deletion", async ({ page, ui, ownBroker }) => {
+  const broker = await ownBroker.start("--secure");
+  for (const topic of ["open", "closed"]) broker.produce(topic, ["k\tpayload"]);
+  broker.tool("configs", "--alter --user reader --add-config SCRAM-SHA-512=[password=secret]");
+  broker.tool("acls", "--add --allow-principal User:reader --operation Read --topic open");
+  const logIn = async (User, Password) => {
+    await ui.enter({ User, Password });
+    await ui.click("Log in");
+  };
+  await ui.open(broker, "");
+  await logIn("reader", "wrong");
+  await ui.sees("authentication failed");
+  await ui.inspect("login");
+  await logIn("reader", "secret");
+  await expect(ui.rows("Topics")).toHaveText([/^open/]);
+  expect(await page.context().cookies()).toMatchObject([{ httpOnly: true, secure: true, sameSite: "Strict" }]);
+  await ui.follow("open");
+  await ui.follow("Records");
+  await ui.sees("payload");
+  await ui.click("Produce record");
+  await ui.click("Produce");
+  await ui.sees("TOPIC_AUTHORIZATION_FAILED");
+  await ui.click("Cancel");
+
+  broker.tool("configs", "--alter --user reader --delete-config SCRAM-SHA-512");
+  await logIn("dev", /password="(\w+)"/.exec(fs.readFileSync(`${broker.directory}/client.properties`, "utf8"))[1]);
+  await ui.sees("payload");
+  await ui.click("Log out");
+  await ui.sees("Use your Kafka credentials");
+  await page.reload();
+  await ui.sees("Use your Kafka credentials");
+});
