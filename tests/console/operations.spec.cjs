@@ -34,7 +34,7 @@ test("a topic is created, and a shorter retention shows its effect before it app
   await ui.click("Edit retention.ms");
   await ui.enter({ Value: "1" });
   await page.keyboard.press("Enter");
-  await ui.sees("1 of the topic's 1 offsets are older");
+  await ui.sees("1 of the topic's 1 offsets can be deleted");
   await page.keyboard.press("Enter");
   await ui.inspect("review");
   expect(stored()).toContain("retention.ms=86400000");
@@ -97,6 +97,7 @@ test("a restore point gives a clone, and undeletes a topic", async ({ page, ui, 
   await ui.open(broker, "topic?name=ledger");
   await ui.sees("3 offsets");
   await ui.click("Delete");
+  await ui.sees("An undelete brings back the records until");
   await ui.enter({ "Type the topic's name": "ledge" });
   await ui.click("Delete topic");
   await ui.sees("nothing was deleted");

@@ -137,6 +137,7 @@ async fn a_user_has_the_acls_and_the_audit_log_of_a_kafka_client() {
         ("describe_topic", json!({"topic": "hidden"})),
         ("describe_topic", json!({"topic": "missing"})),
         ("describe_partitions", json!({"topic": "hidden"})),
+        ("preview_deletion", json!({"topic": "hidden"})),
         ("describe_settings", json!({"topic": "t"})),
         ("describe_settings", json!({"broker": 1})),
         ("preview_setting", setting.clone()),

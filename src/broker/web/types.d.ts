@@ -10,6 +10,7 @@ interface Operations {
   describe_topic: [{ topic: string }, Warned & { topic: Topic }];
   describe_partitions: [{ topic: string; page: number }, Paged & Warned & { partitions: Partition[]; tiered: boolean }];
   create_topic: [{ topic: string; partitions?: number; replication_factor?: number; settings: Record<string, string> }, Empty];
+  preview_deletion: [{ topic: string }, { saved_at_ms: number | null }];
   delete_topic: [{ id: string }, Empty];
   describe_settings: [SettingsOwner, { settings: Setting[] }];
   preview_setting: [SettingChange, Warned & { before: string | null; after: string | null; effects: string[] }];
@@ -79,8 +80,8 @@ interface Topic {
   replication_factor: number;
   under_replicated: number;
   offline: number;
-  offsets: number;
-  local_bytes: number;
+  offsets: number | null;
+  local_bytes: number | null;
   remote_bytes: number;
 }
 
@@ -137,6 +138,8 @@ interface SearchResult extends Warned {
   /** The readable offsets of each partition whose leader has responded. */
   logs: OffsetRange[];
   stop: "end" | "limit" | "bytes" | "time" | "error";
+  /** Behind open transactions, and so hidden from `read_committed`. */
+  unstable_offsets: number;
   scanned_bytes: number;
   scanned_records: number;
   elapsed_ms: number;
@@ -170,7 +173,7 @@ interface GroupDetails extends GroupSummary, Paged, Warned {
   member_paging: Paging;
 }
 
-type OffsetChange = { partition: number; before: number | null; after: number };
+type OffsetChange = { partition: number; before: number | null; after: number; shift: number };
 
 /** US dollars a month. The `current` amounts are those without the what-if. */
 interface Cost extends Paged {
@@ -202,4 +205,4 @@ interface TopicCost {
 type RestorePoint = { id: number; time_ms: number; complete: boolean; precedes_deletion: boolean };
 type SavedTopic = { name: string; partitions: number; deleted: boolean; name_is_taken: boolean };
 type CloneRequest = { topic: string; to: string; point?: number; retention_ms?: number };
-type CloneReport = Warned & { topic: string; restore_point: { id: number } };
+type CloneReport = Warned & { topic: string; restore_point: { id: number; time_ms: number } };

@@ -111,7 +111,11 @@ async fn an_open_transaction_holds_uploads_back_and_its_aborted_records_are_hidd
     producer.flush().await;
     let written = produce(&mut client, "t", 100, 200).await;
     explained(&browser, "upload", "open transaction at offset 0").await;
-    assert!(values(&browser.ok("search", search(json!({}))).await).is_empty());
+    let found = browser.ok("search", search(json!({}))).await;
+    assert_eq!(
+        json!([found["records"], found["unstable_offsets"]]),
+        json!([[], 101])
+    );
     producer.abort_transaction().await.unwrap();
     explained(&browser, "local_deletion", "Only the active segment").await;
     assert_eq!(
@@ -128,5 +132,54 @@ async fn an_open_transaction_holds_uploads_back_and_its_aborted_records_are_hidd
                 .await
         ),
         ["aborted"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn destructive_actions_do_not_guess() {
+    let broker =
+        TestBroker::start_tiered(&[("strandline.remote.restore.point.interval.ms", "3600000")])
+            .await;
+    let (browser, topic) = (Browser::at(broker.http_address()), json!({"topic": "t"}));
+    browser.ok("take_restore_point", json!({})).await;
+    browser
+        .ok("create_topic", json!({"topic": "t", "partitions": 2}))
+        .await;
+    browser
+        .fails(
+            "produce",
+            json!({"topic": "t", "key": "Nw==", "value": null}),
+            "needs the partition",
+        )
+        .await;
+    browser
+        .ok(
+            "produce",
+            json!({"topic": "t", "key": "Nw==", "value": null, "partition": 0}),
+        )
+        .await;
+    assert_eq!(
+        browser.ok("preview_deletion", topic.clone()).await["saved_at_ms"],
+        Value::Null
+    );
+    let point = browser.ok("take_restore_point", json!({})).await;
+    assert_eq!(
+        browser.ok("preview_deletion", topic).await["saved_at_ms"],
+        point["time_ms"]
+    );
+
+    let cluster = Cluster::new(&broker.address(), ClientOptions::default());
+    strandline_client::commit_offsets(&cluster, "g", ("", -1), &[(("t".into(), 0), 9999)].into())
+        .await
+        .unwrap();
+    let preview = browser
+        .ok(
+            "preview_reset",
+            json!({"group": "g", "topic": "t", "to": "latest"}),
+        )
+        .await;
+    assert_eq!(
+        preview["changes"][0],
+        json!({"partition": 0, "before": 9999, "after": 1, "shift": 0})
     );
 }

@@ -21,7 +21,10 @@ impl UserClient {
                 .filter_map(|l| Some(format!("{}://{}", l.name, broker.address(&l.name)?)));
             (broker.id.0, named.collect())
         });
-        let remote_bytes = image.remote_logs().map(|(_, log)| log.readable_bytes());
+        let remote_bytes = image
+            .remote_logs()
+            .filter(|(id, _)| image.topic_by_id(id.topic_id).is_some())
+            .map(|(_, log)| log.readable_bytes());
         Ok(json!({
             "status": status,
             "topics": image.topics().filter(|topic| !is_internal_topic(&topic.name)).count(),

@@ -20,6 +20,16 @@ pub(crate) enum ConsoleError {
     Recovery(#[from] RecoveryError),
 }
 
+impl ConsoleError {
+    /// Kafka's authorization errors do not name the missing ACL.
+    pub(super) fn naming_acl(self, acl: &str) -> Self {
+        match self {
+            Self::Denied(reason) => Self::Denied(format!("This needs the ACL {acl}: {reason}")),
+            error => error,
+        }
+    }
+}
+
 /// Turns the error code of a Kafka response into a result.
 pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), ConsoleError> {
     let code = match ErrorCode::from_code(code) {
@@ -27,7 +37,10 @@ pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), ConsoleError
         code => code.unwrap_or(ErrorCode::UnknownServerError),
     };
     let message = message.filter(|message| !message.is_empty());
-    let reason = format!("{} ({})", message.unwrap_or(code.message()), code.name());
+    let reason = match message.unwrap_or(code.message()) {
+        message if message == code.name() => message.to_owned(),
+        message => format!("{message} ({})", code.name()),
+    };
     Err(match code {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed

@@ -66,6 +66,10 @@ impl UserClient {
         };
         let partition = match (new.partition, &record.key) {
             (Some(partition), _) => partition,
+            (None, _) if record.value.is_none() && topic.partitions.len() > 1 => {
+                let reason = "a tombstone needs the partition that has its key, because clients hash keys differently; search for the key to find it";
+                return Err(ConsoleError::Invalid(reason.into()));
+            }
             (None, Some(key)) => partition_of_key(key, topic.partitions.len().max(1) as i32),
             (None, None) => {
                 let available = topic
@@ -103,7 +107,7 @@ impl UserClient {
             result.error_code,
             detail.or(result.error_message.as_deref()),
         )
-        .map_err(in_doubt)?;
+        .map_err(|error| in_doubt(error).naming_acl("Write"))?;
         // A quota has no connection to mute, so it delays the response.
         let throttle_ms = response.throttle_time_ms.min(REQUEST_TIMEOUT_MS);
         tokio::time::sleep(Duration::from_millis(throttle_ms.try_into().unwrap_or(0))).await;

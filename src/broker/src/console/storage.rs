@@ -7,6 +7,7 @@ use serde_json::json;
 use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_security::authorizer::Resource;
 use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf};
+use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
 
@@ -33,7 +34,32 @@ pub(crate) struct PointQuery {
     page: usize,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeletionQuery {
+    topic: String,
+}
+
 impl UserClient {
+    /// The time of the restore point from which the topic could be undeleted, if there is one.
+    pub async fn preview_deletion(self, query: DeletionQuery) -> Reply {
+        let topic = self.topic(&query.topic)?;
+        let newest = self
+            .image()
+            .recovery()
+            .newest(PointState::Complete)
+            .copied();
+        let (Some(point), Some(recovery)) = (newest, self.services().recovery.clone()) else {
+            return Ok(json!({"saved_at_ms": null}));
+        };
+        let then = on_store(&recovery, |recovery| async move {
+            recovery.image_at(point.id).await
+        })
+        .await?;
+        let is_saved = then.topic_by_id(topic.id).is_some() && !is_opted_out(&then, &topic.name);
+        Ok(json!({"saved_at_ms": is_saved.then_some(point.time_ms)}))
+    }
+
     pub async fn cost(self, query: CostQuery) -> Reply {
         let what_if = query
             .what_if
@@ -46,7 +72,7 @@ impl UserClient {
             .listeners
             .address_for_clients()
             .unwrap_or_default();
-        let measuring = self.on_store(Describe, |recovery| async move {
+        let measuring = on_store(self.recovery(Describe)?, |recovery| async move {
             let prices = PriceSheet::of_broker(&recovery.node.config())
                 .map_err(RecoveryError::Unavailable)?;
             Ok(crate::usage::measure(&recovery, prices, address).await)
@@ -104,12 +130,10 @@ impl UserClient {
     /// The topics in a restore point, the deleted ones first.
     pub async fn describe_restore_point(self, query: PointQuery) -> Reply {
         let id = query.point;
-        let then = self
-            .on_store(
-                Describe,
-                |recovery| async move { recovery.image_at(id).await },
-            )
-            .await?;
+        let then = on_store(self.recovery(Describe)?, |recovery| async move {
+            recovery.image_at(id).await
+        })
+        .await?;
         let (now, matches) = (self.image(), name_filter(&query.filter));
         let is_listed =
             |name: &str| !is_internal_topic(name) && matches(name) && self.sees_topic(name);
@@ -131,21 +155,21 @@ impl UserClient {
     }
 
     pub async fn take_restore_point(self, _: NoParameters) -> Reply {
-        let taking = self.on_store(Alter, |recovery| async move {
+        let taking = on_store(self.recovery(Alter)?, |recovery| async move {
             recovery.fresh_point(PointRequest::Incremental).await
         });
         Ok(json!(ListedPoint::from(taking.await?)))
     }
 
     pub async fn clone_topic(self, request: CloneRequest) -> Reply {
-        let cloning = self.on_store(Alter, |recovery| async move {
+        let cloning = on_store(self.recovery(Alter)?, |recovery| async move {
             recovery.clone_topic(&request).await
         });
         Ok(json!(cloning.await?))
     }
 
     pub async fn undelete_topic(self, request: CloneRequest) -> Reply {
-        let cloning = self.on_store(Alter, |recovery| async move {
+        let cloning = on_store(self.recovery(Alter)?, |recovery| async move {
             recovery.undelete_topic(&request).await
         });
         Ok(json!(cloning.await?))
@@ -159,19 +183,17 @@ impl UserClient {
             .as_ref()
             .ok_or_else(|| ConsoleError::NotFound(reason.into()))
     }
+}
 
-    /// Runs `work` on the store's threads. Dropping the future cancels the work.
-    async fn on_store<T, F>(
-        &self,
-        operation: AclOperation,
-        work: impl FnOnce(Arc<Recovery>) -> F,
-    ) -> Result<T, ConsoleError>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
-    {
-        let recovery = self.recovery(operation)?;
-        let joined = recovery.tier.spawn(work(recovery.clone())).await;
-        Ok(joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))??)
-    }
+/// Runs `work` on the store's threads. Dropping the future cancels the work.
+async fn on_store<T, F>(
+    recovery: &Arc<Recovery>,
+    work: impl FnOnce(Arc<Recovery>) -> F,
+) -> Result<T, ConsoleError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
+{
+    let joined = recovery.tier.spawn(work(recovery.clone())).await;
+    Ok(joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))??)
 }

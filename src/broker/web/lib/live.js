@@ -29,6 +29,8 @@ export function live(signal, { load, render, everyMs }) {
     element.ariaBusy = "true";
     try {
       const data = await load(page, current);
+      // A button that is replaced while it is pressed would lose the click.
+      while (content.matches(":active") && !current.aborted) await new Promise(requestAnimationFrame);
       if (current.aborted) return;
       const text = JSON.stringify(data);
       if (text !== shown || wanted !== undefined) refill(content, render(data, show));

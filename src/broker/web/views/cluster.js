@@ -47,6 +47,7 @@ export function brokerView(parameters, signal) {
 /** @type {(cluster: Cluster) => Child} */
 function summary({ status, topics, remote_bytes }) {
   const up = status.brokers.filter((broker) => broker.state !== "down").length;
+  const atLeast = status.brokers.some((broker) => broker.local_bytes === null) ? "≥ " : "";
   const age = status.restore_point_age_ms;
   return [
     note(badge(status.health, HEALTH_TONES[status.health]), ` Cluster ${status.cluster_id}`),
@@ -58,9 +59,9 @@ function summary({ status, topics, remote_bytes }) {
       ["Under-replicated", count(status.under_replicated_partitions), "partitions"],
     ),
     stats(
-      ["Local", size(sum(status.brokers.map((broker) => broker.local_bytes ?? 0))), "all replicas"],
-      ["Remote", size(remote_bytes), "in the object store"],
-      ["Upload lag", size(status.copy_lag_bytes), status.copy_lag_bytes > 0 && `oldest segment ${duration(status.copy_lag_ms)}`],
+      ["Local", atLeast + size(sum(status.brokers.map((broker) => broker.local_bytes ?? 0))), "all replicas"],
+      ["Remote", size(remote_bytes), "all topics, with shared segments of clones"],
+      ["Upload lag", atLeast + size(status.copy_lag_bytes), status.copy_lag_bytes > 0 && `oldest segment ${duration(status.copy_lag_ms)}`],
       ["Newest restore point", age === null ? "None" : `${duration(age)} ago`],
     ),
   ];

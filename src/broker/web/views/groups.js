@@ -54,7 +54,8 @@ export function groupsView(parameters, signal) {
             ["Lag", ({ lag }) => count(lag), "number"],
             ["Trend", ({ samples }) => sparkline(samples)],
           ])
-        : empty(filter.value ? "No group matches" : "No groups", "A group appears when a consumer joins it, if you may describe it."),
+        : !found.warnings.length &&
+          empty(filter.value ? "No group matches" : "No groups", "A group appears when a consumer joins it, if you may describe it."),
       pager(found.paging, show),
     ],
     everyMs: REFRESH_MS,
@@ -128,7 +129,11 @@ function offsetTable({ group, offsets }) {
         ),
       "number",
     ],
-    ["End offset", ({ end_offset }) => end_offset ?? "–", "number"],
+    [
+      "End offset",
+      ({ offset, end_offset }) => [offset > (end_offset ?? offset) && badge("out of range", "bad"), end_offset ?? "–"],
+      "number",
+    ],
     ["Lag", ({ lag }) => [count(lag), meter(largest, ["pending", lag ?? 0])], "number"],
   ]);
 }

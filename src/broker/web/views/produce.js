@@ -7,7 +7,7 @@ import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, input, integerInput, integerOf, parsePairs, select, textarea } from "../lib/fields.js";
 import { navigate } from "../lib/route.js";
-import { announce, facts, warnings } from "../lib/widgets.js";
+import { announce, facts, note, warnings } from "../lib/widgets.js";
 
 /** @type {[string, string][]} */
 const ENCODINGS = [
@@ -35,8 +35,8 @@ export function produceRecord(topic) {
     return {
       title: "Produce a tombstone?",
       body: [
-        facts(["Key", h("code", {}, key.value)]),
-        warnings(["In a compacted topic, a tombstone deletes all earlier records with its key."]),
+        facts(["Key", h("code", {}, key.value)], ["Partition", record.partition ?? null]),
+        warnings(["In a compacted topic, a tombstone deletes all earlier records with its key in its partition."]),
       ],
       action: { label: "Produce tombstone", destructive: true, run: () => send(record) },
     };
@@ -52,6 +52,7 @@ export function produceRecord(topic) {
       field("Value encoding", valueEncoding),
       field("Partition", partition),
     ),
+    note("Without a partition, the key is hashed as in Java (murmur2). For keys from librdkafka, and for a tombstone, give the partition."),
   ];
   openDialog({ title: `Produce to ${topic}`, body, action: { label: "Produce", run } });
 }

@@ -19,6 +19,11 @@ const STOPS = {
   error: "Some partitions could not be read.",
 };
 
+/** @type {(found: SearchResult) => string} */
+function hidden({ unstable_offsets }) {
+  return unstable_offsets ? ` Open transactions hide ${counted(unstable_offsets, "offset")} from read_committed.` : "";
+}
+
 /**
  * The controls with a name are kept in the address. The filter is not, because it may be personal data.
  * @type {(topic: string, parameters: URLSearchParams, submit: () => void, ...buttons: Child[]) => { element: HTMLFormElement, read: () => Search }}
@@ -110,16 +115,13 @@ export function recordsPanel(topic, parameters, signal) {
       const found = await call("search", request, current);
       const records = [...earlier, ...found.records].slice(-MAX_ROWS);
       const next = { ...request, topic_id: found.topic_id, from: undefined, ranges: found.ranges };
-      const stop = found.stop === "end" && missed.length ? "error" : found.stop;
-      const effort = `Searched ${counted(found.scanned_records, "record")} (${size(found.scanned_bytes)}) in ${duration(found.elapsed_ms)}.`;
-      fill(
-        status,
-        `Showing ${records.length === MAX_ROWS ? "the last " : ""}${counted(records.length, "record")}. ${effort} ${STOPS[stop]}`,
-      );
+      const outcome = STOPS[found.stop === "end" && missed.length ? "error" : found.stop] + hidden(found);
+      const effort = `Searched ${counted(found.scanned_records, request.ranges ? "more record" : "record")} (${size(found.scanned_bytes)}) in ${duration(found.elapsed_ms)}.`;
+      fill(status, `Showing ${records.length === MAX_ROWS ? "the last " : ""}${counted(records.length, "record")}. ${effort} ${outcome}`);
       fill(problems, warnings([...new Set([...missed, ...found.warnings])]));
       const more = button("Continue", () => search(next, records, request.ranges ? missed : found.warnings));
       refill(results, [
-        records.length ? recordTable(records, next, signal) : empty(request.filter ? "No matching records" : "No records", STOPS[stop]),
+        records.length ? recordTable(records, next, signal) : empty(request.filter ? "No matching records" : "No records", outcome),
         found.ranges.length > 0 && h("div", {}, more),
       ]);
     } catch (error) {
@@ -158,13 +160,16 @@ export function recordsPanel(topic, parameters, signal) {
         // A range without an end belongs to a partition without a leader, which keeps its place.
         skipped += sum(found.ranges.map(({ start, end }) => (end < Number.MAX_SAFE_INTEGER ? end - start : 0)));
         records = [...found.records, ...records].slice(0, MAX_ROWS);
-        const text = `Live: showing the newest ${counted(records.length, "record")}.${skipped ? ` Skipped ${counted(skipped, "offset")} to keep up.` : ""}`;
+        const gaps = skipped ? ` Skipped ${counted(skipped, "offset")} to keep up.` : "";
+        const text = `Live: showing the newest ${counted(records.length, "record")}.${gaps}${hidden(found)}`;
         if (status.textContent !== text) fill(status, text);
         fill(problems, warnings(found.warnings));
         if (found.records.length) refill(results, recordTable(records, request, signal));
         else if (!records.length) fill(results, empty("Waiting for records", "New records appear at the top."));
       } catch (error) {
-        if (!current.aborted) fill(problems, failure(error));
+        if (current.aborted) return;
+        fill(status, "The live tail is interrupted, and retries.");
+        fill(problems, failure(error));
       }
       do await new Promise((resolve) => setTimeout(resolve, TAIL_INTERVAL_MS));
       while (document.hidden && !current.aborted);

@@ -7,13 +7,11 @@ import { field, input, integerInput, integerOf, seekFields } from "../lib/fields
 import { count, counted, sum } from "../lib/format.js";
 import { announce, note, table, warnings } from "../lib/widgets.js";
 
-/** @type {(change: OffsetChange) => number} */
-const shift = ({ before, after }) => after - (before ?? after);
-
 /** @type {(change: OffsetChange) => string} */
-function effect(change) {
-  if (change.before === null) return "First offset";
-  return shift(change) === 0 ? "Unchanged" : `${shift(change) > 0 ? "Skips" : "Repeats"} ${count(Math.abs(shift(change)))}`;
+function effect({ before, after, shift }) {
+  if (before === null) return "First offset";
+  const move = shift === 0 ? "Skips nothing" : `${shift > 0 ? "Skips" : "Repeats"} ${count(Math.abs(shift))}`;
+  return before + shift === after ? move : `${move}; was out of range`;
 }
 
 /** @type {(summary: GroupSummary, done: () => void) => void} */
@@ -24,7 +22,7 @@ export function resetOffsets({ group, topics }, done) {
     const target = { group: group.id, topic: name.value.trim() };
     const { changes } = await call("preview_reset", { ...target, partition: integerOf(partition), to: to.read() });
     /** @type {(sign: number) => string} */
-    const total = (sign) => counted(sum(changes.map((change) => Math.max(0, sign * shift(change)))), "offset");
+    const total = (sign) => counted(sum(changes.map((change) => Math.max(0, sign * change.shift))), "offset");
     const run = async () => {
       await call("reset_offsets", { ...target, offsets: Object.fromEntries(changes.map(({ partition, after }) => [partition, after])) });
       announce(`Reset ${counted(changes.length, "partition")} of ${target.topic}.`);

@@ -119,7 +119,7 @@ function copyStep(operation, request) {
     operation === "clone_topic" ? ["Clone", "a new restore point"] : ["Undelete", "the last restore point before the deletion"];
   const run = async () => {
     const report = await call(operation, { ...request, to: to.value.trim(), retention_ms: keep.checked ? -1 : undefined });
-    const title = `Created ${report.topic} from restore point ${report.restore_point.id}.`;
+    const title = `Created ${report.topic} from restore point ${report.restore_point.id}, with the records until ${dateTime(report.restore_point.time_ms)}.`;
     if (report.warnings.length) return { title, body: [warnings(report.warnings), h("p", {}, topicLink(report.topic))] };
     announce(title);
     return navigate("topic", { name: report.topic });

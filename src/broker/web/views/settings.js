@@ -20,7 +20,7 @@ export function settingsPanel(owner, signal) {
       rows.sort((a, b) => Number(a.source === "default") - Number(b.source === "default") || a.name.localeCompare(b.name));
       /** @type {Column<Setting>[]} */
       const columns = [
-        ["Setting", ({ name, documentation }) => [name, h("small", {}, documentation)], "name"],
+        ["Setting", ({ name, documentation }) => [name, h("small", {}, withCode(documentation))], "name"],
         ["Value", ({ name, value, sensitive }) => (sensitive ? badge("hidden") : shown(name, value)), "name"],
         ["Source", ({ source }) => badge(source, source === "default" ? undefined : "good")],
       ];
@@ -35,6 +35,9 @@ export function settingsPanel(owner, signal) {
   });
   return [h("div", { class: "toolbar", oninput: () => list.show(0) }, field("Filter", filter)), list.element];
 }
+
+/** @type {(text: string | null) => Child} */
+const withCode = (text) => text?.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
 
 /**
  * The value as it is stored, and in a readable unit.
@@ -54,7 +57,7 @@ function edit(topic, { name, value, source, documentation }, done) {
   const text = input({ value: value ?? "" });
   const useDefault = input({ type: "checkbox", onchange: () => text.toggleAttribute("disabled") });
   const run = () => review({ topic, name, value: useDefault.checked ? null : text.value.trim() }, done);
-  const body = [field("Value", text, documentation), source === "topic" && field("Use the default", useDefault)];
+  const body = [field("Value", text, withCode(documentation)), source === "topic" && field("Use the default", useDefault)];
   openDialog({ title: `Change ${name}`, body, action: { label: "Review", run } });
 }
 

@@ -5,7 +5,7 @@ import { call } from "../lib/api.js";
 import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, input } from "../lib/fields.js";
-import { counted, size } from "../lib/format.js";
+import { counted, dateTime, size } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { href, navigate } from "../lib/route.js";
 import { announce, button, heading, note, warnings } from "../lib/widgets.js";
@@ -36,14 +36,13 @@ export function topicView(parameters, signal) {
   );
   const summary = live(signal, {
     load: (_, signal) => call("describe_topic", { topic: name }, signal),
-    render: (found) => {
+    render: ({ topic }) => {
       // A missing topic shows one error, and no tabs.
       panel.hidden = false;
-      const { topic } = found;
       const actions = !topic.internal && [
         button("Produce record", () => produceRecord(name), { class: "primary" }),
         button("Clone", () => cloneTopic(name)),
-        button("Delete", () => deleteTopic(topic, found.warnings)),
+        button("Delete", () => deleteTopic(topic, signal)),
       ];
       return h("div", { class: "heading" }, note(topicBadges(topic), ` ${contents(topic)}`), actions);
     },
@@ -54,11 +53,12 @@ export function topicView(parameters, signal) {
 
 /** @type {(topic: Topic) => string} */
 function contents(topic) {
-  return `${counted(topic.partitions, "partition")}, ${counted(topic.offsets, "offset")}, ${size(topic.local_bytes)} local and ${size(topic.remote_bytes)} remote`;
+  const local = topic.offsets === null ? "an unknown local size" : `${counted(topic.offsets, "offset")}, ${size(topic.local_bytes)} local`;
+  return `${counted(topic.partitions, "partition")}, ${local} and ${size(topic.remote_bytes)} remote`;
 }
 
-/** @type {(topic: Topic, missing: string[]) => void} */
-function deleteTopic(topic, missing) {
+/** @type {(topic: Topic, signal: AbortSignal) => void} */
+function deleteTopic(topic, signal) {
   const typed = input({ required: true });
   const run = async () => {
     if (typed.value !== topic.name) throw new Error("The name differs, so nothing was deleted.");
@@ -66,13 +66,18 @@ function deleteTopic(topic, missing) {
     announce(`Deleted topic ${topic.name}.`);
     navigate("topics");
   };
-  const isPartial = topic.offline > 0 || missing.length > 0;
+  const backup = live(signal, {
+    load: (_, signal) => call("preview_deletion", { topic: topic.name }, signal),
+    render: ({ saved_at_ms }) =>
+      saved_at_ms === null
+        ? warnings(["No complete restore point has this topic's records, so do not count on an undelete."])
+        : note(
+            `An undelete brings back the records until ${dateTime(saved_at_ms)}, while that restore point is kept. Later records are lost.`,
+          ),
+  });
   const body = [
-    warnings([
-      `This deletes ${isPartial ? "at least " : ""}${contents(topic)}, and the committed offsets of all groups for this topic.`,
-      ...missing,
-    ]),
-    note("The topic can be undeleted only while a restore point has it."),
+    warnings([`This deletes ${contents(topic)}, and the committed offsets of all groups for this topic.`]),
+    backup.element,
     field("Type the topic's name", typed),
   ];
   openDialog({ title: `Delete ${topic.name}?`, body, action: { label: "Delete topic", destructive: true, run } });

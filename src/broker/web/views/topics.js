@@ -53,13 +53,13 @@ export function topicBadges(topic) {
 /** @type {(topics: Topic[]) => Child} */
 export function topicTable(topics) {
   if (!topics.length) return empty("No topics", "Create one under Topics. The list has only the topics that you may describe.");
-  const largest = Math.max(...topics.flatMap((topic) => [topic.local_bytes, topic.remote_bytes]));
+  const largest = Math.max(...topics.flatMap((topic) => [topic.local_bytes ?? 0, topic.remote_bytes]));
   return table("Topics", topics, [
     ["Topic", (topic) => [topicLink(topic.name), " ", topicBadges(topic)], "name"],
     ["Partitions", (topic) => count(topic.partitions), "number"],
     ["Replicas", (topic) => topic.replication_factor, "number"],
     ["Offsets", (topic) => count(topic.offsets), "number"],
-    ["Local", (topic) => [size(topic.local_bytes), meter(largest, ["local", topic.local_bytes])], "number"],
+    ["Local", (topic) => [size(topic.local_bytes), meter(largest, ["local", topic.local_bytes ?? 0])], "number"],
     ["Remote", (topic) => [size(topic.remote_bytes), meter(largest, ["remote", topic.remote_bytes])], "number"],
   ]);
 }

@@ -199,9 +199,12 @@ impl AccessControl {
             AclOperation::Alter => ("alter", "Alter"),
             _ => ("describe", "Describe"),
         };
-        let reason = format!(
-            "{principal} may not {verb} the cluster (kafka-acls --add --allow-principal {principal} --operation {name} --cluster)"
-        );
+        let remedy = if principal == Principal::anonymous() {
+            "this listener has not authenticated the client; see strandline.http.security.protocol and strandline.http.readers".to_owned()
+        } else {
+            format!("kafka-acls --add --allow-principal {principal} --operation {name} --cluster")
+        };
+        let reason = format!("{principal} may not {verb} the cluster ({remedy})");
         Err(refused(StatusCode::FORBIDDEN, reason))
     }
 

@@ -65,10 +65,13 @@ pub(crate) struct TopicSize {
     pub offsets: i64,
     #[n(1)]
     pub local_bytes: u64,
+    #[n(2)]
+    pub partitions: u64,
 }
 
 impl TopicSize {
     pub fn add(&mut self, other: Self) {
+        self.partitions = self.partitions.saturating_add(other.partitions);
         self.offsets = self.offsets.saturating_add(other.offsets);
         self.local_bytes = self.local_bytes.saturating_add(other.local_bytes);
     }
@@ -198,6 +201,7 @@ impl RequestHandler {
                         .add(TopicSize {
                             offsets: view.high_watermark.saturating_sub(view.log_start_offset),
                             local_bytes: view.local_bytes(),
+                            partitions: 1,
                         });
                 }
                 Ok(ConsoleResponse::Sizes(sizes))

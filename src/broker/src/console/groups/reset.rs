@@ -53,7 +53,10 @@ impl UserClient {
         warnings.into_result()?;
         let committed = committed.remove(&query.group).unwrap_or_default();
         let rows = positions.iter().map(|(partition, to)| {
-            json!({"partition": partition.partition, "before": committed.get(partition).map(|at| at.offset), "after": to.offset})
+            let before = committed.get(partition).map(|at| at.offset);
+            // Offsets outside the log are neither skipped nor repeated.
+            let shift = before.map_or(0, |before| to.offset - before.max(to.log_start).min(to.log_end));
+            json!({"partition": partition.partition, "before": before, "after": to.offset, "shift": shift})
         });
         Ok(json!({"changes": rows.collect::<Vec<_>>()}))
     }

@@ -21,6 +21,7 @@ use strandline_metadata::TopicImage;
 use strandline_security::authorizer::Resource;
 use strandline_types::TopicPartition;
 use strandline_types::acl::AclOperation;
+use strandline_wire::special_timestamp::LATEST;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -125,10 +126,29 @@ impl UserClient {
             Direction::Forward => Seek::Earliest,
             Direction::Backward => Seek::Latest,
         });
-        let seeking = self.seek(&partitions, from, search.isolation, &mut warnings);
-        let positions = tokio::time::timeout(scanner.time_left(), seeking)
-            .await
-            .map_err(|_| late("the leaders' offsets"))?;
+        let seeking = async {
+            // First, so that a record that arrives in between does not count as unstable.
+            let ends = self
+                .list_offsets(
+                    &partitions,
+                    LATEST,
+                    Isolation::ReadUncommitted,
+                    &mut warnings,
+                )
+                .await;
+            let reached = ends.keys().cloned().collect();
+            (
+                ends,
+                self.seek(&reached, from, search.isolation, &mut warnings)
+                    .await,
+            )
+        };
+        let sought = tokio::time::timeout(scanner.time_left(), seeking).await;
+        let (high_watermarks, positions) = sought.map_err(|_| late("the leaders' offsets"))?;
+        let unstable = positions
+            .iter()
+            .filter_map(|(p, at)| Some((high_watermarks.get(p)? - at.log_end).max(0)));
+        let unstable_offsets: i64 = unstable.sum();
         let ranges = search.ranges.take().unwrap_or_else(|| {
             positions
                 .keys()
@@ -204,6 +224,7 @@ impl UserClient {
             "ranges": ranges,
             "logs": logs.collect::<Vec<_>>(),
             "stop": stop,
+            "unstable_offsets": unstable_offsets,
             "scanned_bytes": scanned_bytes,
             "scanned_records": scanned_records,
             "elapsed_ms": scanner.began.elapsed().as_millis() as u64,

@@ -19,13 +19,10 @@ pub(super) fn shortened_retention_ms(before: &TopicConfig, after: &TopicConfig) 
 }
 
 pub(super) fn effects(before: &TopicConfig, after: &TopicConfig) -> Vec<String> {
-    let by_age = shortened_retention_ms(before, after).map(|ms| {
-        format!("Segments whose records are older than {ms} ms will be deleted from both tiers.")
-    });
+    let by_age = shortened_retention_ms(before, after)
+        .map(|ms| format!("Segments whose records are older than {ms} ms will be deleted."));
     let by_size = shortened(before, after, |config| config.retention_bytes).map(|bytes| {
-        format!(
-            "Each partition's oldest segments beyond {bytes} bytes will be deleted from both tiers."
-        )
+        format!("Each partition's oldest segments beyond {bytes} bytes will be deleted.")
     });
     let compacts = after.cleanup_policy.compact;
     let others = [

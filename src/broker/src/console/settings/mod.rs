@@ -92,7 +92,8 @@ impl UserClient {
                 .await?
                 .results,
         )?;
-        check(result.error_code, result.error_message.as_deref())?;
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|e| e.naming_acl("DescribeConfigs"))?;
         let settings = result.configs.iter().map(|config| {
             json!({
                 "name": config.name.as_str(),
@@ -124,19 +125,24 @@ impl UserClient {
         let (mut effects, mut warnings) = (effects(&before, &after), Warnings::default());
         if let Some(retention_ms) = shortened_retention_ms(&before, &after) {
             let partitions = partitions_of(&*self.topic(&change.topic)?, None)?;
-            let oldest_kept = Seek::Time(now_ms().saturating_sub(retention_ms));
-            let positions = self
-                .seek(
-                    &partitions,
-                    oldest_kept,
-                    Isolation::ReadUncommitted,
-                    &mut warnings,
-                )
+            let (oldest_kept, isolation) = (
+                Seek::Time(now_ms().saturating_sub(retention_ms)),
+                Isolation::ReadUncommitted,
+            );
+            // Compaction leaves a gap between the log start offset and the first record.
+            let firsts = self
+                .seek(&partitions, Seek::Time(0), isolation, &mut warnings)
                 .await;
-            if positions.len() == partitions.len() {
-                let expired: i64 = positions.values().map(|p| p.offset - p.log_start).sum();
-                let all: i64 = positions.values().map(|p| p.log_end - p.log_start).sum();
-                effects.push(format!("{expired} of the topic's {all} offsets are older than the new retention.ms now."));
+            let kept = self
+                .seek(&partitions, oldest_kept, isolation, &mut warnings)
+                .await;
+            if firsts.len().min(kept.len()) == partitions.len() {
+                let pairs = firsts.values().zip(kept.values());
+                let expired: i64 = pairs
+                    .map(|(first, kept)| (kept.offset - first.offset).max(0))
+                    .sum();
+                let all: i64 = kept.values().map(|p| p.log_end - p.log_start).sum();
+                effects.push(format!("{expired} of the topic's {all} offsets can be deleted at once: those before each partition's first newer record."));
             }
         }
         Ok(json!({
@@ -153,5 +159,6 @@ impl UserClient {
     ) -> Result<(), ConsoleError> {
         let result = only(self.call(1, request).await?.responses)?;
         check(result.error_code, result.error_message.as_deref())
+            .map_err(|e| e.naming_acl("AlterConfigs"))
     }
 }

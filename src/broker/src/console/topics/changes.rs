@@ -48,7 +48,8 @@ impl UserClient {
             .with_topics(vec![topic])
             .with_timeout_ms(REQUEST_TIMEOUT_MS);
         let result = only(self.call(7, request).await?.topics)?;
-        check(result.error_code, result.error_message.as_deref())?;
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|e| e.naming_acl("Create"))?;
         Ok(json!({}))
     }
 
@@ -58,7 +59,8 @@ impl UserClient {
             .with_topics(vec![topic])
             .with_timeout_ms(REQUEST_TIMEOUT_MS);
         let result = only(self.call(6, request).await?.responses)?;
-        check(result.error_code, result.error_message.as_deref())?;
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|e| e.naming_acl("Delete"))?;
         Ok(json!({}))
     }
 }

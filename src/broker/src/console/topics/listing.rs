@@ -50,18 +50,18 @@ struct TopicRow {
     replication_factor: usize,
     under_replicated: usize,
     offline: usize,
-    offsets: i64,
-    /// Of the leaders.
-    local_bytes: u64,
+    /// These two are sums over the leaders, and unknown unless each has reported.
+    offsets: Option<i64>,
+    local_bytes: Option<u64>,
     remote_bytes: u64,
 }
 
 impl TopicRow {
     fn new(image: &ClusterImage, topic: &TopicImage, sizes: &BTreeMap<TopicId, TopicSize>) -> Self {
-        let (states, size) = (
-            || topic.partitions.values(),
-            sizes.get(&topic.id).copied().unwrap_or_default(),
-        );
+        let states = || topic.partitions.values();
+        let size = sizes
+            .get(&topic.id)
+            .filter(|size| size.partitions == topic.partitions.len() as u64);
         let remote = topic.partitions.keys().filter_map(|&partition| {
             image.remote_log(TopicIdPartition {
                 topic_id: topic.id,
@@ -79,8 +79,8 @@ impl TopicRow {
                 .filter(|s| s.isr.len() + s.adding_replicas.len() < s.replicas.len())
                 .count(),
             offline: states().filter(|state| state.leader.is_none()).count(),
-            offsets: size.offsets,
-            local_bytes: size.local_bytes,
+            offsets: size.map(|size| size.offsets),
+            local_bytes: size.map(|size| size.local_bytes),
             remote_bytes: remote
                 .map(|log| log.readable_bytes())
                 .fold(0, u64::saturating_add),
@@ -102,7 +102,10 @@ impl UserClient {
         rows.sort_by_cached_key(|row| {
             let rank = match query.sort {
                 TopicOrder::Name => 0,
-                TopicOrder::Size => row.local_bytes.saturating_add(row.remote_bytes),
+                TopicOrder::Size => row
+                    .local_bytes
+                    .unwrap_or(0)
+                    .saturating_add(row.remote_bytes),
                 TopicOrder::Partitions => row.partitions as u64,
             };
             (Reverse(rank), row.name.clone())

@@ -52,6 +52,7 @@ pub(super) async fn run(
         describe_topic,
         describe_partitions,
         create_topic,
+        preview_deletion,
         delete_topic,
         describe_settings,
         preview_setting,
