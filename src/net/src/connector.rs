@@ -33,7 +33,12 @@ impl Rotation {
     pub async fn connect(&mut self, address: &str, limit: Duration) -> io::Result<TcpStream> {
         self.has_untried = false;
         let addresses = self.order(interleave(resolve(address).await?));
-        let attempt = |address| async move { Ok((TcpStream::connect(address).await?, address)) };
+        let attempt = |address| async move {
+            Ok((
+                unless_own(TcpStream::connect(address).await?, address)?,
+                address,
+            ))
+        };
         let (stream, reached) = race(addresses.clone(), limit, attempt).await?;
         self.note(reached, &addresses);
         stream.set_nodelay(true)?;
@@ -57,6 +62,17 @@ impl Rotation {
         self.used.push(reached);
         self.has_untried = is_first && self.used.len() < addresses.len();
     }
+}
+
+/// A socket that dials a closed local port in the ephemeral range can get that very port, and then
+/// connects to itself (TCP's simultaneous open). The caller would receive its own requests.
+fn unless_own(stream: TcpStream, dialled: SocketAddr) -> io::Result<TcpStream> {
+    if stream.local_addr()? != dialled {
+        return Ok(stream);
+    }
+    // A reset leaves no TIME_WAIT, which would keep the port's owner from restarting.
+    stream.set_zero_linger()?;
+    Err(io::ErrorKind::ConnectionRefused.into())
 }
 
 /// Alternates the address families, beginning with the resolver's first choice.
@@ -156,6 +172,20 @@ mod tests {
             turns,
             [(1, true), (3, true), (2, false), (1, false), (3, false)]
         );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_socket_that_has_connected_to_itself_is_rejected_and_frees_its_port() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 77], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        let error = unless_own(socket.connect(address).await.unwrap(), address).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+        let _listener = std::net::TcpListener::bind(address).unwrap();
+        connect(&address.to_string(), Duration::from_secs(30))
+            .await
+            .unwrap();
     }
 
     #[test]
