@@ -29,6 +29,9 @@ pub enum BalancingRecord {
     /// The target replicas of a move.
     #[n(3)]
     Move(#[n(0)] TopicIdPartition, #[n(1)] Option<Vec<BrokerId>>),
+    /// The replicas before a move, in their order. Ends with the move.
+    #[n(4)]
+    Origin(#[n(0)] TopicIdPartition, #[n(1)] Vec<BrokerId>),
 }
 
 /// The part of the cluster image from which any broker can continue a decommission or a balance.
@@ -39,6 +42,8 @@ pub struct BalancingImage {
     /// The target replicas of the reassignments that the balancer has started. Only these are
     /// throttled and cancelled. An entry stays until the preferred leader's election.
     pub moves: BTreeMap<TopicIdPartition, Vec<BrokerId>>,
+    /// A reassignment reorders the replicas, so its cancellation alone would change the preferred leader.
+    pub origins: BTreeMap<TopicIdPartition, Vec<BrokerId>>,
 }
 
 impl BalancingImage {
@@ -75,16 +80,21 @@ impl BalancingImage {
             }
             BalancingRecord::Move(partition, None) => {
                 self.moves.remove(&partition);
+                self.origins.remove(&partition);
+            }
+            BalancingRecord::Origin(partition, replicas) => {
+                self.origins.extend([(partition, replicas)]);
             }
         }
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = BalancingRecord> {
         let decommissions = self.decommissions.iter();
-        let moves = self.moves.iter();
+        let (moves, origins) = (self.moves.iter(), self.origins.iter());
         decommissions
             .map(|(broker, state)| BalancingRecord::Decommission(*broker, Some(state.clone())))
             .chain(self.is_balancing.then_some(BalancingRecord::BalanceStarted))
             .chain(moves.map(|(id, target)| BalancingRecord::Move(*id, Some(target.clone()))))
+            .chain(origins.map(|(id, replicas)| BalancingRecord::Origin(*id, replicas.clone())))
     }
 }

@@ -176,7 +176,7 @@ fn start_move(
     image: &ClusterImage,
     context: &ControllerContext,
     planned: PlannedMove,
-) -> Option<[MetadataRecord; 2]> {
+) -> Option<[MetadataRecord; 3]> {
     let (balancing, state) = (image.balancing(), image.partition(planned.partition)?);
     let fits = (balancing.is_balancing || drains(image, &planned.from))
         && !balancing.moves.contains_key(&planned.partition)
@@ -191,7 +191,8 @@ fn start_move(
     };
     let changed = reassign(image, context, &reassignment).ok()??;
     let started = BalancingRecord::Move(planned.partition, Some(planned.to));
-    Some([changed, record(started)])
+    let origin = BalancingRecord::Origin(planned.partition, planned.from);
+    Some([changed, record(started), record(origin)])
 }
 
 fn end_moves(
@@ -215,9 +216,16 @@ fn end_moves(
                     replicas: None,
                 };
                 // The move continues if only its new replicas are in sync.
-                let Ok(cancelled) = reassign(image, context, &cancellation) else {
+                let Ok(mut cancelled) = reassign(image, context, &cancellation) else {
                     continue;
                 };
+                if let Some(MetadataRecord::Partition { state, .. }) = &mut cancelled
+                    && let Some(origin) = image.balancing().origins.get(&id)
+                {
+                    state
+                        .replicas
+                        .sort_by_key(|replica| origin.iter().position(|r| r == replica));
+                }
                 records.extend(cancelled);
             }
             Some((_, partition)) => complete.push(partition),

@@ -192,3 +192,16 @@ fn the_only_in_sync_replica_survives_a_cancellation_and_a_new_target() {
     cluster.set_isr(3, "a", &[3, 1, 4]);
     assert_eq!(cluster.partition("a").replicas, ids(&[1, 4]));
 }
+
+#[test]
+fn a_cancelled_move_restores_the_preferred_leader() {
+    let mut cluster = Cluster::new(4);
+    cluster.create("a", &[1, 2, 3], &[]);
+    cluster.decommission(1).unwrap();
+    assert!(cluster.start_move("a", &[1, 2, 3], &[3, 4, 2]));
+    cluster
+        .balancing(BalancingCommand::CancelDecommission(BrokerId(1)))
+        .unwrap();
+    assert_eq!(cluster.partition("a").replicas, ids(&[1, 2, 3]));
+    assert!(cluster.image.balancing().origins.is_empty());
+}
