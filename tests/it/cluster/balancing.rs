@@ -268,3 +268,27 @@ async fn a_bad_request_changes_nothing() {
     }
     assert!(cluster.quorum(1).image().balancing().is_idle());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decommission_that_fails_for_a_lost_majority_does_not_run_later() {
+    let mut cluster = TestCluster::start_apart(2, &[]).await;
+    let leader = wait_for_brokers(&cluster, &[1, 2])
+        .await
+        .quorum
+        .unwrap()
+        .leader;
+    let mut followers = cluster.controllers();
+    followers.retain(|id| *id != leader);
+    for id in &followers {
+        cluster.stop(*id).await;
+    }
+    let (status, body) = call(&cluster, "POST /cluster/decommission?broker=2").await;
+    assert_eq!(status, 503, "{body}");
+    assert!(
+        !body.to_string().contains("may still take effect"),
+        "{body}"
+    );
+    cluster.resume_together(&followers).await;
+    let operations: Operations = succeed(&cluster, "DELETE /cluster/balance").await;
+    assert_eq!(operations.decommissions, []);
+}

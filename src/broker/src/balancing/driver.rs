@@ -186,11 +186,7 @@ impl Driver<'_> {
         let described = self.balancer.describe_quorum().await?;
         if let Some(voter) = described.voters.iter().find(|v| v.node_id == broker.0) {
             // The operator may have cancelled since this step began.
-            let confirming = quorum.confirm_image(Instant::now());
-            if tokio::time::timeout(VOTER_TIMEOUT, confirming).await != Ok(true) {
-                return Err(BalancingError::NoController);
-            }
-            let image = quorum.image();
+            let image = self.balancer.confirmed_image().await?;
             if !image.balancing().is_draining(broker) {
                 return Ok(());
             }

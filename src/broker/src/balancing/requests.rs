@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
@@ -13,6 +14,8 @@ use strandline_types::BrokerId;
 use thiserror::Error;
 
 use super::{Balancer, report, voters};
+
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Error)]
 pub enum BalancingError {
@@ -29,6 +32,10 @@ pub enum BalancingError {
     Voter(#[from] VoterRefusal),
     #[error(transparent)]
     Commit(#[from] SubmitError),
+    #[error(
+        "{0}. The request may still take effect: check `strandline cluster status`, and use --cancel to withdraw it"
+    )]
+    InDoubt(String),
     #[error("the broker is stopping")]
     Stopping,
 }
@@ -73,7 +80,9 @@ pub struct ListedMove {
 
 impl Balancer {
     pub async fn start_decommission(&self, broker: BrokerId) -> Result<(), BalancingError> {
-        let (image, quorum) = (self.node.quorum.image(), self.describe_quorum().await?);
+        self.check_level()?;
+        // A leader that has just lost its majority would append the command, and commit it much later.
+        let (image, quorum) = (self.confirmed_image().await?, self.describe_quorum().await?);
         let is_new = !image.balancing().decommissions.contains_key(&broker);
         if let Some(reason) = voters::objection(&image, &quorum, broker).filter(|_| is_new) {
             return Err(BalancingError::Quorum(reason));
@@ -87,12 +96,15 @@ impl Balancer {
         &self,
         command: BalancingCommand,
     ) -> Result<Arc<ClusterImage>, BalancingError> {
-        // The active controller may run a release that cannot decode the command.
-        if self.node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_3 {
-            return Err(BalancingError::LevelTooLow);
+        self.check_level()?;
+        let starts = matches!(
+            command,
+            BalancingCommand::StartDecommission(_) | BalancingCommand::StartBalance
+        );
+        match self.node.quorum.submit(Command::Balancing(command)).await {
+            Err(SubmitError::Unavailable(reason)) if starts => Err(BalancingError::InDoubt(reason)),
+            result => Ok(result?.image),
         }
-        let change = self.node.quorum.submit(Command::Balancing(command)).await?;
-        Ok(change.image)
     }
 
     /// The moves that a balance would begin with now.
@@ -116,6 +128,23 @@ impl Balancer {
             (layout, moves)
         });
         planning.await.map_err(|_| BalancingError::Stopping)
+    }
+
+    /// The active controller may run a release that cannot decode the requests.
+    fn check_level(&self) -> Result<(), BalancingError> {
+        if self.node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_3 {
+            return Err(BalancingError::LevelTooLow);
+        }
+        Ok(())
+    }
+
+    /// An image that a majority of the voters has confirmed as current.
+    pub(super) async fn confirmed_image(&self) -> Result<Arc<ClusterImage>, BalancingError> {
+        let confirming = self.node.quorum.confirm_image(Instant::now());
+        match tokio::time::timeout(CONFIRM_TIMEOUT, confirming).await {
+            Ok(true) => Ok(self.node.quorum.image()),
+            _ => Err(BalancingError::NoController),
+        }
     }
 
     pub(super) async fn describe_quorum(&self) -> Result<QuorumDescription, BalancingError> {
