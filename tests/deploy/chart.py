@@ -69,6 +69,7 @@ class Manifests(unittest.TestCase):
             (SECURED | {"controller": {"replicas": 2}}, "replicas"),
             (SECURED | {"store": {"url": "bucket"}}, "url"),
             (SECURED | {"config": {"node.id": 7}}, "the chart sets node.id"),
+            (SECURED | {"config": {"super.users": "User:bob"}}, "must keep User:CN=broker"),
             (SECURED | {"config": {"log.flush.interval.messages": 2**63 - 1}}, "quote the value"),
             (SECURED | {"external": {"enabled": True, "hosts": ["only.one"]}}, "for each broker"),
             (OPEN | {"external": {"enabled": True, "domain": "a.test"}}, "needs security.enabled"),

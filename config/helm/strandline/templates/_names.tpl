@@ -1,6 +1,6 @@
 {{/* Short enough for "-controller-N" and the hash that a StatefulSet's label adds. */}}
 {{- define "strandline.name" -}}
-{{- ternary .Release.Name (printf "%s-strandline" .Release.Name) (contains "strandline" .Release.Name) | trunc 40 | trimSuffix "-" -}}
+{{- ternary .Release.Name (printf "%s-strandline" .Release.Name) (contains "strandline" .Release.Name) | replace "." "-" | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
 {{/* The domain under which each pod has its name. */}}

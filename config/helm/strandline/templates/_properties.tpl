@@ -63,6 +63,9 @@
 {{- end -}}
 {{- $_ := set $defaults $key $value -}}
 {{- end -}}
+{{- if and .Values.security.enabled (not (has "User:CN=broker" (get $defaults "super.users" | toString | nospace | splitList ";"))) -}}
+{{- fail "config: super.users must keep User:CN=broker, the principal of the nodes; the default also has User:admin" -}}
+{{- end -}}
 {{- include "strandline.render" $defaults -}}
 {{- include "strandline.render" $fixed -}}
 {{- end -}}
