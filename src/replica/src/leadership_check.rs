@@ -110,11 +110,12 @@ impl LeadershipCheck {
         };
         let own = BrokerId(self.node.id());
         let image = quorum.image();
-        // Nobody can succeed the only replica.
+        // The only replica has no successor but itself, in a later epoch.
         claims.retain(|c| {
-            image
-                .partition(c.partition.id())
-                .is_none_or(|p| p.replicas != [own])
+            c.partition.leader_epoch() != c.leader_epoch
+                || image
+                    .partition(c.partition.id())
+                    .is_none_or(|p| p.replicas != [own])
         });
         let mut replaced = BTreeSet::new();
         while !claims.is_empty() {

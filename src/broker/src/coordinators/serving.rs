@@ -190,7 +190,7 @@ async fn sleep_until(wake: Option<Instant>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use bytes::Bytes;
     use strandline_replica::partition::AppendReply;
     use strandline_types::MonotonicMs;
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     /// Counts committed records.
-    struct Counter(usize);
+    pub struct Counter(pub usize);
 
     impl Machine for Counter {
         type Reply = usize;
@@ -252,7 +252,10 @@ mod tests {
 
     type Answer = oneshot::Receiver<Result<usize, ErrorCode>>;
 
-    fn write(mailbox: &mpsc::Sender<Message<Counter>>, record: u8) -> Answer {
+    pub(in crate::coordinators) fn write(
+        mailbox: &mpsc::Sender<Message<Counter>>,
+        record: u8,
+    ) -> Answer {
         let (reply, answer) = oneshot::channel();
         let command = Box::new(move |_: &mut Counter, token, _| Turn {
             appends: vec![(token, record)],

@@ -98,7 +98,9 @@ impl<M: Machine> Coordinators<M> {
             running.entry(number).or_insert_with(|| {
                 let (sender, mailbox) = mpsc::channel(MAILBOX);
                 let notices = Arc::<Notices>::default();
+                let leader_epoch = partition.leader_epoch();
                 let task = Task {
+                    leader_epoch,
                     partition: partition.clone(),
                     inputs: Inputs {
                         mailbox,
@@ -110,7 +112,7 @@ impl<M: Machine> Coordinators<M> {
                 };
                 self.tasks.spawn(task.run());
                 Running {
-                    leader_epoch: partition.leader_epoch(),
+                    leader_epoch,
                     partition: Arc::downgrade(partition),
                     sender,
                     notices,

@@ -1,10 +1,14 @@
 //! The loop of one coordinator: wait for the leadership, replay, serve; again, when the leadership was lost or the replay
 //! has failed.
+//!
+//! A coordinator belongs to one leader epoch. A reassignment can begin the next epoch on the same broker, and the
+//! successor would not see a record that this coordinator appended after the successor's replay. The log rejects such a record.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_replica::partition::{Acks, Partition};
+use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
 use tokio::time::Instant;
 
@@ -22,6 +26,7 @@ const LAST_BACK_OFF: Duration = Duration::from_secs(30);
 /// A task's own things.
 pub(super) struct Task<M: Machine> {
     pub partition: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
     pub inputs: Inputs<M>,
     /// Makes an empty machine for the partition.
     pub make: Box<dyn Fn(&Partition) -> M + Send>,
@@ -30,16 +35,17 @@ pub(super) struct Task<M: Machine> {
 impl<M: Machine> Task<M> {
     pub async fn run(mut self) {
         let mut back_off = FIRST_BACK_OFF;
-        loop {
+        while self.is_current() {
             let Ok(loaded) = self.load().await else {
                 return;
             };
             match loaded {
+                _ if !self.is_current() => return,
                 Ok(machine) => {
                     back_off = FIRST_BACK_OFF;
-                    let partition = self.partition.clone();
-                    let serving = Serving::new(machine, log_of(partition.clone()));
-                    let leads = || partition.is_leader() && !partition.is_offline();
+                    let (partition, epoch) = (self.partition.clone(), self.leader_epoch);
+                    let serving = Serving::new(machine, log_of(partition.clone(), epoch));
+                    let leads = || leads_in(&partition, epoch);
                     if matches!(serving.run(&mut self.inputs, leads).await, End::Over) {
                         return;
                     }
@@ -98,8 +104,12 @@ impl<M: Machine> Task<M> {
         }
     }
 
+    fn is_current(&self) -> bool {
+        self.partition.leader_epoch() == self.leader_epoch
+    }
+
     fn leads(&self) -> bool {
-        self.partition.is_leader() && !self.partition.is_offline()
+        leads_in(&self.partition, self.leader_epoch)
     }
 
     fn refusal(&self) -> ErrorCode {
@@ -111,9 +121,113 @@ impl<M: Machine> Task<M> {
     }
 }
 
-fn log_of(partition: Arc<Partition>) -> Append {
+fn leads_in(partition: &Partition, epoch: LeaderEpoch) -> bool {
+    partition.is_leader() && partition.leader_epoch() == epoch && !partition.is_offline()
+}
+
+fn log_of(partition: Arc<Partition>, epoch: LeaderEpoch) -> Append {
     Box::new(move |batches| {
         let partition = partition.clone();
-        Box::pin(async move { partition.append(batches, Acks::All).await })
+        Box::pin(async move { partition.append_in_epoch(epoch, batches, Acks::All).await })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::config::BrokerConfig;
+    use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
+    use strandline_replica::partition::{LogDirs, PartitionManager, SetApart};
+    use strandline_types::{BrokerId, TopicId};
+    use tokio::sync::mpsc;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::coordinators::machine::Turn;
+    use crate::coordinators::pipeline::Pipeline;
+    use crate::coordinators::serving::Message;
+    use crate::coordinators::serving::tests::{Counter, write};
+
+    const OWN: BrokerId = BrokerId(1);
+
+    async fn lead(partitions: &Arc<PartitionManager>, epoch: i32) -> Arc<Partition> {
+        let (mut image, id) = (ClusterImage::default(), TopicId(uuid::Uuid::from_u128(7)));
+        let state = PartitionImage {
+            replicas: vec![OWN],
+            isr: vec![OWN],
+            leader: Some(OWN),
+            leader_epoch: LeaderEpoch(epoch),
+            partition_epoch: epoch,
+            ..PartitionImage::default()
+        };
+        image.apply(MetadataRecord::Topic {
+            id,
+            name: "t".into(),
+        });
+        image.apply(MetadataRecord::Partition {
+            topic_id: id,
+            partition: 0,
+            state,
+        });
+        image.applied_index = epoch as u64;
+        partitions
+            .apply(Arc::new(image), BrokerConfig::default())
+            .await;
+        partitions.get("t", 0).unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_coordinator_appends_nothing_in_a_later_epoch_of_the_same_leader() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let dirs = LogDirs::open(
+            &[path.join("log")],
+            OWN.0,
+            Some("c"),
+            SetApart::default(),
+            path,
+        );
+        let partitions = Arc::new(
+            PartitionManager::new(OWN, dirs.unwrap(), 1, mpsc::unbounded_channel().0).unwrap(),
+        );
+        let (sender, mailbox) = mpsc::channel(8);
+        let task = Task {
+            partition: lead(&partitions, 1).await,
+            leader_epoch: LeaderEpoch(1),
+            inputs: Inputs {
+                mailbox,
+                notices: Arc::default(),
+                upkeep_interval: Duration::from_secs(600),
+                stop: CancellationToken::new(),
+            },
+            make: Box::new(|_| Counter(0)),
+        };
+        let running = tokio::spawn(task.run());
+        assert_eq!(write(&sender, 1).await, Ok(Ok(1)));
+
+        let partition = lead(&partitions, 2).await;
+        let (reply, response) = tokio::sync::oneshot::channel();
+        let append = |_: &mut Counter, token, _| Turn {
+            appends: vec![(token, 2)],
+            ..Turn::default()
+        };
+        // The coordinator may have ended already.
+        let _ = sender.send(Message::Command(Box::new(append), reply)).await;
+        assert!(response.await.is_err());
+        running.await.unwrap();
+        // The first of these appends was on its way when the epoch changed.
+        for (epoch, expected) in [(1, Err(ErrorCode::NotCoordinator)), (2, Ok(()))] {
+            let mut pipeline =
+                Pipeline::<Counter>::new(log_of(partition.clone(), LeaderEpoch(epoch)));
+            pipeline.push(vec![(0, 3)]);
+            assert_eq!(pipeline.settled().await, [((0, 3), expected)]);
+        }
+        assert_eq!(
+            partition
+                .run(|owned| owned.log().log_end_offset())
+                .await
+                .unwrap(),
+            2
+        );
+        partitions.shutdown().await;
+    }
 }

@@ -458,6 +458,26 @@ impl Partition {
         batches: Vec<ValidatedBatch>,
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
+        self.send_append(None, batches, acks).await
+    }
+
+    /// As [`Partition::append`], for batches that derive from state of one leader epoch. They are
+    /// rejected in a later epoch, even if this broker still leads.
+    pub async fn append_in_epoch(
+        &self,
+        leader_epoch: LeaderEpoch,
+        batches: Vec<ValidatedBatch>,
+        acks: Acks,
+    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
+        self.send_append(Some(leader_epoch), batches, acks).await
+    }
+
+    async fn send_append(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+        batches: Vec<ValidatedBatch>,
+        acks: Acks,
+    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
         if self.is_offline() {
             return Err(PartitionError::Refused {
                 code: ErrorCode::KafkaStorageError,
@@ -469,6 +489,7 @@ impl Partition {
         let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
         let message = ShardMessage::Append {
             key: self.key,
+            leader_epoch,
             batches,
             acks,
             reply,

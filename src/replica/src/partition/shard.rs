@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use strandline_types::Offset;
+use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
@@ -29,6 +29,8 @@ pub enum ShardMessage {
     Add(Box<OwnedPartition>),
     Append {
         key: u64,
+        /// `None` accepts any epoch.
+        leader_epoch: Option<LeaderEpoch>,
         batches: Vec<ValidatedBatch>,
         acks: Acks,
         reply: oneshot::Sender<AppendReply>,
@@ -194,10 +196,24 @@ impl Shard {
         match message {
             ShardMessage::Append {
                 key,
+                leader_epoch,
                 batches,
                 acks,
                 reply,
             } => {
+                // Only a `Run` changes the epoch, and the gathered batches are appended before it.
+                let current = || {
+                    self.partitions
+                        .get(&key)
+                        .map(|owned| owned.handle.leader_epoch())
+                };
+                if leader_epoch.is_some() && leader_epoch != current() {
+                    let _ = reply.send(AppendReply {
+                        results: vec![Err(PartitionError::Gone); batches.len()],
+                        log_start_offset: -1,
+                    });
+                    return;
+                }
                 let slot = self.gathered.entry(key).or_default();
                 slot.requests.push((batches.len(), acks, reply));
                 slot.batches.extend(batches);
