@@ -200,7 +200,9 @@ impl AccessControl {
             _ => ("describe", "Describe"),
         };
         let remedy = if principal == Principal::anonymous() {
-            "this listener has not authenticated the client; see strandline.http.security.protocol and strandline.http.readers".to_owned()
+            format!(
+                "this needs the ACL {name}, and the listener has not authenticated the client; see strandline.http.security.protocol"
+            )
         } else {
             format!("kafka-acls --add --allow-principal {principal} --operation {name} --cluster")
         };
