@@ -245,6 +245,9 @@ fn main() -> ExitCode {
         arguments.command,
         Command::Dev { .. } | Command::Server { .. }
     );
+    if serves {
+        strandline_platform::retain_freed_buffers();
+    }
     let signal = match serves.then(StopSignal::install).transpose() {
         Ok(signal) => signal,
         Err(error) => return failed(&format!("no signal handlers: {error}")),

@@ -5,6 +5,7 @@
 //! use `F_FULLFSYNC`.
 
 mod cgroup;
+mod heap;
 #[cfg(all(target_os = "linux", any(test, not(feature = "portable"))))]
 mod linux;
 #[cfg(any(test, feature = "portable", not(target_os = "linux")))]
@@ -13,6 +14,7 @@ mod portable;
 mod tests;
 
 pub use cgroup::memory_limit;
+pub use heap::retain_freed_buffers;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;
 #[cfg(any(feature = "portable", not(target_os = "linux")))]
