@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
 use strandline_wire::{ApiId, ApiKey, StrBytes};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::time::Instant;
 
 use crate::ClientError;
@@ -20,7 +20,8 @@ use crate::opening;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Connection {
-    reader: ReadHalf,
+    /// Buffered, so that a small response takes one system call.
+    reader: BufReader<ReadHalf>,
     writer: WriteHalf,
     address: String,
     correlation_id: i32,
@@ -50,7 +51,7 @@ impl Connection {
         let opened = opening::open(address, security, limit).await?;
         let (reader, writer) = opened.stream.into_split();
         Ok(Self {
-            reader,
+            reader: BufReader::new(reader),
             writer,
             address: address.to_owned(),
             correlation_id: 0,

@@ -73,7 +73,32 @@ pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Res
         .ok()
         .filter(|l| *l <= MAX_RESPONSE_BYTES)
         .ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))?;
-    let mut body = vec![0; length];
-    stream.read_exact(&mut body).await?;
+    // Not filled with zeros first: a follower receives all its records here.
+    let mut body = Vec::with_capacity(length);
+    let mut rest = stream.take(length as u64);
+    while body.len() < length {
+        if rest.read_buf(&mut body).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(body.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn frames_end_at_their_length_wherever_the_stream_is_split() {
+        let bytes = b"\0\0\0\x03one\0\0\0\0\0\0\0\x05three\0\0\0\x09torn";
+        for at in 0..bytes.len() {
+            let (first, second) = bytes.split_at(at);
+            let mut stream = AsyncReadExt::chain(first, second);
+            for wanted in ["one", "", "three"] {
+                assert_eq!(read_frame(&mut stream).await.unwrap(), wanted, "{at}");
+            }
+            let torn = read_frame(&mut stream).await.unwrap_err();
+            assert_eq!(torn.kind(), io::ErrorKind::UnexpectedEof, "{at}");
+        }
+    }
 }

@@ -39,6 +39,7 @@ use super::partition::PartitionManager;
 use super::{BrokerConnections, RemoteStates};
 use crate::partition::Partition;
 use refused::RefusedBatches;
+use request::FetchLimits;
 use round::Fetcher;
 use session::Session;
 use strandline_node::Node;
@@ -118,6 +119,7 @@ impl ReplicaFetchers {
                 let fetcher = Fetcher {
                     parts: parts.clone(),
                     leader,
+                    limits: FetchLimits::of(&parts.node.config()),
                     receiver,
                     followed: HashMap::new(),
                     backoff: HashMap::new(),

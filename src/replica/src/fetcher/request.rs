@@ -6,15 +6,35 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
 };
+use strandline_metadata::config::BrokerConfig;
 use strandline_types::TopicId;
 
 use super::round::{BACKOFF, Fetcher};
 use super::session::SessionUpdate;
 
+/// The `replica.fetch.*` settings, which no dynamic change affects.
+pub(super) struct FetchLimits {
+    partition_max_bytes: i32,
+    min_bytes: i32,
+    response_max_bytes: i32,
+    max_wait_ms: i32,
+}
+
+impl FetchLimits {
+    pub fn of(config: &BrokerConfig) -> Self {
+        let number = |key| config.number(key) as i32;
+        Self {
+            partition_max_bytes: number("replica.fetch.max.bytes"),
+            min_bytes: number("replica.fetch.min.bytes"),
+            response_max_bytes: number("replica.fetch.response.max.bytes"),
+            max_wait_ms: number("replica.fetch.wait.max.ms"),
+        }
+    }
+}
+
 impl Fetcher {
     pub(super) fn request(&self, telling: &SessionUpdate) -> m::FetchRequest {
-        let config = self.parts.node.config();
-        let max_bytes = config.number("replica.fetch.max.bytes") as i32;
+        let limits = &self.limits;
         let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
         for (id, position) in &telling.positions {
             let wanted = FetchPartition::default()
@@ -23,7 +43,7 @@ impl Fetcher {
                 .with_fetch_offset(position.offset)
                 .with_last_fetched_epoch(position.last_epoch.map_or(-1, |e| e.0))
                 .with_log_start_offset(position.log_start)
-                .with_partition_max_bytes(max_bytes);
+                .with_partition_max_bytes(limits.partition_max_bytes);
             topics.entry(id.topic_id).or_default().push(wanted);
         }
         let topics = topics.into_iter().map(|(id, partitions)| {
@@ -45,17 +65,16 @@ impl Fetcher {
             .with_replica_epoch(self.parts.node.broker_epoch().0);
         // Partitions that are left alone, or wait for the disk, are looked at again soon.
         let waits_for_nobody = self.backoff.is_empty() && self.session.changed.is_empty();
-        let max_wait = config.number("replica.fetch.wait.max.ms");
-        let max_wait = if waits_for_nobody {
-            max_wait
+        let max_wait_ms = if waits_for_nobody {
+            limits.max_wait_ms
         } else {
-            max_wait.min(BACKOFF.as_millis() as i64)
+            limits.max_wait_ms.min(BACKOFF.as_millis() as i32)
         };
         m::FetchRequest::default()
             .with_replica_state(replica)
-            .with_max_wait_ms(max_wait as i32)
-            .with_min_bytes(config.number("replica.fetch.min.bytes") as i32)
-            .with_max_bytes(config.number("replica.fetch.response.max.bytes") as i32)
+            .with_max_wait_ms(max_wait_ms)
+            .with_min_bytes(limits.min_bytes)
+            .with_max_bytes(limits.response_max_bytes)
             .with_session_id(self.session.id)
             .with_session_epoch(self.session.epoch)
             .with_topics(topics.collect())

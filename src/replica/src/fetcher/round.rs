@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::FetcherParts;
 use super::Followed;
 use super::refused::RefusedBatches;
+use super::request::FetchLimits;
 use super::session::Session;
 use super::suspicion::{LATE, Suspicion};
 use crate::partition::Partition;
@@ -30,6 +31,7 @@ const PATIENCE: Duration = Duration::from_millis(10);
 pub(super) struct Fetcher {
     pub parts: Arc<FetcherParts>,
     pub leader: BrokerId,
+    pub limits: FetchLimits,
     pub receiver: watch::Receiver<Followed>,
     /// The partitions that the receiver named last.
     pub followed: HashMap<TopicIdPartition, Arc<Partition>>,
