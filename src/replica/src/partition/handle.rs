@@ -1,7 +1,7 @@
 //! The handle by which the rest of the broker uses a partition: its published view, and a way to ask its owner.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -131,7 +131,8 @@ pub struct Partition {
     /// A move to another directory that is under way.
     pub(super) moving: Mutex<Option<Arc<Move>>>,
     key: u64,
-    view: ArcSwap<LogView>,
+    /// Locked only to clone or replace the pointer. Each store to an `ArcSwap` would visit every thread.
+    view: RwLock<Arc<LogView>>,
     config: ArcSwap<TopicConfig>,
     role: ArcSwap<Role>,
     offline: AtomicBool,
@@ -181,7 +182,7 @@ impl Partition {
             key,
             epoch_checkpoint: OnceLock::new(),
             misses_file: AtomicBool::new(false),
-            view: ArcSwap::from_pointee(view),
+            view: RwLock::new(Arc::new(view)),
             config: ArcSwap::from_pointee(config),
             role: ArcSwap::from_pointee(Role {
                 leader: None,
@@ -232,7 +233,7 @@ impl Partition {
 
     /// The picture that the owner published last.
     pub fn view(&self) -> Arc<LogView> {
-        self.view.load_full()
+        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {
@@ -380,8 +381,12 @@ impl Partition {
 
     pub(super) fn publish(&self, view: LogView) {
         self.cleaned.truncate(view.log_end_offset);
-        let before = self.view.swap(Arc::new(view));
-        let now = self.view.load();
+        let now = Arc::new(view);
+        // The old view may close files, so it is dropped after the lock is released.
+        let before = std::mem::replace(
+            &mut *self.view.write().unwrap_or_else(PoisonError::into_inner),
+            now.clone(),
+        );
         let committed = now.high_watermark > before.high_watermark
             || now.log_start_offset > before.log_start_offset;
         let appended = now.log_end_offset > before.log_end_offset;
