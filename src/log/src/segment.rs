@@ -5,8 +5,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use strandline_types::{NO_TIMESTAMP, Offset, TimestampMs};
@@ -45,6 +45,8 @@ pub struct Segment {
     pub(crate) came_back: Arc<AtomicBool>,
     /// The directory is about to lose its name, or has lost it.
     pub(crate) leaves_its_name: AtomicBool,
+    /// The name of its partition in the flush journal, once that has read it from the directory.
+    pub(crate) partition_name: OnceLock<Box<str>>,
     /// A look-up met an index entry that does not fit the log.
     pub(crate) index_is_wrong: AtomicBool,
 }
@@ -162,6 +164,7 @@ impl Segment {
             new_in_directory: AtomicBool::new(new),
             came_back: Arc::default(),
             leaves_its_name: AtomicBool::new(false),
+            partition_name: OnceLock::new(),
             index_is_wrong: AtomicBool::new(false),
         })
     }

@@ -35,7 +35,11 @@ pub(super) struct SegmentName {
 impl SegmentName {
     /// `None` where the segment's directory names no topic, or may belong to another partition by now.
     pub fn of(segment: &Segment, lock: FileId) -> Option<Self> {
-        let partition = partition_name(segment.directory())?;
+        if segment.partition_name.get().is_none() {
+            let read = partition_name(segment.directory())?;
+            segment.partition_name.get_or_init(|| read.into());
+        }
+        let partition = segment.partition_name.get()?.to_string();
         (!segment.leaves_its_name.load(Ordering::Acquire)).then(|| Self {
             file: segment.file_id(),
             lock,
