@@ -91,20 +91,25 @@ impl Recovery {
             }
         }
         let image = draft.image.clone();
-        let (point, secrets) = draft.finish(id, time_ms);
-        let mut object = PointObject::new(&point);
-        if let Some(key) = key {
-            let sealed = seal(&key, &object.body, encode_records(&secrets));
-            object.secrets = Some(sealed.ok_or_else(|| {
-                RecoveryError::Unavailable("the secrets cannot be encrypted".into())
-            })?);
-        }
+        // The key derivation takes seconds on these low-priority threads if the CPUs are busy, and
+        // a stop must not wait for it.
+        let encoding = tokio::task::spawn_blocking(move || {
+            let (point, secrets) = draft.finish(id, time_ms);
+            let mut object = PointObject::new(&point);
+            if let Some(key) = key {
+                object.secrets = Some(seal(&key, &object.body, encode_records(&secrets))?);
+            }
+            Some((point, object.encode()))
+        });
+        let (point, encoded) = encoding
+            .await?
+            .ok_or_else(|| RecoveryError::Unavailable("the secrets cannot be encrypted".into()))?;
         if !self.current_image().await?.recovery().is_started(id) {
             return Err(RecoveryError::Abandoned);
         }
         self.tier
             .uploader
-            .upload_object(&point.key.object(), object.encode())
+            .upload_object(&point.key.object(), encoded)
             .await?;
         let error =
             (!point.key.is_complete).then(|| describe_partial(&point, &image, errors.first()));
