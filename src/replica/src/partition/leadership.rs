@@ -6,7 +6,7 @@ use std::time::Instant;
 use strandline_metadata::RemoteLogImage;
 use strandline_node::runtime::clock::monotonic;
 use strandline_replication::{IsrWish, LeaderState, Leadership};
-use strandline_types::{BrokerId, LeaderEpoch, Mutant, Offset, is_mutant};
+use strandline_types::{BrokerId, LeaderEpoch, Mutant, Offset, is_internal_topic, is_mutant};
 use strandline_wire::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -74,10 +74,16 @@ impl OwnedPartition {
                     state.update(leadership, now);
                 }
                 _ => {
-                    self.fail_waiting(&not_leader());
+                    let keeps_appends = self.appends_outlast_epoch(leadership.leader_epoch);
+                    if !keeps_appends {
+                        self.fail_waiting(&not_leader());
+                    }
                     // A new leadership comes from a live controller.
                     self.aside = false;
                     self.take_over(leadership, remote.as_deref());
+                    if keeps_appends && !matches!(self.state, ReplicaState::Leader(_)) {
+                        self.fail_waiting(&not_leader());
+                    }
                 }
             },
             Assignment::Follow {
@@ -101,6 +107,17 @@ impl OwnedPartition {
                 });
             }
         }
+    }
+
+    /// Whether waiting appends and deletions may complete in the `next` epoch, as in Kafka. A reassignment begins
+    /// an epoch under the same leader, and an error would make a producer without idempotence write its batch twice.
+    /// A coordinator's appends belong to one epoch.
+    fn appends_outlast_epoch(&self, next: LeaderEpoch) -> bool {
+        let ReplicaState::Leader(state) = &self.state else {
+            return false;
+        };
+        state.leader_epoch().0.checked_add(1) == Some(next.0)
+            && !is_internal_topic(&self.handle.topic_partition.topic)
     }
 
     /// Leads from the current end of the log on.

@@ -205,3 +205,44 @@ async fn a_batch_that_was_verified_in_the_leader_epoch_before_is_retried() {
     }
     node.manager.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_outlasts_a_leader_epoch_only_if_no_other_broker_can_have_led() {
+    let replicated = PartitionImage {
+        replicas: vec![NODE, OTHER],
+        isr: vec![NODE, OTHER],
+        ..state()
+    };
+    let alone = |leader_epoch| PartitionImage {
+        leader_epoch: LeaderEpoch(leader_epoch),
+        partition_epoch: 1,
+        ..state()
+    };
+    let elected = PartitionImage {
+        leader: Some(OTHER),
+        leader_epoch: LeaderEpoch(2),
+        partition_epoch: 1,
+        ..replicated.clone()
+    };
+    let not_leader = Err(ErrorCode::NotLeaderOrFollower);
+    for (next, expected) in [
+        (alone(2), Ok(1)),
+        (alone(3), not_leader),
+        (elected, not_leader),
+    ] {
+        let mut node = node_with("delete", replicated.clone()).await;
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&RecordToWrite::default());
+        let (bytes, header) = builder.build_with_header();
+        let partition = node.get().unwrap();
+        // The follower never fetches, so the append waits.
+        let appending = partition.append(vec![ValidatedBatch::new(bytes, header)], Acks::All);
+        let appending = appending.await.unwrap();
+        node.apply(vec![record(next.clone())]).await;
+        let result = appending.await.unwrap().results.remove(0);
+        let result = result.map(|info| info.base_offset);
+        assert_eq!(result.map_err(|error| error.code()), expected, "{next:?}");
+        assert_eq!(partition.view().log_end_offset, 2);
+        node.manager.shutdown().await;
+    }
+}
