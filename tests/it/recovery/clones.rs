@@ -41,10 +41,17 @@ async fn each_of_source_and_clones_outlives_the_others_and_the_last_takes_the_ob
     })
     .await;
     for names in ["t&to=a", "t&to=b", "b&to=c"] {
-        assert_eq!(
-            post(&broker, &format!("/tier/clone?topic={names}")).await["shared_segments"],
-            199
-        );
+        // With this retention, the restore point may expire before the clone is committed.
+        let clone = eventually(
+            "a clone precedes the expiry of its restore point",
+            || async {
+                let line = format!("POST /tier/clone?topic={names}");
+                let (_, body) = request(&broker.http_address(), &line, "").await;
+                (!body.to_string().contains("has expired")).then_some(body)
+            },
+        )
+        .await;
+        assert_eq!(clone["shared_segments"], 199, "{clone}");
     }
     assert_eq!(objects(&broker, "log").len(), 199);
     let mut connection = Connection::open(&broker.address()).await.unwrap();
