@@ -42,16 +42,18 @@ async fn each_of_source_and_clones_outlives_the_others_and_the_last_takes_the_ob
     .await;
     for names in ["t&to=a", "t&to=b", "b&to=c"] {
         // With this retention, the restore point may expire before the clone is committed.
-        let clone = eventually(
+        let (status, clone) = eventually(
             "a clone precedes the expiry of its restore point",
             || async {
                 let line = format!("POST /tier/clone?topic={names}");
-                let (_, body) = request(&broker.http_address(), &line, "").await;
-                (!body.to_string().contains("has expired")).then_some(body)
+                let (status, body) = request(&broker.http_address(), &line, "").await;
+                let has_expired = status == 409 && body.to_string().contains("has expired");
+                (!has_expired).then_some((status, body))
             },
         )
         .await;
-        assert_eq!(clone["shared_segments"], 199, "{clone}");
+        assert_eq!(status, 200, "{names}: {clone}");
+        assert_eq!(clone["shared_segments"], 199);
     }
     assert_eq!(objects(&broker, "log").len(), 199);
     let mut connection = Connection::open(&broker.address()).await.unwrap();
