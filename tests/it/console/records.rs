@@ -67,6 +67,58 @@ async fn any_broker_pages_through_both_tiers_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn partitions_that_share_fetches_are_read_whole_although_batches_exceed_their_share() {
+    const PARTITIONS: i32 = 12;
+    let tier = SharedTier::default();
+    let cluster = TestCluster::start(3, &tier.properties(&[])).await;
+    let mut admin = cluster.client(1).await;
+    admin.create_topic("t", PARTITIONS, &TIERED).await.unwrap();
+    let mut written = Vec::new();
+    for partition in 0..PARTITIONS {
+        let leader = eventually("the partition has a leader", || async {
+            Some(cluster.partition("t", partition).await?.leader).filter(|id| *id > 0)
+        });
+        let client = tokio::sync::Mutex::new(cluster.client(leader.await).await);
+        let offset = async |time| client.lock().await.list_offset("t", partition, time).await;
+        eventually("the leader serves", || async { offset(LATEST).await.ok() }).await;
+        let padding = "x".repeat(if partition % 2 == 0 { 18_000 } else { 7_000 });
+        for number in 0..5 {
+            let value = Bytes::from(format!("{partition:02} {number} {padding}"));
+            written.push(value.clone());
+            let records = [RecordToWrite {
+                timestamp: timestamp(number),
+                value: Some(value),
+                ..RecordToWrite::default()
+            }];
+            let mut client = client.lock().await;
+            let produced = client.produce("t", partition, Compression::None, &records);
+            produced.await.unwrap();
+        }
+        eventually("segments leave the local disk", || async {
+            offset(EARLIEST_LOCAL).await.ok().filter(|start| *start > 0)
+        })
+        .await;
+    }
+    let browser = Browser::at(cluster.http_address(1));
+    for (direction, limit) in [("forward", 100), ("forward", 7), ("backward", 7)] {
+        let (mut read, mut ranges, max_bytes) = (Vec::new(), Value::Null, 200_000);
+        while ranges != json!([]) {
+            let query = json!({"direction": direction, "ranges": ranges, "limit": limit, "max_bytes": max_bytes});
+            let found = browser.ok("search", search(query)).await;
+            assert!(found["scanned_bytes"].as_u64().unwrap() < max_bytes + 18_200);
+            read.extend(values(&found));
+            ranges = found["ranges"].clone();
+        }
+        if direction == "backward" {
+            read.reverse();
+        }
+        // A stable sort keeps the order within each partition.
+        read.sort_by_key(|value| value.slice(..2));
+        assert!(read == written, "{direction}, {limit} at a time");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_search_of_a_hanging_store_ends_with_its_time_and_keeps_its_place() {
     let s3 = S3Server::start().await;
     let (broker, mut client) = tiered_on(&s3, &TIERED).await;

@@ -98,7 +98,8 @@ pub(super) struct Merge {
     direction: Direction,
     limit: usize,
     cursors: BTreeMap<i32, Cursor>,
-    /// The partitions that may still add to the result, in the order of their turns.
+    /// The partitions that wait for a read, in the order of their turns. One that can no longer add to
+    /// the result is dropped at its turn.
     open: VecDeque<i32>,
     /// By rank and arrival.
     best: BTreeMap<(i64, usize), RecordPreview>,
@@ -144,35 +145,52 @@ impl Merge {
         self.cursors.values().all(|cursor| cursor.range.is_empty())
     }
 
-    pub fn next_read(&self, max_bytes: u64) -> Option<Read> {
-        let UnreadRange {
-            partition,
-            mut start,
-            end,
-            window,
-        } = self.cursors.get(self.open.front()?)?.range;
-        if self.direction == Direction::Backward {
-            start = start.max(end.saturating_sub(window.unwrap_or(self.limit as i64).max(1)));
+    /// Whether a further read can change the result.
+    pub fn wants_reads(&mut self) -> bool {
+        while let Some(&partition) = self.open.front() {
+            if self.can_add(partition) {
+                return true;
+            }
+            self.open.pop_front();
         }
-        Some(Read {
-            partition,
-            offsets: start..end,
-            max_bytes,
-        })
+        false
     }
 
-    /// The partition's range is left for the next search.
-    pub fn give_up(&mut self, read: &Read) {
-        self.open.retain(|partition| *partition != read.partition);
+    /// The reads of one fetch: up to `count` partitions with the leader of the one whose turn it is.
+    /// A partition is read again only after [`Merge::complete`] or [`Merge::postpone`].
+    pub fn next_reads<L: PartialEq>(
+        &mut self,
+        count: usize,
+        max_bytes: u64,
+        leader_of: impl Fn(i32) -> L,
+    ) -> Vec<Read> {
+        let (mut reads, mut others, mut leader) = (Vec::new(), Vec::new(), None);
+        while reads.len() < count
+            && self.wants_reads()
+            && let Some(partition) = self.open.pop_front()
+        {
+            if *leader.get_or_insert_with(|| leader_of(partition)) == leader_of(partition) {
+                reads.extend(self.read_of(partition, max_bytes));
+            } else {
+                others.push(partition);
+            }
+        }
+        self.postpone(others);
+        reads
     }
 
-    /// Takes the result of [`Merge::next_read`]. Returns the number of records that it has searched.
+    /// The partitions were not read, and keep their turns.
+    pub fn postpone(&mut self, partitions: Vec<i32>) {
+        for partition in partitions.into_iter().rev() {
+            self.open.push_front(partition);
+        }
+    }
+
+    /// Takes the result of a read. Returns the number of records that it has searched.
     pub fn complete(&mut self, read: &Read, mut scanned: Scanned) -> u64 {
-        let Some(cursor) = self
-            .open
-            .pop_front()
-            .and_then(|partition| self.cursors.get_mut(&partition))
-        else {
+        // Another read of the same fetch may have returned a match to this range.
+        let can_add = self.can_add(read.partition);
+        let Some(cursor) = self.cursors.get_mut(&read.partition).filter(|_| can_add) else {
             return 0;
         };
         let (range, Range { start, end }) = (&mut cursor.range, read.offsets.clone());
@@ -206,8 +224,7 @@ impl Merge {
         }
         self.clock += 1;
         cursor.last_turn = self.clock;
-        self.open
-            .extend((!cursor.range.is_empty()).then_some(read.partition));
+        self.open.push_back(read.partition);
         self.displace();
         scanned.records
     }
@@ -239,14 +256,31 @@ impl Merge {
                     }
                 });
         }
-        if self.best.len() == self.limit
-            && let Some((&(worst, _), _)) = self.best.last_key_value()
-        {
-            self.open.retain(|partition| {
-                self.cursors
-                    .get(partition)
-                    .is_some_and(|cursor| cursor.rank < worst)
-            });
+    }
+
+    /// Once false, it stays false: a partition's rank only rises, and the worst rank of a full result only falls.
+    fn can_add(&self, partition: i32) -> bool {
+        let is_full = self.best.len() == self.limit;
+        let worst = self.best.last_key_value().filter(|_| is_full);
+        self.cursors.get(&partition).is_some_and(|cursor| {
+            !cursor.range.is_empty() && worst.is_none_or(|((rank, _), _)| cursor.rank < *rank)
+        })
+    }
+
+    fn read_of(&self, partition: i32, max_bytes: u64) -> Option<Read> {
+        let UnreadRange {
+            mut start,
+            end,
+            window,
+            ..
+        } = self.cursors.get(&partition)?.range;
+        if self.direction == Direction::Backward {
+            start = start.max(end.saturating_sub(window.unwrap_or(self.limit as i64).max(1)));
         }
+        Some(Read {
+            partition,
+            offsets: start..end,
+            max_bytes,
+        })
     }
 }

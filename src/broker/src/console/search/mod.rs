@@ -3,6 +3,7 @@
 //! The broker keeps no state between searches. A response has the offset ranges that are left, and
 //! a request with these ranges continues without a gap or a repeat.
 
+mod fetch;
 mod filter;
 mod merge;
 mod preview;
@@ -12,9 +13,6 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages as m;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::PartitionData;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strandline_metadata::TopicImage;
@@ -25,10 +23,10 @@ use strandline_wire::special_timestamp::LATEST;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use self::fetch::record_bytes;
 use self::filter::{Filter, FilterQuery};
-use self::merge::{Direction, Merge, Read, UnreadRange};
+use self::merge::{Direction, Merge, UnreadRange};
 use self::scan::Scanner;
-use super::error::{check, only};
 use super::offsets::{Isolation, Seek, partitions_of};
 use super::warnings::Warnings;
 use super::{ConsoleError, Reply, UserClient};
@@ -39,9 +37,8 @@ const MAX_SECONDS: u64 = 60;
 /// The keys, values and headers of one response. Each record has an equal share.
 const SHOWN_BYTES: u64 = 4 << 20;
 const MAX_FETCH_BYTES: u64 = 1 << 20;
-const MIN_FETCH_BYTES: u64 = 16 << 10;
-const FETCH_WAIT_MS: i32 = 200;
-const MIN_PAUSE_MS: i32 = 10;
+/// Of one partition in a fetch.
+const MIN_READ_BYTES: u64 = 16 << 10;
 
 /// Each search may use a core, and the memory of one decompressed record.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
@@ -170,48 +167,57 @@ impl UserClient {
         // Half of the budget suffices for a first look at every partition.
         let share = (search.max_bytes / 2)
             .checked_div(merge.open_ranges() as u64)
-            .unwrap_or(0);
+            .unwrap_or(0)
+            .clamp(MIN_READ_BYTES, MAX_FETCH_BYTES);
         let (mut scanned_bytes, mut scanned_records) = (0, 0);
         let mut has_failed = positions.len() < partitions.len();
         let stop = loop {
             let bytes_left = search.max_bytes.saturating_sub(scanned_bytes);
-            let read = match merge.next_read(
-                share
-                    .clamp(MIN_FETCH_BYTES, MAX_FETCH_BYTES)
-                    .min(bytes_left),
-            ) {
-                None if has_failed => break Stop::Error,
-                None if merge.is_exhausted() => break Stop::End,
-                None => break Stop::Limit,
-                Some(_) if bytes_left == 0 => break Stop::Bytes,
-                Some(_) if scanner.time_left().is_zero() => break Stop::Time,
-                Some(read) => read,
-            };
-            let fetching = self.fetch(&topic, search.isolation, &read);
-            let scanned = match tokio::time::timeout(scanner.time_left(), fetching).await {
+            match merge.wants_reads() {
+                false if has_failed => break Stop::Error,
+                false if merge.is_exhausted() => break Stop::End,
+                false => break Stop::Limit,
+                true if bytes_left == 0 => break Stop::Bytes,
+                true if scanner.time_left().is_zero() => break Stop::Time,
+                true => {}
+            }
+            let room = bytes_left.min(MAX_FETCH_BYTES);
+            let count = room.checked_div(share).unwrap_or(0).max(1);
+            let image = self.image();
+            let states = image.topic_by_id(topic.id).map(|topic| &topic.partitions);
+            let reads = merge.next_reads(count as usize, share.min(room), |partition| {
+                states?.get(&partition)?.leader
+            });
+            let fetching = self.fetch(&topic, search.isolation, &reads);
+            let fetched = match tokio::time::timeout(scanner.time_left(), fetching).await {
                 Err(_) => break Stop::Time,
-                Ok(Err(error)) => Err(error.to_string()),
-                Ok(Ok(data)) => {
-                    scanned_bytes += data.records.as_ref().map_or(0, |bytes| bytes.len() as u64);
-                    let (scanner, scanned) = (scanner.clone(), read.clone());
-                    // The permit stays with the thread, which outlives a cancelled request.
-                    let joined = tokio::task::spawn_blocking(move || {
-                        (scanner.scan(&scanned, &data), permit)
-                    })
-                    .await;
-                    let result;
-                    (result, permit) =
-                        joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
-                    result
+                Ok(Ok(fetched)) => fetched,
+                Ok(Err(error)) => {
+                    for read in reads {
+                        warnings.add(format!("{}-{}: {error}", topic.name, read.partition));
+                    }
+                    has_failed = true;
+                    continue;
                 }
             };
-            match scanned {
-                Ok(scanned) => scanned_records += merge.complete(&read, scanned),
-                Err(error) => {
-                    warnings.add(format!("{}-{}: {error}", topic.name, read.partition));
-                    has_failed = true;
-                    merge.give_up(&read);
-                }
+            scanned_bytes += fetched.iter().map(record_bytes).sum::<u64>();
+            let scanner = scanner.clone();
+            // The permit stays with the thread, which outlives a cancelled request.
+            let joined = tokio::task::spawn_blocking(move || {
+                (
+                    scanner.scan_all(&mut merge, &reads, &fetched),
+                    merge,
+                    permit,
+                )
+            })
+            .await;
+            let progress;
+            (progress, merge, permit) =
+                joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
+            scanned_records += progress.records;
+            for (partition, error) in progress.failures {
+                warnings.add(format!("{}-{partition}: {error}", topic.name));
+                has_failed = true;
             }
         };
         let (records, ranges) = merge.finish();
@@ -230,39 +236,5 @@ impl UserClient {
             "elapsed_ms": scanner.began.elapsed().as_millis() as u64,
             "warnings": warnings,
         }))
-    }
-
-    async fn fetch(
-        &self,
-        topic: &TopicImage,
-        isolation: Isolation,
-        read: &Read,
-    ) -> Result<PartitionData, ConsoleError> {
-        let partition = FetchPartition::default()
-            .with_partition(read.partition)
-            .with_fetch_offset(read.offsets.start)
-            .with_partition_max_bytes(read.max_bytes as i32);
-        let request = m::FetchRequest::default()
-            .with_max_wait_ms(FETCH_WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(read.max_bytes as i32)
-            .with_isolation_level(isolation as i8)
-            .with_topics(vec![
-                FetchTopic::default()
-                    .with_topic_id(topic.id.0)
-                    .with_partitions(vec![partition]),
-            ]);
-        let response = self
-            .call_broker(self.leader(&topic.name, read.partition)?, 13, request)
-            .await?;
-        check(response.error_code, None)?;
-        let data = only(only(response.responses)?.partitions)?;
-        check(data.error_code, None)?;
-        // A user above a quota gets empty responses.
-        if data.records.as_ref().is_none_or(bytes::Bytes::is_empty) {
-            let pause_ms = response.throttle_time_ms.max(MIN_PAUSE_MS).unsigned_abs();
-            tokio::time::sleep(Duration::from_millis(pause_ms.into())).await;
-        }
-        Ok(data)
     }
 }

@@ -7,9 +7,19 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::AbortedTransactions;
 use strandline_wire::batch::{Records, split_batches, verify_crc};
 
+use super::fetch::record_bytes;
 use super::filter::Filter;
-use super::merge::{Direction, Read, Scanned};
+use super::merge::{Direction, Merge, Read, Scanned};
 use super::preview::RecordPreview;
+use crate::console::error::check;
+
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The number of records that were searched.
+    pub records: u64,
+    /// The ranges of these partitions are left for the next search.
+    pub failures: Vec<(i32, String)>,
+}
 
 #[derive(Clone)]
 pub(super) struct Scanner {
@@ -27,7 +37,27 @@ impl Scanner {
         self.budget.saturating_sub(self.began.elapsed())
     }
 
-    pub fn scan(&self, read: &Read, data: &PartitionData) -> Result<Scanned, String> {
+    pub fn scan_all(
+        &self,
+        merge: &mut Merge,
+        reads: &[Read],
+        fetched: &[PartitionData],
+    ) -> Progress {
+        let (mut progress, mut unserved) = (Progress::default(), Vec::new());
+        for (at, (read, data)) in reads.iter().zip(fetched).enumerate() {
+            match self.scan(read, data) {
+                // Only the first partition of a fetch is sure to get a batch that exceeds its limit.
+                Ok(_) if at > 0 && record_bytes(data) == 0 => unserved.push(read.partition),
+                Ok(scanned) => progress.records += merge.complete(read, scanned),
+                Err(error) => progress.failures.push((read.partition, error)),
+            }
+        }
+        merge.postpone(unserved);
+        progress
+    }
+
+    fn scan(&self, read: &Read, data: &PartitionData) -> Result<Scanned, String> {
+        check(data.error_code, None).map_err(|error| error.to_string())?;
         let mut scanned = Scanned::at(read.offsets.start);
         match self.walk(read, data, &mut scanned) {
             Ok(()) => Ok(scanned),

@@ -1,6 +1,7 @@
 //! Drives the merge and the scanner over random logs.
 
 use bytes::Bytes;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use strandline_wire::batch::{BatchBuilder, RecordToWrite};
@@ -41,21 +42,17 @@ fn random_log(rng: &mut StdRng, steps_ms: std::ops::Range<i64>) -> Log {
     log
 }
 
-/// Continues a search to its end, with at most `reads` fetches in each request.
+/// Continues a search to its end, with a limit of `fetches` in each request.
 fn search_all(
     rng: &mut StdRng,
     logs: &[Log],
     direction: Direction,
-    reads: usize,
+    fetches: usize,
 ) -> Vec<preview::RecordPreview> {
     let filter = serde_json::from_value(json!({"pattern": "needle."})).unwrap();
     let scanner = Scanner {
         filter: Some(Filter::new(filter).unwrap()),
-        direction,
-        limit: rng.random_range(1..30),
-        shown_bytes: 100,
-        began: Instant::now(),
-        budget: Duration::MAX,
+        ..scanner(direction, rng.random_range(1..30))
     };
     let (mut all, mut ranges) = (
         Vec::new(),
@@ -68,19 +65,24 @@ fn search_all(
         for range in ranges {
             merge.add(range, Some(0..logs[range.partition as usize].end));
         }
-        for _ in 0..reads {
-            let Some(read) = merge.next_read(1000) else {
+        for _ in 0..fetches {
+            let reads = merge.next_reads(rng.random_range(1..5), 1000, |partition| partition % 2);
+            let Some(first) = reads.first() else {
                 break;
             };
-            let batches = logs[read.partition as usize]
-                .batches
-                .iter()
-                .filter(|(end, _)| *end > read.offsets.start);
-            let bytes = batches
-                .take(rng.random_range(0..5))
-                .flat_map(|(_, batch)| batch.clone());
-            let data = PartitionData::default().with_records(Some(bytes.collect()));
-            merge.complete(&read, scanner.scan(&read, &data).unwrap());
+            assert!(reads.iter().all(|r| r.partition % 2 == first.partition % 2));
+            let fetched = reads.iter().map(|read| {
+                let batches = logs[read.partition as usize]
+                    .batches
+                    .iter()
+                    .filter(|(end, _)| *end > read.offsets.start);
+                let bytes = batches
+                    .take(rng.random_range(0..5))
+                    .flat_map(|(_, batch)| batch.clone());
+                PartitionData::default().with_records(Some(bytes.collect()))
+            });
+            let progress = scanner.scan_all(&mut merge, &reads, &fetched.collect::<Vec<_>>());
+            assert_eq!(progress.failures, []);
         }
         let records;
         (records, ranges) = merge.finish();
@@ -96,11 +98,38 @@ fn search_all(
     panic!("the search does not end");
 }
 
+fn scanner(direction: Direction, limit: usize) -> Scanner {
+    Scanner {
+        filter: None,
+        direction,
+        limit,
+        shown_bytes: 100,
+        began: Instant::now(),
+        budget: Duration::MAX,
+    }
+}
+
+#[test]
+fn a_partition_without_data_keeps_its_turn_and_a_failed_one_keeps_its_range() {
+    let mut merge = Merge::new(Direction::Forward, 10);
+    for partition in 0..5 {
+        merge.add(UnreadRange::whole(partition), Some(0..1));
+    }
+    let reads = merge.next_reads(4, 1000, |_| ());
+    let fetched = [0, 0, 6, 0].map(|code| PartitionData::default().with_error_code(code));
+    let progress = scanner(Direction::Forward, 10).scan_all(&mut merge, &reads, &fetched);
+    assert!(matches!(progress.failures[..], [(2, _)]));
+    let next = merge.next_reads(5, 1000, |_| ());
+    let turns: Vec<_> = next.iter().map(|read| read.partition).collect();
+    assert_eq!(turns, [1, 3, 4, 0]);
+    assert_eq!(merge.finish().1.len(), 5);
+}
+
 #[test]
 fn continued_searches_return_every_match_once_whatever_their_budget() {
     for seed in 0..300 {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let logs: Vec<_> = (0..=seed % 4).map(|_| random_log(rng, -5..9)).collect();
+        let logs: Vec<_> = (0..=seed % 8).map(|_| random_log(rng, -5..9)).collect();
         for direction in [Direction::Forward, Direction::Backward] {
             let found = search_all(rng, &logs, direction, [1, 3, 1000][seed as usize % 3]);
             for (log, partition) in logs.iter().zip(0..) {
@@ -122,7 +151,7 @@ fn continued_searches_return_every_match_once_whatever_their_budget() {
 fn partitions_are_merged_by_timestamp_while_the_budget_lasts() {
     for seed in 0..100 {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let logs: Vec<_> = (0..4).map(|_| random_log(rng, 0..9)).collect();
+        let logs: Vec<_> = (0..7).map(|_| random_log(rng, 0..9)).collect();
         for direction in [Direction::Forward, Direction::Backward] {
             let found = search_all(rng, &logs, direction, 100_000);
             assert!(
