@@ -107,6 +107,23 @@ run "seven_brokers_and_settings_of_ones_own" {
     condition     = alltrue([for properties in values(output.server_properties) : strcontains(properties, "log.retention.hours=720") && strcontains(properties, "num.partitions=12") && !strcontains(properties, "num.partitions=6")])
     error_message = "One's own settings are over the defaults."
   }
+  assert {
+    condition     = strcontains(output.server_properties["1"], "log.local.retention.ms=86400000")
+    error_message = "The local retention is one day."
+  }
+}
+
+run "a_retention_below_one_day" {
+  command = apply
+
+  variables {
+    configuration_server_properties = { "log.retention.hours" = "720", "log.retention.minutes" = "30" }
+  }
+
+  assert {
+    condition     = !strcontains(output.server_properties["1"], "log.local.retention.ms")
+    error_message = "The local retention follows the total one."
+  }
 }
 
 run "a_vpc_of_ones_own_makes_none" {

@@ -26,6 +26,7 @@ SECURED = {"security": {"existingSecret": "security"}}
 FULL = SECURED | {
     "store": {"url": "s3://bucket/prefix", "endpoint": f"http://{pods.NODE_ADDRESS}:9000", "region": "us-east-1", "existingSecret": "keys"},
     "external": {"enabled": True, "domain": "kafka.test", "tlsSecret": "tls"},
+    "image": {"repository": "registry:5000/strandline"},
     "serviceMonitor": {"enabled": True},
     "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::123456789012:role/strandline"}},
     "config": {"strandline.remote.store.create.bucket": True, "log.retention.ms": 604800000},
@@ -70,6 +71,11 @@ class Manifests(unittest.TestCase):
             (SECURED | {"store": {"url": "bucket"}}, "url"),
             (SECURED | {"config": {"node.id": 7}}, "the chart sets node.id"),
             (SECURED | {"config": {"super.users": "User:bob"}}, "must keep User:CN=broker"),
+            (SECURED | {"config": {"sasl.enabled.mechanisms": "SCRAM-SHA-512"}}, "must keep PLAIN"),
+            (SECURED | {"podLabels": {"app.kubernetes.io/name": "kafka"}}, "the chart sets app.kubernetes.io/name"),
+            (SECURED | {"image": {"repository": "registry:5000/strandline:1.0"}}, "image.tag"),
+            (SECURED | {"store": {"url": "gs://bucket", "existingSecret": "keys"}}, "takes no access keys"),
+            (SECURED | {"extraEnv": [{"name": "A", "value": 1}]}, "extraEnv/0/value"),
             (SECURED | {"config": {"log.flush.interval.messages": 2**63 - 1}}, "quote the value"),
             (SECURED | {"external": {"enabled": True, "hosts": ["only.one"]}}, "for each broker"),
             (OPEN | {"external": {"enabled": True, "domain": "a.test"}}, "needs security.enabled"),
@@ -89,6 +95,18 @@ class Manifests(unittest.TestCase):
     def test_a_value_cannot_add_a_property(self):
         (files,) = (m["data"] for m in render(OPEN | {"config": {"a": "1\nnode.id=7"}}) if m["kind"] == "ConfigMap")
         self.assertIn("a=1\\nnode.id=7", files["strandline-broker-0.properties"].splitlines())
+
+    def test_the_default_local_retention_is_never_above_the_total_one(self):
+        for config, has_default in (
+            ({}, True),
+            ({"log.retention.hours": 24}, True),
+            ({"log.retention.hours": 12}, False),
+            ({"log.retention.hours": 720, "log.retention.minutes": "30"}, False),
+            ({"log.retention.hours": 1, "log.retention.ms": -1}, True),
+            ({"log.retention.ms": "9223372036854775807"}, True),
+        ):
+            (files,) = (m["data"] for m in render(FULL | {"config": config}) if m["kind"] == "ConfigMap")
+            self.assertEqual("log.local.retention.ms=86400000" in files["strandline-broker-0.properties"], has_default, config)
 
     def test_the_chart_has_the_version_of_the_program(self):
         version = subprocess.check_output([STRANDLINE, "--version"], text=True).split()[1]

@@ -16,7 +16,7 @@ store:
   url: ""
   endpoint: ""
   region: ""
-  # A Secret with access-key-id and secret-access-key. Empty: the pod's workload identity.
+  # A Secret with access-key-id and secret-access-key, not for gs://. Empty: the pod's workload identity.
   existingSecret: ""
 
 security:
@@ -25,7 +25,7 @@ security:
   # A Secret with authority, ca.crt, admin-password, metrics-user and metrics-password.
   existingSecret: ""
 
-# Properties of all nodes. They override the chart's defaults.
+# Properties of all nodes. They override the chart's defaults, such as a local retention of one day with a store.
 config: {}
 
 broker:

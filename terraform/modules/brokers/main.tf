@@ -22,14 +22,22 @@ locals {
     "auto.create.topics.enable"        = "false"
     "replica.selector.class"           = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
     "log.remote.storage.enable"        = "true"
-    "log.local.retention.ms"           = "86400000"
 
     "strandline.remote.restore.point.interval.ms" = "60000"
   }
 
+  # A local retention above the total one is invalid. The finest unit that is set counts.
+  retention_ms = try(
+    tonumber(var.configuration_server_properties["log.retention.ms"]),
+    var.configuration_server_properties["log.retention.minutes"] * 60000,
+    var.configuration_server_properties["log.retention.hours"] * 3600000,
+    -1,
+  )
+  local_retention = local.retention_ms < 0 || local.retention_ms >= 86400000 ? { "log.local.retention.ms" = "86400000" } : {}
+
   server_properties = {
     for id, broker in local.brokers : id => join("\n", [
-      for key, value in merge(local.defaults, local.security, var.configuration_server_properties, {
+      for key, value in merge(local.defaults, local.local_retention, local.security, var.configuration_server_properties, {
         "process.roles"                         = broker.node_id <= local.number_of_controllers ? "broker,controller" : "broker"
         "node.id"                               = tostring(broker.node_id)
         "broker.rack"                           = broker.zone

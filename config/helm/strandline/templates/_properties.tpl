@@ -42,7 +42,13 @@
 {{- if .Values.store.url -}}
 {{- $_ := set $fixed "remote.log.storage.system.enable" true -}}
 {{- $_ := set $defaults "log.remote.storage.enable" true -}}
-{{- $_ := set $defaults "log.local.retention.ms" 86400000 -}}
+{{- /* A local retention above the total one is invalid. The finest unit that is set counts. */ -}}
+{{- $retentionMs := -1 -}}
+{{- range $unit := list (list "hours" 3600000) (list "minutes" 60000) (list "ms" 1) -}}
+{{- $key := printf "log.retention.%s" (first $unit) -}}
+{{- if hasKey $.Values.config $key }}{{ $retentionMs = mul (get $.Values.config $key) (last $unit) }}{{ end -}}
+{{- end -}}
+{{- if or (lt $retentionMs 0) (ge $retentionMs 86400000) }}{{ $_ := set $defaults "log.local.retention.ms" 86400000 }}{{ end -}}
 {{- $_ := set $defaults "strandline.remote.restore.point.interval.ms" 60000 -}}
 {{- end -}}
 {{- if .Values.security.enabled -}}
@@ -66,6 +72,9 @@
 {{- if and .Values.security.enabled (not (has "User:CN=broker" (get $defaults "super.users" | toString | nospace | splitList ";"))) -}}
 {{- fail "config: super.users must keep User:CN=broker, the principal of the nodes; the default also has User:admin" -}}
 {{- end -}}
+{{- if and .Values.security.enabled (not (has "PLAIN" (get $defaults "sasl.enabled.mechanisms" | toString | nospace | splitList ","))) -}}
+{{- fail "config: sasl.enabled.mechanisms must keep PLAIN, with which the users admin and metrics authenticate" -}}
+{{- end -}}
 {{- include "strandline.render" $defaults -}}
 {{- include "strandline.render" $fixed -}}
 {{- end -}}
@@ -79,6 +88,7 @@
 {{- with get $store $key }}{{ $_ := set $all (printf "strandline.remote.store.%s" $key) . }}{{ end -}}
 {{- end -}}
 {{- if $store.existingSecret -}}
+{{- if hasPrefix "gs://" $store.url }}{{ fail "store.existingSecret: gs:// takes no access keys; use workload identity" }}{{ end -}}
 {{- $_ := set $all "strandline.remote.store.access.key.id" "${file:/etc/secrets/store/access-key-id}" -}}
 {{- $_ := set $all "strandline.remote.store.secret.access.key" "${file:/etc/secrets/store/secret-access-key}" -}}
 {{- end -}}

@@ -1,5 +1,9 @@
 {{- $name := include "strandline.name" . }}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.security.enabled }}
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository }}{{ fail "image.repository has a tag; put it into image.tag" }}{{ end }}
+{{- range $key := list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+{{- if hasKey $.Values.podLabels $key }}{{ fail (printf "podLabels: the chart sets %s" $key) }}{{ end }}
+{{- end }}
 {{- range $role := list "controller" "broker" }}
 {{- $own := get $.Values $role }}
 {{- $isBroker := eq $role "broker" }}
