@@ -140,6 +140,8 @@ interface SearchResult extends Warned {
   stop: "end" | "limit" | "bytes" | "time" | "error";
   /** Behind open transactions, and so hidden from `read_committed`. */
   unstable_offsets: number;
+  /** A quota has delayed the search. */
+  throttled: boolean;
   scanned_bytes: number;
   scanned_records: number;
   elapsed_ms: number;

@@ -107,12 +107,13 @@ impl BrokerConnections {
         let listener = &self.node.settings.inter_broker_listener;
         let found = image.brokers.get(&broker);
         let Some(address) = found.and_then(|b| b.address(listener)) else {
+            let reason = match found {
+                Some(_) => format!("it has no listener {listener} (inter.broker.listener.name)"),
+                None => "it is not registered".to_owned(),
+            };
             return Err(ClientError::Io {
                 address: format!("broker {broker}"),
-                source: std::io::Error::new(
-                    ErrorKind::NotFound,
-                    format!("it has no listener {listener} (inter.broker.listener.name)"),
-                ),
+                source: std::io::Error::new(ErrorKind::NotFound, reason),
             });
         };
         let security = self.security.load_full();

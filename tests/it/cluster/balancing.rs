@@ -208,6 +208,12 @@ async fn a_throttled_decommission_survives_restarts_of_all_nodes_and_can_be_canc
     cluster.resume(4).await;
     wait_for_brokers(&cluster, &[1, 2, 4]).await;
     assert_eq!(read(&cluster, "a").await, expected(0..400_000));
+    let browser = crate::console::Browser::at(cluster.http_address(3));
+    eventually("the console names the decommission", || async {
+        let listed = browser.call("list_topics", serde_json::json!({})).await;
+        listed.err().filter(|e| e.contains("is decommissioned"))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -135,6 +135,25 @@ async fn a_search_of_a_hanging_store_ends_with_its_time_and_keeps_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_says_when_a_quota_slows_it() {
+    let broker = TestBroker::start(&[]).await;
+    let (browser, mut client) = (Browser::at(broker.http_address()), broker.client().await);
+    browser.ok("create_topic", json!({"topic": "t"})).await;
+    produce(&mut client, "t", 50, 10_000).await;
+    let is_throttled = async || {
+        let found = browser.call("search", search(json!({"max_seconds": 2})));
+        found.await.ok()?["throttled"].as_bool()
+    };
+    assert!(!eventually("a search ends", &is_throttled).await);
+    let mut admin = Connection::open(&broker.address()).await.unwrap();
+    limits::quotas::limit_every_client(&mut admin, "consumer_byte_rate", Some(1000.0)).await;
+    eventually("the search names the quota", || async {
+        is_throttled().await.filter(|is_throttled| *is_throttled)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_records_are_truncated_and_invalid_requests_change_nothing() {
     let broker = TestBroker::start(&[]).await;
     let (browser, mut client) = (Browser::at(broker.http_address()), broker.client().await);

@@ -15,7 +15,7 @@ use strandline_wire::{ApiKey, ErrorCode, text};
 
 const RATE: f64 = 100_000.0;
 
-async fn limit_every_client(connection: &mut Connection, key: &str, rate: Option<f64>) {
+pub(crate) async fn limit_every_client(connection: &mut Connection, key: &str, rate: Option<f64>) {
     let owner = EntityData::default()
         .with_entity_type(text("client-id"))
         .with_entity_name(None);

@@ -20,8 +20,9 @@ const STOPS = {
 };
 
 /** @type {(found: SearchResult) => string} */
-function hidden({ unstable_offsets }) {
-  return unstable_offsets ? ` Open transactions hide ${counted(unstable_offsets, "offset")} from read_committed.` : "";
+function remarks({ unstable_offsets, throttled }) {
+  const hidden = unstable_offsets ? ` Open transactions hide ${counted(unstable_offsets, "offset")} from read_committed.` : "";
+  return hidden + (throttled ? " A quota slows the search." : "");
 }
 
 /**
@@ -115,7 +116,7 @@ export function recordsPanel(topic, parameters, signal) {
       const found = await call("search", request, current);
       const records = [...earlier, ...found.records].slice(-MAX_ROWS);
       const next = { ...request, topic_id: found.topic_id, from: undefined, ranges: found.ranges };
-      const outcome = STOPS[found.stop === "end" && missed.length ? "error" : found.stop] + hidden(found);
+      const outcome = STOPS[found.stop === "end" && missed.length ? "error" : found.stop] + remarks(found);
       const effort = `Searched ${counted(found.scanned_records, request.ranges ? "more record" : "record")} (${size(found.scanned_bytes)}) in ${duration(found.elapsed_ms)}.`;
       fill(status, `Showing ${records.length === MAX_ROWS ? "the last " : ""}${counted(records.length, "record")}. ${effort} ${outcome}`);
       fill(problems, warnings([...new Set([...missed, ...found.warnings])]));
@@ -161,7 +162,7 @@ export function recordsPanel(topic, parameters, signal) {
         skipped += sum(found.ranges.map(({ start, end }) => (end < Number.MAX_SAFE_INTEGER ? end - start : 0)));
         records = [...found.records, ...records].slice(0, MAX_ROWS);
         const gaps = skipped ? ` Skipped ${counted(skipped, "offset")} to keep up.` : "";
-        const text = `Live: showing the newest ${counted(records.length, "record")}.${gaps}${hidden(found)}`;
+        const text = `Live: showing the newest ${counted(records.length, "record")}.${gaps}${remarks(found)}`;
         if (status.textContent !== text) fill(status, text);
         fill(problems, warnings(found.warnings));
         if (found.records.length) refill(results, recordTable(records, request, signal));

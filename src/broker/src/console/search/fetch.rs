@@ -21,12 +21,14 @@ pub(super) fn record_bytes(data: &PartitionData) -> u64 {
 }
 
 impl UserClient {
-    /// Returns the data of each read, in their order.
+    /// Returns the data of each read, in their order. Sets `is_throttled` before it waits for a quota,
+    /// because the search's time may end during that wait.
     pub(super) async fn fetch(
         &self,
         topic: &TopicImage,
         isolation: Isolation,
         reads: &[Read],
+        is_throttled: &mut bool,
     ) -> Result<Vec<PartitionData>, ConsoleError> {
         let Some(first) = reads.first() else {
             return Ok(Vec::new());
@@ -52,6 +54,7 @@ impl UserClient {
             .await?;
         check(response.error_code, None)?;
         let mut fetched = only(response.responses)?.partitions;
+        *is_throttled |= response.throttle_time_ms > 0;
         // A user above a quota gets empty responses.
         if fetched.iter().all(|data| record_bytes(data) == 0) {
             let pause_ms = response.throttle_time_ms.max(MIN_PAUSE_MS).unsigned_abs();

@@ -171,6 +171,7 @@ impl UserClient {
             .clamp(MIN_READ_BYTES, MAX_FETCH_BYTES);
         let (mut scanned_bytes, mut scanned_records) = (0, 0);
         let mut has_failed = positions.len() < partitions.len();
+        let mut is_throttled = false;
         let stop = loop {
             let bytes_left = search.max_bytes.saturating_sub(scanned_bytes);
             match merge.wants_reads() {
@@ -188,7 +189,7 @@ impl UserClient {
             let reads = merge.next_reads(count as usize, share.min(room), |partition| {
                 states?.get(&partition)?.leader
             });
-            let fetching = self.fetch(&topic, search.isolation, &reads);
+            let fetching = self.fetch(&topic, search.isolation, &reads, &mut is_throttled);
             let fetched = match tokio::time::timeout(scanner.time_left(), fetching).await {
                 Err(_) => break Stop::Time,
                 Ok(Ok(fetched)) => fetched,
@@ -231,6 +232,7 @@ impl UserClient {
             "logs": logs.collect::<Vec<_>>(),
             "stop": stop,
             "unstable_offsets": unstable_offsets,
+            "throttled": is_throttled,
             "scanned_bytes": scanned_bytes,
             "scanned_records": scanned_records,
             "elapsed_ms": scanner.began.elapsed().as_millis() as u64,

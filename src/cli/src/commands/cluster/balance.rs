@@ -51,7 +51,9 @@ pub async fn run(arguments: Balance) -> Result<(), String> {
     let left: BalancePlan = pages.call_any("GET", ROUTE, &[]).await.unwrap_or_default();
     print(&operations, json, |_| match left.moves.len() {
         0 => println!("The balance has ended."),
-        moves => println!("The balance has ended, and a new one would make {moves} more move(s)."),
+        moves => println!(
+            "The balance has ended or was cancelled, and a new one would make {moves} more move(s)."
+        ),
     })
 }
 

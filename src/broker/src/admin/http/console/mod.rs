@@ -23,6 +23,7 @@ use strandline_node::security::peer::Peer;
 use strandline_security::Principal;
 use strandline_security::authorizer::Resource;
 use strandline_security::sasl::Mechanism;
+use strandline_types::BrokerId;
 use strandline_types::acl::AclOperation;
 use tokio::sync::Semaphore;
 
@@ -149,6 +150,18 @@ impl Visit<'_> {
                 "authentication is required".into(),
             ));
         };
+        // The other brokers cannot call it back for the requests that it forwards.
+        let node = &self.broker.node;
+        if node
+            .quorum
+            .image()
+            .balancing()
+            .is_decommissioned(BrokerId(node.id()))
+        {
+            return Err(ConsoleError::Unavailable(
+                "this broker is decommissioned; open the console of another one".into(),
+            ));
+        }
         let permit = self.state.operations.try_acquire();
         let _permit = permit.map_err(|_| {
             ConsoleError::Unavailable("the console has too many requests in flight".into())
