@@ -55,7 +55,8 @@ RUN strandline tools install /usr/local/bin >/dev/null \
     && useradd --system --uid 1000 --gid strandline --home-dir /var/lib/strandline strandline \
     && install -d -o strandline -g strandline -m 750 /var/lib/strandline /var/lib/strandline/data
 COPY config/container.properties /etc/strandline/server.properties
-USER strandline
+# By number: with a name, Compose 2.40.1 cannot pass secrets, and Kubernetes cannot verify runAsNonRoot.
+USER 1000:1000
 WORKDIR /var/lib/strandline
 VOLUME /var/lib/strandline
 EXPOSE 9092 9093 9644
