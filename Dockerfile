@@ -56,7 +56,7 @@ RUN strandline tools install /usr/local/bin >/dev/null \
     && install -d -o strandline -g strandline -m 750 /var/lib/strandline /var/lib/strandline/data
 COPY config/container.properties /etc/strandline/server.properties
 # By number: with a name, Compose 2.40.1 cannot pass secrets, and Kubernetes cannot verify runAsNonRoot.
-USER 1000:1000
+USER 1000
 WORKDIR /var/lib/strandline
 VOLUME /var/lib/strandline
 EXPOSE 9092 9093 9644
