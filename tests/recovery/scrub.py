@@ -14,6 +14,7 @@ from confluent_kafka import Producer
 from machine import KEY, wait_for
 
 S3 = boto3.client("s3", "us-east-1", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
+RETENTION = "strandline.remote.restore.point.retention.ms"
 FAULTS = itertools.cycle(["missing", "truncated", "corrupt", "swapped"])
 
 
@@ -60,8 +61,7 @@ def churn(cluster):
 
 def case(machine):
     random.seed(0)
-    properties = "strandline.remote.restore.point.retention.ms=1000"
-    cluster = Cluster(machine, 3, f"{INTERVAL}=-1\n{properties}").start()
+    cluster = Cluster(machine, 3, f"{INTERVAL}=-1\n{RETENTION}=1000").start()
     paged = fill(cluster, "paged", 9, 150)
     replicated, single = fill(cluster, "replicated", 8, 20), fill(cluster, "single", 2, 20, "local.retention.bytes=1")
     segments = [node.directory / "logs" for node in cluster.nodes]
@@ -88,6 +88,8 @@ def case(machine):
     assert {fault["object"] for fault in cluster.tier("scrub", 1)["faults"]} == set(lost)
     assert all(get(key) == original for key, original in logs.items())
 
+    # A clone fails if its restore point expires first.
+    cluster.tool("kafka-configs", f"--alter --entity-type brokers --entity-default --add-config {RETENTION}=600000")
     # A clone has no local copy of the remote segments.
     for topic, partitions, records in [("replicated", 8, 21), ("paged", 9, 151)]:
         cluster.tier(f"clone --topic {topic} --to {topic}-clone")
