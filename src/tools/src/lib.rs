@@ -48,7 +48,6 @@ mod transactions;
 
 use std::ffi::OsString;
 use std::path::Path;
-use std::pin::Pin;
 use std::process::ExitCode;
 
 pub use command::{Failure, Outcome, client_options};
@@ -128,16 +127,6 @@ pub fn command_of(tool: &'static str) -> clap::Command {
 
 /// Runs a tool to its end. `arguments` are those behind its name.
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
-    boxed(tool, arguments).await
-}
-
-/// A future is compiled in the crate that polls or boxes it. This one is built for size, and its caller is not.
-#[inline(never)]
-fn boxed(tool: &'static str, arguments: Vec<OsString>) -> Pin<Box<dyn Future<Output = ExitCode>>> {
-    Box::pin(dispatch(tool, arguments))
-}
-
-async fn dispatch(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
     let outcome = match tool {
         "kafka-acls" => acls::run(tool, arguments).await,
         "kafka-broker-api-versions" => broker_api_versions::run(tool, arguments).await,
