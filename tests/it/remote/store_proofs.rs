@@ -175,10 +175,13 @@ async fn no_unfinished_upload_is_left() {
     let (mut broker, mut client) = tiered_on(&s3, &LARGE_SEGMENTS).await;
     s3.inject("PUT", "partNumber=2", u32::MAX, Fault::Hang);
     produce(&mut client, "t", 300, 100_000).await;
+    // The store opens an upload before the broker learns its id. Only a part shows that the broker can abort it.
     eventually("a copy is half-way", || async {
-        (s3.open_uploads() > 0).then_some(())
+        let mut targets = s3.requests().into_iter().map(|(_, target)| target);
+        targets.find(|target| target.contains(".log?") && target.contains("partNumber=2"))
     })
     .await;
+    assert!(s3.open_uploads() > 0);
     broker.stop().await;
     assert_eq!(s3.open_uploads(), 0, "a stop aborts what runs");
     s3.heal();

@@ -102,8 +102,6 @@ async fn a_new_replica_whose_leader_changes_inside_a_compacted_transaction_keeps
     let properties = [
         OFTEN,
         ("transaction.state.log.num.partitions", "1"),
-        // The last marker of a producer stays until the producer expires.
-        ("producer.id.expiration.ms", "100"),
         ("log.retention.check.interval.ms", "50"),
         // One batch at a time.
         ("replica.fetch.max.bytes", "1"),
@@ -120,6 +118,9 @@ async fn a_new_replica_whose_leader_changes_inside_a_compacted_transaction_keeps
     own.send("t", Some(0), &old, 0).await.unwrap();
     own.commit_transaction().await.unwrap();
     decided(&cluster.address(eager), "t", 0).await;
+    // The last marker of a producer stays until the producer expires. Set earlier, this could expire the transaction's verification.
+    let expiration = [("producer.id.expiration.ms", "100")];
+    set_configs(&mut cluster.connection(eager).await, 4, "", &expiration).await;
     compact(&cluster, eager, &[idle]).await;
 
     // One replica keeps the transaction; the other one removes its record and its marker.
