@@ -82,12 +82,13 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "cli",
+        "commands",
         &[
             "types", "wire", "broker", "client", "metadata", "security", "tiering", "tools",
             "platform",
         ],
     ),
+    ("cli", &["types", "commands"]),
 ];
 
 /// Crates that decide and cannot act: no threads, files, sockets, stores and no randomness of their own.

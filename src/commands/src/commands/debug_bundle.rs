@@ -38,16 +38,14 @@ pub struct DebugBundle {
     pages: Pages,
 }
 
-pub async fn run(arguments: DebugBundle) -> Result<(), String> {
+pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
     let DebugBundle {
         config,
         output,
         pages,
     } = arguments;
     let mut summary = format!(
-        "strandline {}{}\n{} on {}; {}\n",
-        env!("CARGO_PKG_VERSION"),
-        env!("STRANDLINE_OF_COMMIT"),
+        "strandline {version}\n{} on {}; {}\n",
         std::env::consts::OS,
         std::env::consts::ARCH,
         super::resources()
