@@ -5,6 +5,7 @@ pub(crate) mod cold_lineage;
 pub(crate) mod cold_owner;
 pub(crate) mod cold_side_objects;
 pub(crate) mod compaction;
+#[cfg(feature = "containers")]
 pub(crate) mod containers;
 pub(crate) mod cost;
 pub(crate) mod disk_cache;
