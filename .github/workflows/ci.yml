@@ -18,7 +18,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The linters compare with the last release.
+          # The linters compare with release 0.1.1.
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       - uses: actions/cache@v4

@@ -104,7 +104,7 @@ def stale_names_lead_to_a_cluster_of_the_last_release(machine):
         node.binary = os.environ["RELEASE"]
         node.launch()
     until_whole()
-    # An upgraded cluster stays at the level that the last release supports.
+    # An upgraded cluster stays at the level that release 0.1.1 supports.
     for node in own[1:]:
         node.stop()
         node.binary = STRANDLINE
