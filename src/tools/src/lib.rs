@@ -50,6 +50,8 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use futures::future::LocalBoxFuture;
+
 pub use command::{Failure, Outcome, client_options};
 pub use scram::first_user;
 
@@ -126,37 +128,42 @@ pub fn command_of(tool: &'static str) -> clap::Command {
 }
 
 /// Runs a tool to its end. `arguments` are those behind its name.
-pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> ExitCode {
-    let outcome = match tool {
-        "kafka-acls" => acls::run(tool, arguments).await,
-        "kafka-broker-api-versions" => broker_api_versions::run(tool, arguments).await,
-        "kafka-cluster" => cluster::run(tool, arguments).await,
-        "kafka-configs" => configs::run(tool, arguments).await,
-        "kafka-console-consumer" => console_consumer::run(tool, arguments).await,
-        "kafka-console-producer" => console_producer::run(tool, arguments).await,
-        "kafka-consumer-groups" => consumer_groups::run(tool, arguments).await,
-        "kafka-consumer-perf-test" => consumer_perf::run(tool, arguments).await,
-        "kafka-delegation-tokens" => delegation_tokens::run(tool, arguments).await,
-        "kafka-delete-records" => delete_records::run(tool, arguments).await,
-        "kafka-dump-log" => dump_log::run(tool, arguments).await,
-        "kafka-features" => features::run(tool, arguments).await,
-        "kafka-get-offsets" => get_offsets::run(tool, arguments).await,
-        "kafka-leader-election" => leader_election::run(tool, arguments).await,
-        "kafka-log-dirs" => log_dirs::run(tool, arguments).await,
-        "kafka-metadata-quorum" => metadata_quorum::run(tool, arguments).await,
-        "kafka-preferred-replica-election" => leader_election::run_preferred(tool, arguments).await,
-        "kafka-producer-perf-test" => producer_perf::run(tool, arguments).await,
-        "kafka-reassign-partitions" => reassign::run(tool, arguments).await,
-        "kafka-storage" => storage::run(tool, arguments),
-        "kafka-transactions" => transactions::run(tool, arguments).await,
-        "kafka-client-metrics" => client_metrics::run(tool, arguments).await,
-        "kafka-console-share-consumer" => console_share_consumer::run(tool, arguments).await,
-        "kafka-groups" => groups::run(tool, arguments).await,
-        "kafka-share-groups" => share_groups::run(tool, arguments).await,
-        "kafka-streams-groups" => streams_groups::run(tool, arguments).await,
-        _ => topics::run(tool, arguments).await,
-    };
-    command::finish(outcome)
+#[inline(never)]
+pub fn run(tool: &'static str, arguments: Vec<OsString>) -> LocalBoxFuture<'static, ExitCode> {
+    Box::pin(async move {
+        let outcome = match tool {
+            "kafka-acls" => acls::run(tool, arguments).await,
+            "kafka-broker-api-versions" => broker_api_versions::run(tool, arguments).await,
+            "kafka-cluster" => cluster::run(tool, arguments).await,
+            "kafka-configs" => configs::run(tool, arguments).await,
+            "kafka-console-consumer" => console_consumer::run(tool, arguments).await,
+            "kafka-console-producer" => console_producer::run(tool, arguments).await,
+            "kafka-consumer-groups" => consumer_groups::run(tool, arguments).await,
+            "kafka-consumer-perf-test" => consumer_perf::run(tool, arguments).await,
+            "kafka-delegation-tokens" => delegation_tokens::run(tool, arguments).await,
+            "kafka-delete-records" => delete_records::run(tool, arguments).await,
+            "kafka-dump-log" => dump_log::run(tool, arguments).await,
+            "kafka-features" => features::run(tool, arguments).await,
+            "kafka-get-offsets" => get_offsets::run(tool, arguments).await,
+            "kafka-leader-election" => leader_election::run(tool, arguments).await,
+            "kafka-log-dirs" => log_dirs::run(tool, arguments).await,
+            "kafka-metadata-quorum" => metadata_quorum::run(tool, arguments).await,
+            "kafka-preferred-replica-election" => {
+                leader_election::run_preferred(tool, arguments).await
+            }
+            "kafka-producer-perf-test" => producer_perf::run(tool, arguments).await,
+            "kafka-reassign-partitions" => reassign::run(tool, arguments).await,
+            "kafka-storage" => storage::run(tool, arguments),
+            "kafka-transactions" => transactions::run(tool, arguments).await,
+            "kafka-client-metrics" => client_metrics::run(tool, arguments).await,
+            "kafka-console-share-consumer" => console_share_consumer::run(tool, arguments).await,
+            "kafka-groups" => groups::run(tool, arguments).await,
+            "kafka-share-groups" => share_groups::run(tool, arguments).await,
+            "kafka-streams-groups" => streams_groups::run(tool, arguments).await,
+            _ => topics::run(tool, arguments).await,
+        };
+        command::finish(outcome)
+    })
 }
 
 #[cfg(test)]

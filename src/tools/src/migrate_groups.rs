@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use strandline_client::{
     ClientError, ClientOptions, Cluster, Key, Mirrored, commit_offsets, committed,
@@ -44,82 +45,85 @@ struct Translated {
     here: Result<i64, String>,
 }
 
-pub async fn run(options: &MigrateGroups) -> Outcome {
-    let cluster = |address: &str| {
-        let client = ClientOptions {
-            client_id: "strandline-migrate".into(),
-            ..ClientOptions::default()
-        };
-        Cluster::new(address, client)
-    };
-    let (from, to) = (cluster(&options.from), cluster(&options.to));
-    let groups = if options.group.is_empty() {
-        let all = all_groups(&from).await?;
-        all.into_iter().map(|g| g.group).collect()
-    } else {
-        options.group.clone()
-    };
-    let mut rows = vec![
-        [
-            "GROUP",
-            "TOPIC",
-            "PARTITION",
-            "OFFSET",
-            "NEW-OFFSET",
-            "STATE",
-        ]
-        .map(String::from),
-    ];
-    let mut failed = 0;
-    for group in &groups {
-        let mut translated = translate(&from, &to, group, &options.prefix).await?;
-        keep_what_is_further(&to, group, &mut translated).await?;
-        let offsets: BTreeMap<Key, i64> = translated
-            .iter()
-            .filter_map(|t| Some((t.key.clone(), *t.here.as_ref().ok()?)))
-            .collect();
-        let state = match state_with_members(&to, group).await? {
-            Some(state) => Err(format!(
-                "the group has members in the target cluster ({state})"
-            )),
-            None if !options.execute => Ok("found"),
-            None if offsets.is_empty() => Ok("found"),
-            None => match commit_offsets(&to, group, ("", -1), &offsets).await {
-                Ok(()) => Ok("committed"),
-                Err(error) => Err(told(&error)),
-            },
-        };
-        for one in translated {
-            let outcome = match (&one.here, &state) {
-                (Err(reason), _) | (Ok(_), Err(reason)) => Err(reason.clone()),
-                (Ok(_), Ok(state)) => Ok((*state).to_owned()),
+#[inline(never)]
+pub fn run(options: &MigrateGroups) -> BoxFuture<'_, Outcome> {
+    Box::pin(async move {
+        let cluster = |address: &str| {
+            let client = ClientOptions {
+                client_id: "strandline-migrate".into(),
+                ..ClientOptions::default()
             };
-            failed += usize::from(outcome.is_err());
-            rows.push([
-                group.clone(),
-                one.key.0.to_string(),
-                one.key.1.to_string(),
-                one.there.to_string(),
-                one.here.map_or_else(|_| "-".into(), |o| o.to_string()),
-                outcome.unwrap_or_else(|reason| reason),
-            ]);
+            Cluster::new(address, client)
+        };
+        let (from, to) = (cluster(&options.from), cluster(&options.to));
+        let groups = if options.group.is_empty() {
+            let all = all_groups(&from).await?;
+            all.into_iter().map(|g| g.group).collect()
+        } else {
+            options.group.clone()
+        };
+        let mut rows = vec![
+            [
+                "GROUP",
+                "TOPIC",
+                "PARTITION",
+                "OFFSET",
+                "NEW-OFFSET",
+                "STATE",
+            ]
+            .map(String::from),
+        ];
+        let mut failed = 0;
+        for group in &groups {
+            let mut translated = translate(&from, &to, group, &options.prefix).await?;
+            keep_what_is_further(&to, group, &mut translated).await?;
+            let offsets: BTreeMap<Key, i64> = translated
+                .iter()
+                .filter_map(|t| Some((t.key.clone(), *t.here.as_ref().ok()?)))
+                .collect();
+            let state = match state_with_members(&to, group).await? {
+                Some(state) => Err(format!(
+                    "the group has members in the target cluster ({state})"
+                )),
+                None if !options.execute => Ok("found"),
+                None if offsets.is_empty() => Ok("found"),
+                None => match commit_offsets(&to, group, ("", -1), &offsets).await {
+                    Ok(()) => Ok("committed"),
+                    Err(error) => Err(told(&error)),
+                },
+            };
+            for one in translated {
+                let outcome = match (&one.here, &state) {
+                    (Err(reason), _) | (Ok(_), Err(reason)) => Err(reason.clone()),
+                    (Ok(_), Ok(state)) => Ok((*state).to_owned()),
+                };
+                failed += usize::from(outcome.is_err());
+                rows.push([
+                    group.clone(),
+                    one.key.0.to_string(),
+                    one.key.1.to_string(),
+                    one.there.to_string(),
+                    one.here.map_or_else(|_| "-".into(), |o| o.to_string()),
+                    outcome.unwrap_or_else(|reason| reason),
+                ]);
+            }
         }
-    }
-    let widths: Vec<usize> = (0..5)
-        .map(|column| width(0, rows.iter().map(|row| row[column].as_str())))
-        .collect();
-    for row in &rows {
-        println!("{}", line(&row.each_ref().map(String::as_str), &widths));
-    }
-    if failed > 0 {
-        return Err(Failure::stderr(format!(
-            "{failed} offsets were not migrated; the last column says why"
-        )));
-    }
-    if !options.execute {
-        eprintln!("Nothing is committed: --execute does that.");
-    }
-    Ok(())
+        let widths: Vec<usize> = (0..5)
+            .map(|column| width(0, rows.iter().map(|row| row[column].as_str())))
+            .collect();
+        for row in &rows {
+            println!("{}", line(&row.each_ref().map(String::as_str), &widths));
+        }
+        if failed > 0 {
+            return Err(Failure::stderr(format!(
+                "{failed} offsets were not migrated; the last column says why"
+            )));
+        }
+        if !options.execute {
+            eprintln!("Nothing is committed: --execute does that.");
+        }
+        Ok(())
+    })
 }
 
 /// Where a group that has committed in `from` continues in `to`.

@@ -25,6 +25,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::future::BoxFuture;
 use object_store::client::HttpClient;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
@@ -165,57 +166,62 @@ impl RemoteStore {
         first.with_others(others, keys).await
     }
 
-    async fn connect_metered(
+    #[inline(never)]
+    fn connect_metered(
         config: &RemoteStoreConfig,
         keys: Option<KeyReader>,
         meter: Arc<Meter>,
-    ) -> Result<Self, StoreError> {
-        config.check()?;
-        let (scheme, rest) = split_url(&config.url)?;
-        let (bucket, prefix) = split_bucket(rest);
-        let in_cloud = |clients| Self::in_cloud(config, prefix, clients, meter.clone());
-        let environment = Environment::of_process();
-        match scheme {
-            "s3" | "s3a" => {
-                let variable = environment.get(s3::ENDPOINT_VARIABLE);
-                Ok(Self {
-                    at_variable: earlier_places::at_variable(config, variable).map(Arc::new),
-                    ..in_cloud(Box::pin(s3::connect(config, bucket, &environment, keys)).await?)
-                })
+    ) -> BoxFuture<'_, Result<Self, StoreError>> {
+        Box::pin(async move {
+            config.check()?;
+            let (scheme, rest) = split_url(&config.url)?;
+            let (bucket, prefix) = split_bucket(rest);
+            let in_cloud = |clients| Self::in_cloud(config, prefix, clients, meter.clone());
+            let environment = Environment::of_process();
+            match scheme {
+                "s3" | "s3a" => {
+                    let variable = environment.get(s3::ENDPOINT_VARIABLE);
+                    Ok(Self {
+                        at_variable: earlier_places::at_variable(config, variable).map(Arc::new),
+                        ..in_cloud(Box::pin(s3::connect(config, bucket, &environment, keys)).await?)
+                    })
+                }
+                "gs" => google::connect(config, bucket, &environment).map(in_cloud),
+                "az" => azure::connect(config, bucket, &environment, keys).map(in_cloud),
+                "file" => {
+                    let directory = std::path::Path::new(rest);
+                    let failed = |e: &dyn fmt::Display| {
+                        StoreError::Url(format!("{}: {e}", directory.display()))
+                    };
+                    std::fs::create_dir_all(directory).map_err(|e| failed(&e))?;
+                    let store =
+                        LocalFileSystem::new_with_prefix(directory).map_err(|e| failed(&e))?;
+                    let store: Arc<dyn ObjectStore> =
+                        Arc::new(store.with_automatic_cleanup(true).with_fsync(true));
+                    Ok(Self::over(
+                        store.clone(),
+                        store,
+                        "",
+                        config.url.clone(),
+                        meter,
+                    ))
+                }
+                "memory" => {
+                    let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+                    Ok(Self::over(
+                        store.clone(),
+                        store,
+                        rest,
+                        config.url.clone(),
+                        meter,
+                    ))
+                }
+                other => Err(StoreError::Url(format!(
+                    "{}: unknown scheme {other}://",
+                    config.url
+                ))),
             }
-            "gs" => google::connect(config, bucket, &environment).map(in_cloud),
-            "az" => azure::connect(config, bucket, &environment, keys).map(in_cloud),
-            "file" => {
-                let directory = std::path::Path::new(rest);
-                let failed =
-                    |e: &dyn fmt::Display| StoreError::Url(format!("{}: {e}", directory.display()));
-                std::fs::create_dir_all(directory).map_err(|e| failed(&e))?;
-                let store = LocalFileSystem::new_with_prefix(directory).map_err(|e| failed(&e))?;
-                let store: Arc<dyn ObjectStore> =
-                    Arc::new(store.with_automatic_cleanup(true).with_fsync(true));
-                Ok(Self::over(
-                    store.clone(),
-                    store,
-                    "",
-                    config.url.clone(),
-                    meter,
-                ))
-            }
-            "memory" => {
-                let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
-                Ok(Self::over(
-                    store.clone(),
-                    store,
-                    rest,
-                    config.url.clone(),
-                    meter,
-                ))
-            }
-            other => Err(StoreError::Url(format!(
-                "{}: unknown scheme {other}://",
-                config.url
-            ))),
-        }
+        })
     }
 
     /// A store over given clients, for tests that inject faults.

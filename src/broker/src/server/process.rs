@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use strandline_log::LogDir;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::ControllerContext;
@@ -58,70 +59,74 @@ impl Server {
     }
 
     /// The same, but `cancel` ends every wait of the start. The process then stops cleanly, and the result is `None`.
-    pub async fn start_unless(
+    // The box keeps the server's code in this crate: see "Build time" in CONTRIBUTING.md.
+    #[inline(never)]
+    pub fn start_unless(
         settings: Settings,
         cancel: &CancellationToken,
-    ) -> Result<Option<Self>, StartError> {
-        descriptors::raise();
-        strandline_log::limit_open_files(descriptors::segments());
-        let Prepared {
-            plan,
-            guard,
-            founding,
-        } = Prepared::new(&settings)?;
-        let warnings = security_warnings(&settings);
-        if let Some(warning) = settings.address_warning() {
-            tracing::warn!("{warning}");
-        }
-        // Bind first: a port that another process has taken is reported before anything is changed on disk.
-        let listeners = bind_all(&plan)?;
-        let http_listener = bind_http(&settings)?
-            .map(TcpListener::from_std)
-            .transpose()?;
-        let http_address = http_listener
-            .as_ref()
-            .map(TcpListener::local_addr)
-            .transpose()?;
-        let mut start = Start {
-            pages: Pages::new(&settings, plan.http),
-            cancel,
-            stop: CancellationToken::new(),
-            tasks: Vec::new(),
-            quorum: None,
-        };
-        if let Some(listener) = http_listener {
-            cancel
-                .run_until_cancelled(read_first_keys(&start.pages.security))
-                .await;
-            let serving = http::serve(
-                start.pages.clone(),
-                listener,
-                settings.file(),
-                start.stop.clone(),
-            );
-            start.tasks.push(tokio::spawn(serving));
-        }
-        let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
-        // At the end of the start, where they are seen.
-        for warning in warnings {
-            tracing::warn!("{}", warning.text);
-        }
-        if let Ok(Some((quorum, broker, metadata_dir))) = started {
-            return Ok(Some(Self {
-                quorum,
-                broker,
-                http_address,
-                metadata_dir,
-                stop: start.stop.drop_guard(),
-                tasks: start.tasks,
-            }));
-        }
-        start.stop.cancel();
-        stop::join(start.tasks).await;
-        if let Some(quorum) = start.quorum {
-            within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
-        }
-        started.map(|_| None)
+    ) -> BoxFuture<'_, Result<Option<Self>, StartError>> {
+        Box::pin(async move {
+            descriptors::raise();
+            strandline_log::limit_open_files(descriptors::segments());
+            let Prepared {
+                plan,
+                guard,
+                founding,
+            } = Prepared::new(&settings)?;
+            let warnings = security_warnings(&settings);
+            if let Some(warning) = settings.address_warning() {
+                tracing::warn!("{warning}");
+            }
+            // Bind first: a port that another process has taken is reported before anything is changed on disk.
+            let listeners = bind_all(&plan)?;
+            let http_listener = bind_http(&settings)?
+                .map(TcpListener::from_std)
+                .transpose()?;
+            let http_address = http_listener
+                .as_ref()
+                .map(TcpListener::local_addr)
+                .transpose()?;
+            let mut start = Start {
+                pages: Pages::new(&settings, plan.http),
+                cancel,
+                stop: CancellationToken::new(),
+                tasks: Vec::new(),
+                quorum: None,
+            };
+            if let Some(listener) = http_listener {
+                cancel
+                    .run_until_cancelled(read_first_keys(&start.pages.security))
+                    .await;
+                let serving = http::serve(
+                    start.pages.clone(),
+                    listener,
+                    settings.file(),
+                    start.stop.clone(),
+                );
+                start.tasks.push(tokio::spawn(serving));
+            }
+            let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
+            // At the end of the start, where they are seen.
+            for warning in warnings {
+                tracing::warn!("{}", warning.text);
+            }
+            if let Ok(Some((quorum, broker, metadata_dir))) = started {
+                return Ok(Some(Self {
+                    quorum,
+                    broker,
+                    http_address,
+                    metadata_dir,
+                    stop: start.stop.drop_guard(),
+                    tasks: start.tasks,
+                }));
+            }
+            start.stop.cancel();
+            stop::join(start.tasks).await;
+            if let Some(quorum) = start.quorum {
+                within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
+            }
+            started.map(|_| None)
+        })
     }
 
     /// Addresses of the client listeners, in the order of `listeners`.

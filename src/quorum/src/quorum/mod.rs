@@ -17,7 +17,7 @@ use thiserror::Error;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
-use self::start::start;
+use self::start::spawn_start;
 use self::submit::SUBMIT_TIMEOUT;
 use crate::guard::LinkGuard;
 use crate::link::CallError;
@@ -93,7 +93,7 @@ impl Quorum {
         let alone = options.voters.len() <= 1 && options.founds && !options.remembers;
         let handle = threads.handle().clone();
         let threads = Threads(Some(threads));
-        let opening = handle.spawn(start(options, guard, further_listeners, cluster_id));
+        let opening = spawn_start(&handle, options, guard, further_listeners, cluster_id);
         let quorum = Self {
             node: opening.await.expect("opening the quorum does not panic")?,
             handle,

@@ -9,7 +9,9 @@ use arc_swap::ArcSwap;
 use openraft::{Config, SnapshotPolicy};
 use strandline_metadata::ClusterImage;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify, watch};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -38,8 +40,20 @@ const ELECTION_MS: std::ops::Range<u64> = 100..250;
 /// Milliseconds for a chunk of a snapshot. The last one is answered after up to six flushes.
 const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 
-/// Runs on the quorum's threads.
-pub(super) async fn start(
+/// Starts the node on the quorum's threads. In an `async fn`, this spawn would generate all of
+/// openraft in the crate that awaits it.
+#[inline(never)]
+pub(super) fn spawn_start(
+    handle: &Handle,
+    options: QuorumOptions,
+    guard: Arc<dyn LinkGuard>,
+    further_listeners: Vec<std::net::TcpListener>,
+    cluster_id: Option<String>,
+) -> JoinHandle<Result<Arc<Node>, QuorumError>> {
+    handle.spawn(start(options, guard, further_listeners, cluster_id))
+}
+
+async fn start(
     options: QuorumOptions,
     guard: Arc<dyn LinkGuard>,
     further_listeners: Vec<std::net::TcpListener>,

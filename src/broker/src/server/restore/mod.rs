@@ -23,6 +23,7 @@ mod verification;
 
 use std::fs::File;
 
+use futures::future::LocalBoxFuture;
 use strandline_metadata::recovery::{POINT_INTERVAL, RecoveryRecord, RecoveryState, RestoreState};
 use strandline_metadata::{ClusterImage, MetadataRecord};
 use strandline_node::config::{Settings, open_stores};
@@ -79,22 +80,23 @@ pub enum PointChoice {
 }
 
 /// `progress` gets the number of inspected objects, and that of all.
-pub async fn restore(
-    settings: &Settings,
-    options: &RestoreOptions,
-    progress: &dyn Fn(usize, usize),
-) -> Result<RestoreReport, RestoreError> {
-    let stores = open(settings).await?;
-    Box::pin(
+#[inline(never)]
+pub fn restore<'a>(
+    settings: &'a Settings,
+    options: &'a RestoreOptions,
+    progress: &'a dyn Fn(usize, usize),
+) -> LocalBoxFuture<'a, Result<RestoreReport, RestoreError>> {
+    Box::pin(async move {
+        let stores = open(settings).await?;
         Restore {
             settings,
             options,
             progress,
             stores,
         }
-        .run(),
-    )
-    .await
+        .run()
+        .await
+    })
 }
 
 /// Lists the restore points from the bucket alone.
