@@ -146,7 +146,7 @@ async fn positions_of_what_does_not_exist_are_not_deleted() {
     broker.stop().await;
 }
 
-fn join(member: &str) -> m::JoinGroupRequest {
+pub(crate) fn join(member: &str) -> m::JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
         .with_metadata(Bytes::from_static(b"\0\x01\0\0\0\0\xff\xff\xff\xff"));

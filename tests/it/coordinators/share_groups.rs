@@ -13,7 +13,7 @@ use crate::cluster::three_brokers::set_configs;
 use crate::replica::compaction::{EAGER, OFTEN, read_keys};
 use crate::*;
 
-const GROUP_RESOURCE: i8 = 32;
+pub(crate) const GROUP_RESOURCE: i8 = 32;
 pub(crate) const EARLIEST_FIRST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 
 pub(crate) async fn configure(address: &str, configs: &[(&str, &str)]) {

@@ -4,7 +4,7 @@ mod bad_input;
 mod clones;
 mod restore_points;
 mod routes;
-mod scrub;
+pub mod scrub;
 
 use std::fs;
 use std::path::PathBuf;

@@ -4,7 +4,7 @@ use strandline_broker::restore::{FaultKind, ScrubReport};
 
 use super::*;
 
-async fn scrub(broker: &TestBroker, method: &str) -> ScrubReport {
+pub async fn scrub(broker: &TestBroker, method: &str) -> ScrubReport {
     let mut report = ScrubReport::default();
     loop {
         let query = report

@@ -20,7 +20,7 @@ pub const COMPACT: [(&str, &str); 3] = [
 const SMALL: [(&str, &str); 3] = [TIERED[0], ("internal.segment.bytes", "1300"), TIERED[2]];
 
 /// `key=value`, or a key alone for a tombstone.
-fn keyed(line: &str) -> RecordToWrite {
+pub fn keyed(line: &str) -> RecordToWrite {
     let mut parts = line.split('=').map(|part| Bytes::from(part.to_owned()));
     RecordToWrite {
         timestamp: timestamp(3600),
@@ -49,7 +49,7 @@ pub async fn write(broker: &TestBroker, topic: &str, lines: &[impl AsRef<str>]) 
 }
 
 /// All records, aborted ones and markers too.
-async fn read(broker: &TestBroker, topic: &str) -> Option<Vec<String>> {
+pub async fn read(broker: &TestBroker, topic: &str) -> Option<Vec<String>> {
     let (mut client, mut lines, mut offset, end) = (
         broker.client().await,
         Vec::new(),
