@@ -1,7 +1,8 @@
-//! No released name disappears: commands, flags, settings, routes, JSON fields, metric names and
-//! Terraform variables. `tests/golden/surface.txt` lists the names.
+//! No released name disappears: commands, flags, settings, routes, JSON fields, metric names,
+//! Terraform variables and chart values. `tests/golden/surface.txt` lists the names.
 //!
 //! At a release, `ADD_SURFACE_OF=path/to/strandline` adds the names of that binary to the list.
+//! New routes and aliases are added by hand before that.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -82,7 +83,11 @@ fn add_fields(names: &mut Names, path: &str, value: &Value) {
             }
         }
         Value::Object(fields) => {
-            for (name, field) in fields {
+            // A number is the key of a map, such as a broker id.
+            for (name, field) in fields
+                .iter()
+                .filter(|(name, _)| name.parse::<u64>().is_err())
+            {
                 let path = format!("{path}.{name}");
                 add_fields(names, &path, field);
                 names.insert(path);
@@ -105,6 +110,21 @@ fn add_terraform_variables(names: &mut Names, directory: &str) {
                     names.insert(format!("{kind}{directory} {variable}"));
                 }
             }
+        }
+    }
+}
+
+/// Adds the path of each key that begins a line of the chart's `values.yaml`.
+fn add_chart_values(names: &mut Names) {
+    let values = repository().join("config/helm/strandline/values.yaml");
+    let values = fs::read_to_string(values).unwrap();
+    let mut path = Vec::new();
+    for (indented, _) in values.lines().filter_map(|line| line.split_once(':')) {
+        let key = indented.trim_start();
+        if !key.starts_with('#') {
+            path.truncate((indented.len() - key.len()) / 2);
+            path.push(key);
+            names.insert(format!("value {}", path.join(".")));
         }
     }
 }
@@ -156,6 +176,7 @@ impl<'a> Broker<'a> {
         broker.run_tool(
             "kafka-consumer-groups --reset-offsets --to-earliest --group g --topic t --execute",
         );
+        broker.run("tier restore-points --create");
         broker
     }
 
@@ -169,17 +190,18 @@ impl<'a> Broker<'a> {
         output(self.binary, &line.split(' ').collect::<Vec<_>>())
     }
 
-    /// The body of the response, if the status is 200.
-    fn get(&self, route: &str) -> Option<String> {
+    /// The status and the body of the response to `METHOD PATH`.
+    fn request(&self, line: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         stream
             .set_read_timeout(Some(Duration::from_secs(60)))
             .unwrap();
-        write!(stream, "GET {route} HTTP/1.0\r\n\r\n").unwrap();
+        write!(stream, "{line} HTTP/1.0\r\nHost: {}\r\n\r\n", self.http).unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
+        let status = head.split(' ').nth(1).unwrap();
+        (status.parse().unwrap(), body.to_owned())
     }
 
     fn add_settings(&self, names: &mut Names) {
@@ -200,7 +222,14 @@ impl<'a> Broker<'a> {
             .iter()
             .filter_map(|name| name.strip_prefix("route "))
         {
-            let Some(body) = self.get(route) else {
+            if !route.starts_with('/') {
+                // The route names its method. Without parameters, the request may be a bad one.
+                if !matches!(self.request(route), (404 | 405, body) if body.is_empty()) {
+                    names.insert(format!("route {route}"));
+                }
+                continue;
+            }
+            let (200, body) = self.request(&format!("GET {route}")) else {
                 continue;
             };
             names.insert(format!("route {route}"));
@@ -218,6 +247,16 @@ impl<'a> Broker<'a> {
             "tier status --verify",
             "tier orphans",
             "upgrade status",
+            "cluster status",
+            "cluster balance --dry-run",
+            "cluster balance",
+            "tier cost",
+            "tier cost --what-if retention.ms=86400000",
+            "tier restore-points --create",
+            "tier restore-points",
+            "tier scrub",
+            "tier clone --topic t --to copy",
+            "tier restore --finish",
         ] {
             let value = serde_json::from_str(&self.run(&format!("{command} --json"))).unwrap();
             add_fields(names, &format!("json strandline {command} "), &value);
@@ -225,20 +264,18 @@ impl<'a> Broker<'a> {
     }
 }
 
-/// `tier measure` reads the bucket without a broker.
-fn add_measure_fields(names: &mut Names, binary: &Path, data: &Path) {
+/// These commands read the bucket without a broker.
+fn add_bucket_commands(names: &mut Names, binary: &Path, data: &Path) {
     let config = repository().join("config/dev.properties");
-    let store = format!(
-        "strandline.remote.store.url=file://{}/remote",
-        data.display()
-    );
-    let config = config.to_str().unwrap();
-    let json = output(
-        binary,
-        &["tier", "measure", config, "--override", &store, "--json"],
-    );
-    let value = serde_json::from_str(&json).unwrap();
-    add_fields(names, "json strandline tier measure ", &value);
+    let data = data.display();
+    let store = format!("--override=strandline.remote.store.url=file://{data}/remote");
+    let empty = format!("--override=log.dirs={data}/restored");
+    for command in ["tier measure", "tier restore --dry-run --read-only"] {
+        let mut arguments: Vec<_> = command.split(' ').collect();
+        arguments.extend([config.to_str().unwrap(), &store, &empty, "--json"]);
+        let value = serde_json::from_str(&output(binary, &arguments)).unwrap();
+        add_fields(names, &format!("json strandline {command} "), &value);
+    }
 }
 
 impl Drop for Broker<'_> {
@@ -254,9 +291,10 @@ fn surface(binary: &Path, released: &Names) -> Names {
     add_commands(&mut names, binary, scratch.path());
     add_aliases(&mut names, binary, released);
     add_terraform_variables(&mut names, "terraform");
+    add_chart_values(&mut names);
     let data = scratch.path().join("data");
     let broker = Broker::start(binary, &data);
-    add_measure_fields(&mut names, binary, &data);
+    add_bucket_commands(&mut names, binary, &data);
     broker.add_settings(&mut names);
     broker.add_routes(&mut names, released);
     broker.add_json_commands(&mut names);
@@ -281,6 +319,7 @@ fn no_released_name_disappears() {
         "json ",
         "metric ",
         "variable ",
+        "value ",
     ] {
         let listed = released.iter().any(|name| name.starts_with(kind));
         assert!(listed, "the list has no {kind}");
