@@ -3,6 +3,7 @@
 
 mod authorizer;
 mod compressed;
+mod reexports;
 
 use std::collections::BTreeSet;
 

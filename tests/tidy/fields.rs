@@ -17,6 +17,9 @@ const HEAD: &str = "# Fields and variants of everything in CBOR. See fields.rs.\
     # crate, type, number, type of the field with its encoding, level, name. A number that nothing uses any more has the type \"-\".\n";
 /// The type of a number that was given up.
 const GIVEN_UP: &str = "-";
+/// The highest released level, and the count of the numbers up to that level.
+const RELEASED_LEVEL: i16 = 3;
+const RELEASED_NUMBERS: usize = 917;
 
 /// Crate, type or variant, and number.
 type Place = (String, String, u64);
@@ -184,11 +187,10 @@ fn a_number_of_a_released_format_keeps_its_meaning() {
     let mut listed = listed();
     if std::env::var_os("UPDATE_TIDY").is_some() {
         // Only adds: a line that is there is changed by hand.
-        let newest = listed.values().map(|row| row.level).max().unwrap_or(1);
         for (place, field) in &found {
             let row = || Row {
                 kind: field.kind.clone(),
-                level: newest,
+                level: RELEASED_LEVEL + 1,
                 name: field.name.clone(),
             };
             listed.entry(place.clone()).or_insert_with(row);
@@ -199,10 +201,16 @@ fn a_number_of_a_released_format_keeps_its_meaning() {
         }
         std::fs::write(path(), text).expect("tests/tidy can be written");
     }
+    let released = listed.values().filter(|row| row.level <= RELEASED_LEVEL);
+    assert_eq!(
+        released.count(),
+        RELEASED_NUMBERS,
+        "level {RELEASED_LEVEL} is released; a new number needs the next level"
+    );
     let wrong = complaints(&found, &listed);
     assert!(
         wrong.is_empty(),
-        "tests/tidy/fields.tsv: {}\n\nA new number: UPDATE_TIDY=1 cargo test -p strandline-tidy, then its level. A released number \
+        "tests/tidy/fields.tsv: {}\n\nA new number: UPDATE_TIDY=1 cargo test -p strandline-tidy. A released number \
          never changes its type; give the new form a new number.",
         wrong.join("\n")
     );

@@ -83,7 +83,7 @@ pub const LEVELS: [(i16, &str); 3] = [
 /// The level that has manifest pages.
 pub const PAGES: i16 = 2;
 
-/// The newest level. No release has it yet, so formats may still be added to it.
+/// The level of release 0.1.2. New formats need level 4 (ADR 72).
 pub const LEVEL_3: i16 = 3;
 
 /// The levels that this release supports.
