@@ -69,6 +69,7 @@ pub async fn write(address: &str) {
     check_members(address).await;
 }
 
+/// Members outlive a crash. A restore ends their sessions.
 pub async fn check_members(address: &str) {
     let cluster = Cluster::new(address, ClientOptions::default());
 
@@ -116,6 +117,7 @@ pub async fn check_progress(address: &str) {
     let found: Vec<_> = records
         .map(|each| (each.consumed.record.value.unwrap(), each.delivery_count))
         .collect();
-    let expected = [(1, 2), (4, 1), (5, 1)].map(|(offset, count)| (value_of(offset, SIZE), count));
+    // The first member released offset 1, and its disconnect released the offsets from 4 on.
+    let expected = [1, 4, 5].map(|offset| (value_of(offset, SIZE), 2));
     assert_eq!(found, expected);
 }

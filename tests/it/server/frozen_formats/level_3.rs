@@ -53,7 +53,6 @@ fn unpack() -> TestBroker {
 
 async fn check_contents(broker: &TestBroker) {
     let address = broker.address();
-    groups::check_members(&address).await;
     groups::check_progress(&address).await;
     for (topic, count) in [[("t", RECORDS), ("clone", RECORDS)], SLOW_RECORDS].concat() {
         assert!(values_of(broker, topic).await == values(count), "{topic}");
@@ -82,6 +81,7 @@ async fn check_compaction_continues(broker: &TestBroker) {
 async fn a_killed_broker_of_level_3_opens_whole() {
     let mut broker = unpack();
     serve(&mut broker, "t").await;
+    groups::check_members(&broker.address()).await;
     check_contents(&broker).await;
     let all = [values(BEFORE_POINT), values(AFTER_POINT)].concat();
     assert!(values_of(&broker, "local").await == all);
