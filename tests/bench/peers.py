@@ -20,11 +20,11 @@ import urllib.request
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(subprocess.check_output(["bash", "-c", 'source tests/cache.sh && printf %s "$CACHE"'], cwd=ROOT, text=True))
 JARS = CACHE / "kafka"
-STRANDLINE = pathlib.Path(os.environ.get("STRANDLINE", ROOT / "target/release/strandline"))
+STRANDLINE = pathlib.Path(os.environ.get("STRANDLINE") or ROOT / "target/profiling/strandline").absolute()
 # Contestants whose names end like this run the binary that strandline is compared with.
 BEFORE = "-before"
 BINARIES = {}
-LOAD = pathlib.Path(os.environ.get("LOAD", ROOT / "target/release/load"))
+LOAD = pathlib.Path(os.environ.get("LOAD") or ROOT / "target/profiling/load").absolute()
 # The command that starts each broker; see disks.py.
 LAUNCHER = []
 RECORD = 1024
@@ -39,9 +39,13 @@ given_ports = set()
 
 
 def install():
-    """Kafka's jars and MinIO, where they are not there yet, and the client of franz-go."""
-    if not (STRANDLINE.exists() and LOAD.exists()):
-        raise SystemExit("no release build: cargo build --release --workspace")
+    """Optimised binaries, Kafka's jars and MinIO, where they are not there yet, and the client of franz-go."""
+    programs = [("strandline", path) for path in BINARIES.values()]
+    programs += [(name, os.environ.get(name.upper(), "")) for name in ("strandline", "load")]
+    # A wrong path is reported before anything is built.
+    for name, path in sorted(programs, key=lambda program: not program[1]):
+        if subprocess.run([ROOT / "tests/bench/binary", name, path], stdout=subprocess.DEVNULL, check=False).returncode:
+            raise SystemExit(1)
     if not JARS.exists():
         subprocess.run(["mvn", "-q", "-B", "dependency:copy-dependencies", f"-DoutputDirectory={JARS}"], cwd=ROOT / "tests/compat", check=True)
     if not (CACHE / "bin/minio").exists():

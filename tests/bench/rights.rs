@@ -17,6 +17,10 @@ const PARTITIONS: usize = 1000;
 const ROUNDS: u32 = 2000;
 
 fn main() {
+    if cfg!(debug_assertions) {
+        eprintln!("rights: this is a debug build; run \"$(tests/bench/binary rights)\"");
+        std::process::exit(1);
+    }
     let mut random = StdRng::seed_from_u64(1);
     let acls = (0..ENTRIES).map(|number| {
         let is_prefix = number % 5 == 0;

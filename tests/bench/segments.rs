@@ -341,6 +341,16 @@ async fn measure(options: &Options, directory: &Path, first: Offset) -> Result<(
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let options = Options::parse();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/binary");
+    let mut check = std::process::Command::new(script);
+    if !check
+        .arg("strandline")
+        .arg(&options.binary)
+        .status()?
+        .success()
+    {
+        return Err("--binary must name an optimised broker".into());
+    }
     for pages in [0, options.pages] {
         let directory = tempfile::TempDir::new()?;
         let first = make(&options, directory.path(), pages).await?;

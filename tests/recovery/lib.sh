@@ -5,6 +5,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../compat/lib.sh"
 VENV=$CACHE/python-recovery
 install_minio || exit 1
 [ -e "$VENV/complete" ] || { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q confluent-kafka boto3 && touch "$VENV/complete"; } || exit 1
+GIVEN_STRANDLINE=${STRANDLINE:-} GIVEN_LOAD=${LOAD:-}
 export MINIO=$CACHE/bin/minio STRANDLINE=${STRANDLINE:-$ROOT/target/debug/strandline} LOAD=${LOAD:-$ROOT/target/debug/load}
 export PYTHONPATH=$ROOT/tests/namespaces:$ROOT/tests/recovery PYTHONDONTWRITEBYTECODE=1
 
@@ -14,4 +15,12 @@ run_case() {
         "$VENV/bin/python" "$(dirname "$0")/$1.py" "$WORK/case" "${@:2}"
     grep '^measured: ' "$WORK/out" | sed 's/^/        /'
     rm -rf "$WORK/case"
+}
+
+# Runs a case with optimised binaries.
+run_benchmark() {
+    local strandline load
+    strandline=$("$ROOT/tests/bench/binary" strandline "$GIVEN_STRANDLINE") || exit 1
+    load=$("$ROOT/tests/bench/binary" load "$GIVEN_LOAD") || exit 1
+    STRANDLINE=$strandline LOAD=$load run_case "$@"
 }
