@@ -88,7 +88,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "platform",
         ],
     ),
-    ("cli", &["types", "commands"]),
+    ("cli", &["types", "wire", "commands"]),
 ];
 
 /// Crates that decide and cannot act: no threads, files, sockets, stores and no randomness of their own.

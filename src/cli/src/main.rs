@@ -6,5 +6,5 @@ use std::process::ExitCode;
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), env!("STRANDLINE_OF_COMMIT"));
 
 fn main() -> ExitCode {
-    strandline::main(VERSION)
+    strandline::run_command_line(VERSION)
 }

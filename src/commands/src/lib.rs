@@ -236,7 +236,7 @@ enum TierCommand {
 const THREADS_TO_END: Duration = Duration::from_secs(2);
 
 /// Runs the command that the arguments of the process name. `--version` prints `version`.
-pub fn main(version: &'static str) -> ExitCode {
+pub fn run_command_line(version: &'static str) -> ExitCode {
     end_quietly_without_reader();
     if let Some((tool, arguments)) = kafka_tool(std::env::args_os().collect()) {
         return run_tool(tool, arguments);
