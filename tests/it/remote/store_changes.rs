@@ -179,3 +179,22 @@ async fn data_under_an_encoded_prefix_opens_and_grows_there_even_after_a_start_w
     }
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_start_outlasts_the_rotation_of_its_keys() {
+    let (s3, directory) = (S3Server::start().await, tempfile::tempdir().unwrap());
+    let file = directory.path().join("keys");
+    std::fs::write(&file, "id=revoked\n").unwrap();
+    let id = format!("${{file:{}:id}}", file.display());
+    let properties = [("strandline.remote.store.access.key.id", &*id)];
+    let rotate = async {
+        eventually("the old key is in use", || async { s3.requests().pop() }).await;
+        std::fs::write(&file, "id=new\n").unwrap();
+        s3.accept_only("new");
+    };
+    let endpoint = s3.endpoint();
+    let (mut broker, ()) = tokio::join!(TestBroker::start_on_s3(&endpoint, &properties), rotate);
+    let values = offload(&broker, "t").await;
+    assert_eq!(read_remote(&broker, "t").await, values);
+    broker.stop().await;
+}

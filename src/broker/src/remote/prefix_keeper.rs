@@ -18,6 +18,8 @@ use super::ownership::{OwnershipError, check, confirmed_image};
 
 /// The pause between attempts to reach an object store that does not answer at the first start.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
+/// Longer than the interval at which rotated keys are read from their files.
+const ROTATION_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure doubles up to this.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The same after a refusal, which only an operator can resolve and which may cost a listing.
@@ -95,9 +97,11 @@ impl PrefixKeeper {
         }
     }
 
-    /// Waits for a store that fails, because it may be starting too.
+    /// Waits for a store that fails, because it may be starting too. A denied request gets one more
+    /// attempt, because the keys may have been rotated since they were read.
     async fn open_unused(&self) -> Result<(), OpenTierError> {
         let began = Instant::now();
+        let mut may_retry_denial = self.patience >= ROTATION_PAUSE;
         loop {
             match self.claim().await {
                 Err(error) if is_transient(&error) && began.elapsed() < self.patience => {
@@ -105,6 +109,11 @@ impl PrefixKeeper {
                         tracing::warn!(%error, patience = ?self.patience, "waiting for the object store, which does not respond yet");
                     }
                     sleep(STORE_PAUSE).await;
+                }
+                Err(error) if may_retry_denial && is_denial(&error) => {
+                    may_retry_denial = false;
+                    self.is_unreachable.store(true, Ordering::Relaxed);
+                    sleep(ROTATION_PAUSE).await;
                 }
                 claimed => return claimed,
             }
@@ -267,6 +276,15 @@ fn is_transient(error: &OpenTierError) -> bool {
         OpenTierError::Ownership(OwnershipError::Quorum(_)) => true,
         _ => false,
     }
+}
+
+/// Whether the store has rejected a request with a lasting error.
+fn is_denial(error: &OpenTierError) -> bool {
+    let is_of_store = matches!(
+        error,
+        OpenTierError::Store(_) | OpenTierError::Ownership(OwnershipError::Marker(_))
+    );
+    is_of_store && !is_transient(error)
 }
 
 fn is_refusal(error: &OpenTierError) -> bool {
