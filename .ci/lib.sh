@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Shared by the scripts of this directory: phases, and the installation of Debian packages.
+# Shared by the scripts of this directory: phases, and the installation of packages.
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 source tests/cache.sh
 export CARGO_TERM_COLOR=never
@@ -12,9 +12,15 @@ LIBRDKAFKA=(--features strandline-test-programs/librdkafka)
 # shellcheck disable=SC2034
 LIBRDKAFKA_PACKAGES=(g++ libssl-dev pkg-config zlib1g-dev)
 
+# Begins a phase. The phase "done" prints the duration of each earlier one.
 phase() {
-    PHASE=$1
-    printf '\n=== %s (%ss)\n' "$PHASE" "$SECONDS"
+    [ -z "${PHASE_START:-}" ] || DURATIONS+=$(printf '
+%6s s  %s' $((SECONDS - PHASE_START)) "$PHASE")
+    PHASE=$1 PHASE_START=$SECONDS
+    printf '
+=== %s (%ss)
+' "$PHASE" "$SECONDS"
+    [ "$PHASE" != "done" ] || echo "${DURATIONS:-}"
 }
 
 # Installs those of the named packages that are missing. PROGRAM:PACKAGE names a package that is
@@ -37,4 +43,18 @@ install_packages() {
 
 install_venv_module() {
     python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+}
+
+# Runs the named checks of cargo-deny, and installs it first.
+cargo_deny_check() {
+    local version=0.19.0
+    local prefix=$CACHE/cargo-deny-$version
+    if [ ! -x "$prefix/bin/cargo-deny" ]; then
+        if command -v micromamba >/dev/null; then
+            micromamba create -y -q -p "$prefix" -c conda-forge "cargo-deny=$version"
+        else
+            cargo install --locked --root "$prefix" "cargo-deny@$version"
+        fi
+    fi
+    "$prefix/bin/cargo-deny" --locked check --config .ci/linters/deny.toml "$@"
 }

@@ -28,6 +28,15 @@ jobs:
           restore-keys: check-
       - run: .ci/run
 
+  advisories:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: .ci/advisories
+
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -38,13 +47,14 @@ jobs:
         suites:
           - compatibility
           - deployment
-          - clouds settings limits linters
+          - console clouds settings limits linters
           - chaos namespaces recovery cost power-loss platform upgrade
+          - semver mutants
           - fresh-machine
     steps:
       - uses: actions/checkout@v4
         with:
-          # The upgrade suite builds the last release.
+          # The suites upgrade and semver build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       # No cache is restored: the suites install the newest clients every night.
