@@ -14,12 +14,9 @@ LIBRDKAFKA_PACKAGES=(g++ libssl-dev pkg-config zlib1g-dev)
 
 # Begins a phase. The phase "done" prints the duration of each earlier one.
 phase() {
-    [ -z "${PHASE_START:-}" ] || DURATIONS+=$(printf '
-%6s s  %s' $((SECONDS - PHASE_START)) "$PHASE")
+    [ -z "${PHASE_START:-}" ] || DURATIONS+=$(printf '\n%6s s  %s' $((SECONDS - PHASE_START)) "$PHASE")
     PHASE=$1 PHASE_START=$SECONDS
-    printf '
-=== %s (%ss)
-' "$PHASE" "$SECONDS"
+    printf '\n=== %s (%ss)\n' "$PHASE" "$SECONDS"
     [ "$PHASE" != "done" ] || echo "${DURATIONS:-}"
 }
 
