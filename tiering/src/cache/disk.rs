@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::ChunkKey;
+use super::buffer::Buffer;
 use super::space::{FileSystemSpace, share_file_system};
 
 const MAGIC: &[u8; 8] = b"STRCHNK1";
@@ -384,11 +385,12 @@ fn read_chunk(path: &Path, skipped_bytes: u64, wanted_crc: u32) -> Option<Bytes>
     file.read_exact(&mut header).ok()?;
     let length = u32::from_be_bytes(*header.strip_prefix(MAGIC)?.first_chunk()?);
     file.seek_relative(skipped_bytes as i64).ok()?;
-    let mut body = Vec::new();
-    file.read_to_end(&mut body).ok()?;
-    let intact = skipped_bytes + body.len() as u64 == u64::from(length)
-        && crate::crc32c(&body) == wanted_crc;
-    intact.then(|| body.into())
+    if file.metadata().ok()?.len() != HEADER_BYTES as u64 + u64::from(length) {
+        return None;
+    }
+    let mut body = Buffer::new(u64::from(length).checked_sub(skipped_bytes)? as usize);
+    file.read_exact(body.as_mut()).ok()?;
+    (crate::crc32c(body.as_ref()) == wanted_crc).then(|| Bytes::from_owner(body))
 }
 
 #[cfg(test)]

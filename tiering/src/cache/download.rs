@@ -14,6 +14,7 @@ use strandline_types::ObjectName;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::buffer::Buffer;
 use super::loading::fetch_error;
 use super::{FetchError, Inner};
 use crate::governor::Way;
@@ -77,18 +78,20 @@ impl Inner {
 
 impl Download<'_> {
     async fn read(&mut self, wanted: Range<u64>) -> Result<Option<Bytes>, FetchError> {
-        let mut bytes = Vec::with_capacity((wanted.end - wanted.start) as usize);
+        // A request that waits for the store holds no memory yet.
+        let mut buffer = None;
         loop {
             let position = self.range.start - self.received.len() as u64;
             let end = (wanted.end.min(self.range.start) - position) as usize;
-            bytes.extend_from_slice(
-                self.received
-                    .get(wanted.start.saturating_sub(position) as usize..end)
-                    .unwrap_or_default(),
-            );
+            let start = wanted.start.saturating_sub(position) as usize;
+            if let Some(part @ [_, ..]) = self.received.get(start..end) {
+                buffer
+                    .get_or_insert_with(|| Buffer::new((wanted.end - wanted.start) as usize))
+                    .fill_from(position.saturating_sub(wanted.start) as usize, part);
+            }
             self.received.advance(end);
             if wanted.end <= self.range.start {
-                return Ok(Some(bytes.into()));
+                return Ok(Some(buffer.map(Bytes::from_owner).unwrap_or_default()));
             }
             let Some(received) = self.receive_hedged().await? else {
                 return Ok(None);

@@ -8,6 +8,7 @@
 //! what is read again. Loading, checking and decoding run on the threads that the
 //! cache was given.
 
+mod buffer;
 mod disk;
 mod download;
 mod flights;

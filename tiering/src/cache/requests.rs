@@ -11,6 +11,7 @@ use futures::future::{BoxFuture, ready};
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use tokio::sync::oneshot;
 
+use super::buffer::Buffer;
 use super::download::WantedRange;
 use super::loading::recorded;
 use super::{ChunkCache, FetchError, Load};
@@ -89,7 +90,7 @@ impl Requests {
             let rest = whole
                 .get(chunk.skipped_bytes as usize..)
                 .filter(|_| chunk.skipped_bytes > 0)
-                .map(Bytes::copy_from_slice);
+                .map(Buffer::copy_of);
             ready(Ok(rest.unwrap_or(whole))).boxed().shared()
         } else if chunk.skipped_bytes > 0 {
             self.load_chunk(segment.clone(), chunk)
