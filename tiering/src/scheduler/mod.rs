@@ -25,7 +25,7 @@ pub(crate) type StreamId = u64;
 /// The largest turn, and so the largest GET.
 const MAX_TURN_BYTES: u64 = 32 << 20;
 /// The turns of many streams shrink to this, so that a rotation takes less time.
-const SHORT_TURN_BYTES: u64 = 4 << 20;
+const SHORT_TURN_BYTES: u64 = 8 << 20;
 /// A stream that no fetch has asked for during this time gets no turn. librdkafka pauses for a
 /// second when its queue is full.
 const PAUSED_MS: u64 = 1_500;
@@ -35,6 +35,9 @@ const PATIENCE_MS: u64 = 2_000;
 const GRACE_MS: u64 = 5_000;
 /// After this time, a paused stream loses its memory to any request.
 const ABANDONED_MS: u64 = 30_000;
+/// So many streams of a reader load their index before their turn, which then holds its memory
+/// for one round trip less.
+const UPCOMING_STREAMS: usize = 16;
 /// Between searches of all streams for memory to revoke.
 const SEARCH_INTERVAL_MS: u64 = 100;
 
@@ -247,6 +250,16 @@ impl Scheduler {
         };
         self.close(victim);
         Some(Decision::Revoke(victim))
+    }
+
+    /// The streams that get the next turns of a sequential reader, of which `id` is one stream.
+    pub fn upcoming(&self, id: StreamId, now_ms: u64) -> impl Iterator<Item = StreamId> {
+        let reader = self.streams.get(&id).map(|stream| stream.reader);
+        reader
+            .and_then(|reader| self.readers.get(&reader))
+            .filter(|reader| now_ms < reader.sequential_until_ms)
+            .into_iter()
+            .flat_map(|reader| reader.queue.values().copied().take(UPCOMING_STREAMS))
     }
 
     fn change(&mut self, id: StreamId, change: impl FnOnce(&mut Stream, &mut Reader)) {

@@ -19,12 +19,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use stream::{Restart, Stream};
-use turn::Turn;
+use turn::{Cursor, Turn};
 
 use crate::cache::{FetchError, Requests};
 use crate::lineage::holder;
 use crate::reader::{RemoteReader, RemoteRecords};
 use crate::scheduler::{Decision, Demand, ReaderId, Scheduler, StreamId};
+use crate::side::ChunkRange;
 
 /// A stream may read ahead by this multiple of the bytes that it has delivered.
 const AHEAD_GROWTH: u64 = 16;
@@ -231,7 +232,31 @@ impl RemoteStreams {
                         .run_until_cancelled_owned(Box::pin(turn.run(joined.clone()))),
                 );
             }
+            for next in state.scheduler.upcoming(id, now_ms) {
+                if let Some(stream) = state.streams.get_mut(&next) {
+                    self.load_index_ahead(stream);
+                }
+            }
         }
+    }
+
+    /// The turn reports any error, because it repeats the request.
+    fn load_index_ahead(&self, stream: &mut Stream) {
+        let Some(offset) = stream.cursor.as_mut().and_then(Cursor::take_unprepared) else {
+            return;
+        };
+        let reader = self.reader.clone();
+        let log = stream.log.clone();
+        let lineage = stream.lineage.clone();
+        self.reader.cache.start(async move {
+            let segment = reader.holder(&log, offset, &lineage).await.ok()??.segment;
+            // The index of a small bundled segment shares its GET with the records.
+            if segment.is_gap() || ChunkRange::whole(&segment).is_some() {
+                return None;
+            }
+            let index = Requests::new(&reader.cache).index(&segment);
+            index.await.ok()
+        });
     }
 
     fn now_ms(&self) -> u64 {

@@ -40,6 +40,8 @@ pub(super) struct Cursor {
     /// The unfinished segment, and the position of its next batch according to the index.
     within: Option<(Holder, u64)>,
     previous: Option<Shared<oneshot::Receiver<Handover>>>,
+    /// The last `offset` for which the index was loaded ahead.
+    prepared: Option<Offset>,
 }
 
 impl Cursor {
@@ -48,7 +50,15 @@ impl Cursor {
             offset,
             within: None,
             previous: None,
+            prepared: None,
         }
+    }
+
+    /// The offset of the next turn if that turn begins a segment. Returns each offset once.
+    pub fn take_unprepared(&mut self) -> Option<Offset> {
+        let is_new =
+            self.within.is_none() && self.prepared.replace(self.offset) != Some(self.offset);
+        is_new.then_some(self.offset)
     }
 }
 
