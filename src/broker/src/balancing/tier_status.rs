@@ -24,8 +24,11 @@ pub struct ClusterTierStatus {
 impl Balancer {
     pub fn own_tier_status(&self) -> Vec<PartitionTierStatus> {
         let tier = self.recovery.as_ref().map(|recovery| &recovery.tier);
-        tier.map(|tier| tier.status.with_new(&self.partitions.all()))
-            .unwrap_or_default()
+        tier.map(|tier| {
+            tier.status
+                .with_new(&self.partitions.all(), &self.node.quorum.image())
+        })
+        .unwrap_or_default()
     }
 
     pub async fn tier_status(&self) -> ClusterTierStatus {

@@ -92,8 +92,20 @@ impl PartitionTierStatus {
         self.show_last();
     }
 
-    fn show_local(&mut self, partition: &Partition) {
+    fn show_extent(&mut self, partition: &Partition, image: &ClusterImage) {
         let view = partition.view();
+        let log = image.remote_log(partition.id());
+        let highest = log.map_or(-1, |log| log.highest_remote_offset());
+        self.remote_start_offset = log
+            .and_then(|log| log.readable().next())
+            .map_or(-1, |first| first.base_offset.max(view.log_start_offset));
+        self.remote_end_offset = if highest < 0 { -1 } else { highest + 1 };
+        self.remote_bytes = log.map_or(0, |log| log.readable_bytes());
+        self.remote_segments = log.map_or(0, |log| {
+            log.readable()
+                .map(RemoteLogSegmentMetadata::segment_count)
+                .sum()
+        });
         self.leads = partition.is_leader();
         self.local_start_offset = view.local_log_start_offset;
         self.local_end_offset = view.log_end_offset;
@@ -134,11 +146,15 @@ impl TierStatus {
     }
 
     /// The status of these partitions where they are tiered, and of all that a pass has looked at.
-    pub fn with_new(&self, partitions: &[Arc<Partition>]) -> Vec<PartitionTierStatus> {
+    pub fn with_new(
+        &self,
+        partitions: &[Arc<Partition>],
+        image: &ClusterImage,
+    ) -> Vec<PartitionTierStatus> {
         let tiered = partitions.iter().filter(|p| !p.is_offline());
         tiered
             .filter(|p| p.config().remote_storage_enable)
-            .for_each(|p| self.update(&p.topic_partition, |status| status.show_local(p)));
+            .for_each(|p| self.update(&p.topic_partition, |status| status.show_extent(p, image)));
         self.all()
     }
 
@@ -195,17 +211,7 @@ impl TierStatus {
         let lags = |s: &&Sealed| copies && s.segment.end_offset - 1 > highest;
         let waiting: Vec<_> = seen.replica.sealed.iter().filter(lags).collect();
         self.update(&partition.topic_partition, |s| {
-            s.show_local(partition);
-            s.remote_start_offset = log
-                .and_then(|l| l.readable().next())
-                .map_or(-1, |s| s.base_offset.max(seen.replica.log_start_offset));
-            s.remote_end_offset = if highest < 0 { -1 } else { highest + 1 };
-            s.remote_bytes = log.map_or(0, |l| l.readable_bytes());
-            s.remote_segments = log.map_or(0, |l| {
-                l.readable()
-                    .map(RemoteLogSegmentMetadata::segment_count)
-                    .sum()
-            });
+            s.show_extent(partition, &seen.image);
             s.copy_lag_bytes = waiting.iter().map(|s| s.segment.bytes).sum();
             s.copy_lag_ms = waiting
                 .first()
