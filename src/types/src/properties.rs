@@ -155,7 +155,17 @@ fn is_secret_key(key: &str) -> bool {
 fn has_secret(line: &str) -> bool {
     let key = key_of(line);
     let value = line.split_once(key).map_or("", |(_, value)| value.trim());
-    !value.is_empty() && is_secret_key(key) || redact_setting(key, value) != value
+    // A list of hosts may continue with `pasadena.example.com:9092`.
+    let is_secret = is_secret_key(key) || value.starts_with('=') && resembles_secret_key(key);
+    !value.is_empty() && is_secret || redact_setting(key, value) != value
+}
+
+/// The value of a misspelt key is no less secret.
+fn resembles_secret_key(key: &str) -> bool {
+    let starts = ["pas", "pw", "secr", "jaas"];
+    let key = key.to_lowercase();
+    let mut words = key.split(['.', '_', '-']).skip(1);
+    !key.contains('/') && words.any(|word| starts.iter().any(|start| word.starts_with(start)))
 }
 
 fn is_blank(character: char) -> bool {
@@ -254,6 +264,7 @@ mod tests {
             ("a\\ b=c", "a b", "c"),
             ("a\\=b=c", "a=b", "c"),
             ("a=x\\\n   y", "a", "xy"),
+            ("a=x,\\\n b.pasadena:1", "a", "x,b.pasadena:1"),
             ("a=x\\\\", "a", "x\\"),
             ("a=x\\", "a", "x"),
             ("a=\\t\\n\\q", "a", "\t\nq"),

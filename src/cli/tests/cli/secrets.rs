@@ -38,7 +38,9 @@ fn no_mistake_in_a_file_shows_a_secret() {
         .lines()
         .filter(|row| row.ends_with("\ttrue"))
         .filter_map(|row| row.split('\t').next());
+    let misspelt = ["ssl.keystore.pasword", "SSL_KEY_PASSWORD", "sasl.jaas.conf"];
     let mut files: Vec<_> = sensitive
+        .chain(misspelt)
         .flat_map(|key| {
             ["broker.rack=a", "listeners=A://:1", "ssl.key.password=a"]
                 .map(|before| format!("{before}\\\n{key}={MARK}"))
