@@ -84,7 +84,13 @@ impl LogDir {
         assignment_epoch: Option<i32>,
     ) -> io::Result<PathBuf> {
         let path = self.partition_path(tp);
-        fs::create_dir(&path)?;
+        fs::create_dir(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists if is_foreign(&path) => io::Error::new(
+                error.kind(),
+                "no broker wrote this directory; move it out of the log directory",
+            ),
+            _ => error,
+        })?;
         let assignment = assignment_epoch.map(|epoch| format!("{ASSIGNMENT_EPOCH}: {epoch}\n"));
         let assignment = assignment.unwrap_or_default();
         let text = format!("version: 0\ntopic_id: {}\n{assignment}", base64_id(id.0));
@@ -337,6 +343,9 @@ mod tests {
         let found = dir.partitions().unwrap();
         assert!(found.partitions.is_empty() && found.deleted.is_empty());
         dir.remove_strays(i64::MAX).unwrap();
+        let taken = TopicPartition::new("invoices", 2024);
+        let error = dir.create_partition(&taken, TopicId(Uuid::from_u128(7)));
+        assert!(error.unwrap_err().to_string().contains("no broker wrote"));
         assert!(files.iter().all(|file| file.exists()));
     }
 }
