@@ -8,7 +8,10 @@ use std::sync::Arc;
 use strandline_log::check_identity;
 use strandline_metadata::config::keys;
 use strandline_node::config::{Settings, invalid};
-use strandline_node::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
+use strandline_node::security::{
+    Audit, ControllerGuard, SecurityPlan, has_authorizer, token_secret,
+};
+use strandline_security::SecurityProtocol;
 use strandline_tiering::cache::DiskCache;
 
 use super::restore::check_no_restore;
@@ -53,7 +56,22 @@ pub fn check_start(settings: &Settings) -> Result<Vec<String>, StartError> {
     // Another process, such as a second check, may take a port between the two binds of one attempt.
     let again = |_| check_sockets(settings);
     lines.extend(check_sockets(settings).or_else(again).or_else(again)?);
+    lines.extend(unauthenticated_changes(settings));
     Ok(lines)
+}
+
+/// No request shows whether a proxy that adds no header has forwarded it.
+fn unauthenticated_changes(settings: &Settings) -> Option<String> {
+    let mut listeners = settings.listeners.iter();
+    let is_open = listeners.any(|listener| settings.protocol(&listener.name).has_sasl())
+        && settings.http_listener.is_some()
+        && settings.http_protocol == SecurityProtocol::Plaintext
+        && !has_authorizer(&settings.file());
+    is_open.then(|| {
+        "HTTP listener: loopback clients may change the cluster without a password, and so may the clients of a local proxy \
+         that sets neither Host nor X-Forwarded-For; an authorizer or strandline.http.security.protocol=SASL_SSL prevents both"
+            .to_owned()
+    })
 }
 
 fn check_directories(settings: &Settings) -> Result<Vec<String>, StartError> {

@@ -375,6 +375,22 @@ fn check_finds_whatever_would_be_refused_or_left_open() {
 }
 
 #[test]
+fn check_says_when_loopback_changes_need_no_password() {
+    let sasl = "listeners=SASL_PLAINTEXT://$A\nsasl.enabled.mechanisms=PLAIN\n\
+        sasl.mechanism.inter.broker.protocol=PLAIN\n\
+        sasl.jaas.config=M required username=a password=a user_a=a;\n\
+        strandline.http.listener=$B";
+    for (more, expected) in [
+        ("", true),
+        (AUTHORIZER, false),
+        ("strandline.http.security.protocol=SASL_PLAINTEXT", false),
+    ] {
+        let report = Node::new(&format!("{sasl}\n{more}"), &[]).check().unwrap();
+        assert_eq!(report.contains("without a password"), expected, "{more}");
+    }
+}
+
+#[test]
 fn a_client_forges_no_log_line_and_an_export_keeps_its_group_names() {
     let mut node = Node::new("", &[]);
     node.start();
