@@ -84,7 +84,10 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     if matches!(reader, Reader::Consumer { .. }) {
         confirm_resets(call, &mut readings).await;
     }
-    let cold = call.services.tier.is_some() && readings.iter().any(|r| r.remote);
+    // Local records must not yield to other traffic while the remote ones have not arrived.
+    let cold = readings
+        .iter()
+        .any(|r| r.remote && r.answer.records_len() > 0);
     let answers = readings
         .into_iter()
         .map(|r| (r.visit.slot, r.visit.topic, r.answer));
