@@ -16,16 +16,17 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 from cluster import main, measured, metric
-from machine import STRANDLINE, sh, wait_for
+from machine import STRANDLINE, page, sh, wait_for
 from proxy import Proxy
 from topics import REMOTE, cpu_seconds, offload, peak_megabytes, producer_of, send
 
 MB = 10**6
 FIRST_BYTE = 0.05
 SEARCH = "http://127.0.0.1:9641/console/api/search"
+TIER_STATUS = "http://127.0.0.1:9641/tier/status"
 CLIENTS = {
     "librdkafka": [sys.executable, Path(__file__).with_name("replay.py")],
-    "java": ["java", Path(__file__).with_name("Replay.java")],
+    "java": ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", Path(__file__).with_name("Replay.java")],
     "franz-go": [os.environ["FRANZ_REPLAY"]],
 }
 NO_DISK_CACHE = "strandline.remote.cache.bytes=0"
@@ -74,6 +75,15 @@ def restart(cluster, properties=""):
     node.start()
 
 
+def restart_with_default_intervals(cluster):
+    """Returns when the work of the start is done. The short intervals return with the next restart."""
+    node, text = cluster.first, cluster.first.config.read_text()
+    node.config.write_text(re.sub(".*(interval|backoff).*", "", text))
+    restart(cluster)
+    node.config.write_text(text)
+    wait_for("an idle broker", lambda: cpu_seconds(node) + 0.03 > (time.sleep(0.5) or cpu_seconds(node)))
+
+
 def remove(cluster, proxy, topic):
     cluster.tool("kafka-topics", f"--delete --topic {topic.name}")
     wait_for("the deletion", lambda: time.sleep(0.5) or not proxy.objects("segments"), 120)
@@ -106,6 +116,8 @@ def consume(cluster, topic, client="librdkafka", consumers=1):
 def replay(cluster, proxy, topic, client="librdkafka", consumers=1, cache=NO_DISK_CACHE):
     status = cluster.tier(f"status --topic {topic.name}")
     restart(cluster, cache)
+    # The sizes are known before the first pass over the partitions.
+    assert all(row["remote_bytes"] for row in json.loads(page(TIER_STATUS)) if row["topic"] == topic.name)
     # More consumers than partitions read the same records.
     delivered = sum(partition["remote_bytes"] for partition in status) * max(1, consumers / topic.partitions)
     title = f"{topic.name}, {consumers} x {client}, {'disk cache' if cache == DISK_CACHE else 'no disk cache'}"
@@ -187,7 +199,9 @@ def speeds(machine, proxy):
     cluster, speed = start(machine, proxy, f"{NO_DISK_CACHE}\n{NO_BUNDLES}"), {}
 
     def median(topic, *delay):
-        return sorted((restart(cluster) or fetch(cluster, proxy, topic, *delay) for _ in range(3)), key=lambda work: work.speed)[1]
+        rounds = [restart_with_default_intervals(cluster) or fetch(cluster, proxy, topic, *delay) for _ in range(3)]
+        restart(cluster)
+        return sorted(rounds, key=lambda work: work.speed)[1]
 
     for count in (10, 100, 1000):
         topic = fill(cluster, "plain", count, 4000 * MB // count, MB)
@@ -201,6 +215,7 @@ def speeds(machine, proxy):
             raw = sorted(float(sh(f"{STRANDLINE} tier measure {cluster.first.config} --concurrency 32").split()[-2]) for _ in range(3))[1]
             measured(f"100 partitions: {usual.speed / raw:.2f} of the {raw:.0f} MB/s of raw GETs")
             restart(cluster, DISK_CACHE)
+            restart_with_default_intervals(cluster)
             measured(f"100 partitions into an empty disk cache: {fetch(cluster, proxy, topic).speed / raw:.2f} of raw GETs")
             restart(cluster, NO_DISK_CACHE)
         remove(cluster, proxy, topic)
