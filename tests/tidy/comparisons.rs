@@ -10,7 +10,7 @@ use crate::source::{is_test, production};
 const CHECKERS: [&str; 3] = [
     "src/security/src/sasl/",
     "src/security/src/delegation.rs",
-    "src/broker/src/api/delegation_tokens.rs",
+    "src/api/src/delegation_tokens.rs",
 ];
 /// The names that secrets have there.
 const SECRETS: [&str; 9] = [

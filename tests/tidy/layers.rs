@@ -12,22 +12,8 @@ use crate::source::{SourceFile, is_test, production};
 
 /// The crates that have layers, and their layers from the top down.
 const LAYERS: &[(&str, &[&str])] = &[
-    (
-        "broker",
-        &[
-            "server",
-            "admin",
-            "console",
-            "network",
-            "api",
-            "coordinators",
-            "usage",
-            "balancing",
-            "recovery",
-            "remote",
-            "cluster",
-        ],
-    ),
+    ("broker", &["server", "admin", "console", "network"]),
+    ("services", &["coordinators", "balancing", "cluster"]),
     (
         "node",
         &[

@@ -5,7 +5,7 @@ use strandline_coordinator::share::{ShareCoordinator, ShareSnapshot};
 use strandline_types::TopicPartition;
 
 use crate::admin::Observed;
-use crate::coordinators::end_offsets;
+use strandline_services::coordinators::end_offsets;
 
 /// A group's progress in one partition.
 pub struct GroupLag {

@@ -23,14 +23,14 @@ use strandline_replica::BrokerConnections;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::PartitionManager;
 
-use crate::api::RequestHandler;
-use crate::api::fetch_session::FetchSessions;
-use crate::api::telemetry::ClientTelemetry;
-use crate::balancing::Balancer;
-use crate::coordinators::Groups;
-use crate::coordinators::share::ShareService;
-use crate::recovery::Recovery;
-use crate::remote::Tier;
+use strandline_api::RequestHandler;
+use strandline_api::fetch_session::FetchSessions;
+use strandline_api::telemetry::ClientTelemetry;
+use strandline_remote::Recovery;
+use strandline_remote::Tier;
+use strandline_services::balancing::Balancer;
+use strandline_services::coordinators::Groups;
+use strandline_services::coordinators::share::ShareService;
 
 /// The components that pages and metrics report on.
 pub(crate) struct Observed {

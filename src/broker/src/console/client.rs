@@ -15,8 +15,8 @@ use strandline_types::acl::{AclOperation, ResourceType};
 use strandline_wire::{ApiKey, text};
 
 use super::ConsoleError;
-use crate::api::CONSOLE_CLIENT_ID;
-use crate::api::{RequestHandler, Services};
+use strandline_api::CONSOLE_CLIENT_ID;
+use strandline_api::{RequestHandler, Services};
 
 /// Quotas can name this `client.id`.
 /// The time that a request grants its broker.

@@ -3,7 +3,7 @@
 use strandline_wire::ErrorCode;
 use thiserror::Error;
 
-use crate::recovery::RecoveryError;
+use strandline_remote::RecoveryError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ConsoleError {

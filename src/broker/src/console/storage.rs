@@ -13,7 +13,7 @@ use strandline_types::is_internal_topic;
 
 use super::page::{name_filter, page_of};
 use super::{ConsoleError, NoParameters, Reply, UserClient};
-use crate::recovery::{CloneRequest, ListedPoint, Recovery, RecoveryError};
+use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -75,7 +75,7 @@ impl UserClient {
         let measuring = on_store(self.recovery(Describe)?, |recovery| async move {
             let prices = PriceSheet::of_broker(&recovery.node.config())
                 .map_err(RecoveryError::Unavailable)?;
-            Ok(crate::usage::measure(&recovery, prices, address).await)
+            Ok(strandline_remote::usage::measure(&recovery, prices, address).await)
         });
         let mut usage = measuring.await?;
         usage.topics.retain(|topic| self.sees_topic(&topic.topic));

@@ -21,11 +21,11 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::api::RequestHandler;
 use crate::network::BindError;
 use crate::network::acceptor::{Connections, accept};
 use crate::network::endpoints::{Bound, advertised, bind_endpoint};
-use crate::remote::Tier;
+use strandline_api::RequestHandler;
+use strandline_remote::Tier;
 
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -21,9 +21,9 @@ use super::start_error::StartError;
 use super::wiring::{Components, Foundation};
 use crate::admin::flush_audit;
 use crate::admin::http::Pages;
-use crate::cluster::Lifecycle;
 use crate::network::endpoints::{Bound, advertised, secure_bound};
-use crate::remote::open_tier;
+use strandline_remote::open_tier;
+use strandline_services::cluster::Lifecycle;
 
 /// A running broker.
 pub(crate) struct Broker {

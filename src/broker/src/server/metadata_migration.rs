@@ -5,8 +5,8 @@ use strandline_node::config::Settings;
 use strandline_quorum::Migration;
 
 use crate::network::endpoints::bind_blocking;
-use crate::server::quorum_options::metadata_parent;
 use crate::server::start_error::StartError;
+use strandline_node::config::metadata_parent;
 
 /// Does nothing unless the metadata directory has files of release 9169f6b.
 pub(crate) fn migrate_metadata(settings: &Settings) -> Result<(), StartError> {

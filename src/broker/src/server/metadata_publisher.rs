@@ -22,10 +22,10 @@ use strandline_replica::partition::PartitionManager;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
-use crate::coordinators::share::ShareService;
-use crate::coordinators::transactions::TransactionService;
-use crate::coordinators::{GroupCluster, Groups};
-use crate::remote::Tier;
+use strandline_remote::Tier;
+use strandline_services::coordinators::share::ShareService;
+use strandline_services::coordinators::transactions::TransactionService;
+use strandline_services::coordinators::{GroupCluster, Groups};
 
 /// Between attempts to create a replica that found no space.
 const CREATION_RETRY: Duration = Duration::from_secs(1);

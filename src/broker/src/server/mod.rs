@@ -1,7 +1,7 @@
 //! Starts, wires and stops a process. No other layer knows all components.
 //!
 //! `process` has the order of a start, `broker` that of a broker's components, `wiring` builds those, and
-//! `metadata_publisher` hands each new image to them. `restore` prepares the directories from a bucket.
+//! `metadata_publisher` hands each new image to them.
 
 mod broker;
 mod founding;
@@ -10,7 +10,6 @@ mod metadata_place;
 mod metadata_publisher;
 mod process;
 mod quorum_options;
-pub mod restore;
 mod start_check;
 mod start_error;
 mod wiring;

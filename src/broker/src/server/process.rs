@@ -11,7 +11,7 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::ControllerContext;
 use strandline_node::config::Settings;
-use strandline_node::config::reserve_bytes;
+use strandline_node::config::{metadata_parent, reserve_bytes};
 use strandline_node::runtime::descriptors;
 use strandline_node::runtime::stop::{self, within};
 use strandline_node::security::{
@@ -26,16 +26,16 @@ use uuid::Uuid;
 
 use crate::admin::http::{self, Pages};
 use crate::admin::restore_warning;
-use crate::cluster::controller;
 use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http};
-use crate::remote::cluster_of;
 use crate::server::broker::{Broker, BrokerParts};
 use crate::server::founding::{Founding, first_records, forget_first_start};
 use crate::server::metadata_migration::migrate_metadata;
 use crate::server::metadata_place::{MetadataPlace, note_cluster_id};
-use crate::server::quorum_options::{metadata_parent, quorum_options};
+use crate::server::quorum_options::quorum_options;
 use crate::server::start_check::Prepared;
 use crate::server::start_error::StartError;
+use strandline_remote::cluster_of;
+use strandline_services::cluster::controller;
 
 /// The parts of a process that has started.
 type Started = (Arc<Quorum>, Option<Broker>, MetadataPlace);

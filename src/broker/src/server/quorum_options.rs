@@ -1,12 +1,11 @@
 //! How this process takes part in the quorum: its directory, identity, listener and the voters that it knows.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
-use strandline_node::config::{Settings, invalid};
+use strandline_node::config::{Settings, invalid, metadata_parent, metadata_property};
 use strandline_quorum::{ControllerListener, QuorumOptions, is_new};
 use strandline_types::BrokerId;
 use uuid::Uuid;
@@ -14,20 +13,6 @@ use uuid::Uuid;
 use crate::network::endpoints::bind_blocking;
 use crate::server::founding::Founding;
 use crate::server::start_error::StartError;
-
-/// The log directory that holds the metadata.
-pub(crate) fn metadata_parent(settings: &Settings) -> &Path {
-    settings.metadata_dir.parent().unwrap_or(Path::new("."))
-}
-
-/// The property that names that directory.
-pub(crate) fn metadata_property(settings: &Settings) -> &'static str {
-    if settings.file().is_set("metadata.log.dir") {
-        "metadata.log.dir"
-    } else {
-        "log.dirs"
-    }
-}
 
 pub(crate) fn quorum_options(
     settings: &Settings,

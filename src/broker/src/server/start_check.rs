@@ -7,20 +7,19 @@ use std::sync::Arc;
 
 use strandline_log::check_identity;
 use strandline_metadata::config::keys;
-use strandline_node::config::{Settings, invalid};
+use strandline_node::config::{Settings, invalid, metadata_parent, metadata_property};
 use strandline_node::security::{
     Audit, ControllerGuard, SecurityPlan, has_authorizer, token_secret,
 };
 use strandline_security::SecurityProtocol;
 use strandline_tiering::cache::DiskCache;
 
-use super::restore::check_no_restore;
 use crate::network::BindError;
 use crate::network::endpoints::{bind_blocking, bind_http};
-use crate::remote::{OpenTierError, cluster_of};
 use crate::server::founding::{Founding, first_records, founding};
-use crate::server::quorum_options::{metadata_parent, metadata_property};
 use crate::server::start_error::StartError;
+use strandline_remote::restore::check_no_restore;
+use strandline_remote::{OpenTierError, cluster_of};
 
 /// The results of the checks that come before any change.
 pub(crate) struct Prepared {

@@ -7,10 +7,10 @@ use strandline_node::config::SettingsError;
 use strandline_quorum::QuorumError;
 use thiserror::Error;
 
-use crate::cluster::LifecycleError;
 use crate::network::BindError;
-use crate::remote::OpenTierError;
 use crate::server::founding::FoundingError;
+use strandline_remote::OpenTierError;
+use strandline_services::cluster::LifecycleError;
 
 /// The reason why a broker did not start; each variant names the setting, file or address at fault.
 #[derive(Debug, Error)]

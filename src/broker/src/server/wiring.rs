@@ -30,26 +30,26 @@ use super::metadata_publisher::MetadataPublisher;
 use super::start_error::StartError;
 use crate::admin::http::Pages;
 use crate::admin::{AuditWriter, Observed, write_audit};
-use crate::api::fetch_session::FetchSessions;
-use crate::api::forwarding::Outbox;
-use crate::api::telemetry::ClientTelemetry;
-use crate::api::{RequestHandler, Services};
-use crate::balancing::Balancer;
-use crate::cluster::cordon::keep_cordon_reported;
-use crate::cluster::{Lifecycle, TopicCreator};
-use crate::coordinators::share::{ShareService, ShareStates, forget_deleted_topics};
-use crate::coordinators::transactions::{
-    Origin, TransactionService, end_hanging_transactions, send_markers,
-};
-use crate::coordinators::{Groups, report_full_memory};
 use crate::network::endpoints::try_bind;
 use crate::network::{ConnectionParts, Reconfigurer, SocketServer};
-use crate::recovery::Recovery;
-use crate::recovery::SegmentRepairer;
-use crate::remote::{
+use strandline_api::fetch_session::FetchSessions;
+use strandline_api::forwarding::Outbox;
+use strandline_api::telemetry::ClientTelemetry;
+use strandline_api::{RequestHandler, Services};
+use strandline_remote::Recovery;
+use strandline_remote::SegmentRepairer;
+use strandline_remote::{
     Reconciler, RemoteLogManager, RemoteStateReader, TailRestorer, Tier, keep_cache_out_of_reserve,
     take_over_partitions,
 };
+use strandline_services::balancing::Balancer;
+use strandline_services::cluster::cordon::keep_cordon_reported;
+use strandline_services::cluster::{Lifecycle, TopicCreator};
+use strandline_services::coordinators::share::{ShareService, ShareStates, forget_deleted_topics};
+use strandline_services::coordinators::transactions::{
+    Origin, TransactionService, end_hanging_transactions, send_markers,
+};
+use strandline_services::coordinators::{Groups, report_full_memory};
 
 /// The results of the steps of a start that may wait.
 pub(super) struct Foundation {

@@ -20,7 +20,7 @@ mod store;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use strandline_metadata::METADATA_TOPIC;
 use strandline_metadata::config::BrokerConfig;
@@ -356,6 +356,20 @@ impl Settings {
 pub fn reserve_bytes(config: &BrokerConfig) -> u64 {
     let bytes = config.number_of(keys::STRANDLINE_LOG_DIR_RESERVED_BYTES);
     u64::try_from(bytes).unwrap_or(0)
+}
+
+/// The log directory that holds the metadata.
+pub fn metadata_parent(settings: &Settings) -> &Path {
+    settings.metadata_dir.parent().unwrap_or(Path::new("."))
+}
+
+/// The property that names that directory.
+pub fn metadata_property(settings: &Settings) -> &'static str {
+    if settings.file().is_set("metadata.log.dir") {
+        "metadata.log.dir"
+    } else {
+        "log.dirs"
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ use super::moved_modules::{present_places, renamed_to};
 pub const ROOT: &str = "root";
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Modules that always have a line in a description.
-const KNOWN: [&str; 14] = [
+const KNOWN: [&str; 17] = [
+    "strandline_api",
     "strandline_broker",
     "strandline_broker::api",
     "strandline_broker::cluster",
@@ -25,9 +26,11 @@ const KNOWN: [&str; 14] = [
     "strandline_log",
     "strandline_node",
     "strandline_quorum",
+    "strandline_remote",
     "strandline_replica",
     "strandline_replica::fetcher",
     "strandline_replica::partition",
+    "strandline_services",
     "strandline_tiering",
 ];
 
@@ -67,7 +70,9 @@ pub fn levels() -> BTreeMap<String, String> {
 
 fn described(set: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut effective = BTreeMap::new();
-    for (name, level) in set {
+    let mut shortest_first = Vec::from_iter(set);
+    shortest_first.sort_by_key(|(name, _)| name.len());
+    for (name, level) in shortest_first {
         effective.extend(present_places(name).map(|place| (place, level.clone())));
     }
     effective.extend(set.clone());

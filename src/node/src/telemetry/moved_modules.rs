@@ -1,4 +1,4 @@
-//! Logger names of release 6b1f8dc, in which all of the server was the crate `strandline_broker`.
+//! Logger names of releases 6b1f8dc and 613228de, in which all of the server was the crate `strandline_broker`.
 //! A former name still sets the level of the code that it covered.
 
 const BROKER: &str = "strandline_broker";
@@ -7,12 +7,16 @@ const BROKER: &str = "strandline_broker";
 /// successor has most of the code.
 #[rustfmt::skip]
 const RENAMED: &[(&str, &[&str])] = &[
+    ("::api", &["api"]),
     ("::background_threads", &["node::runtime::background_threads"]),
+    ("::balancing", &["services::balancing"]),
     ("::cleaning", &["replica::cleaner"]),
+    ("::cluster", &["services::cluster"]),
     ("::cluster::fetcher", &["replica::fetcher"]),
     ("::cluster::isr", &["replica::alter_partition"]),
     ("::cluster::standing", &["replica::log_dir_monitor"]),
     ("::connection", &["broker::network::connection"]),
+    ("::coordinators", &["services::coordinators"]),
     ("::descriptors", &["node::runtime::descriptors"]),
     ("::disconnects", &["node::telemetry::disconnects"]),
     ("::founding", &["broker::server::founding"]),
@@ -22,20 +26,33 @@ const RENAMED: &[(&str, &[&str])] = &[
     ("::metadata_place", &["broker::server::metadata_place"]),
     ("::partition", &["replica::partition"]),
     ("::quorum_options", &["broker::server::quorum_options"]),
+    ("::recovery", &["remote::restore_point", "remote::clone", "remote::scrub"]),
+    ("::recovery::bundles", &["remote::restore_point::tail_bundles"]),
+    ("::recovery::cloning", &["remote::clone::cloning"]),
+    ("::recovery::scrub", &["remote::scrub"]),
+    ("::remote", &["remote"]),
+    ("::remote::collecting", &["remote::garbage::collecting"]),
+    ("::remote::executor", &["remote::upload::executor"]),
+    ("::remote::passes", &["remote::upload::passes"]),
+    ("::remote::rewrite", &["remote::compaction"]),
+    ("::remote::rewrite::compaction", &["remote::compaction::rounds"]),
+    ("::remote::sections", &["remote::upload::sections"]),
+    ("::remote::state", &["remote::read::state"]),
+    ("::remote::sweeping", &["remote::garbage::orphans"]),
+    ("::remote::takeover", &["remote::upload::takeover"]),
     ("::retention", &["replica::retention"]),
     ("::security", &["node::security", "broker::admin::audit", "broker::network::reconfiguration"]),
     ("::security::audit", &["node::security::audit", "broker::admin::audit"]),
     ("::security::follow", &["broker::network::reconfiguration"]),
     ("::security::links", &["node::security::controllers"]),
     ("::stop", &["node::runtime::stop"]),
-    ("::tier", &["broker::remote"]),
-    ("::topic_creation", &["broker::cluster::topic_creator"]),
-    ("::transactions", &["broker::coordinators::transactions"]),
+    ("::topic_creation", &["services::cluster::topic_creator"]),
+    ("::transactions", &["services::coordinators::transactions"]),
 ];
 
-/// Modules that still exist, and the parts that have left them.
+/// Modules that have lost parts, and those parts.
 const SPLIT: &[(&str, &[&str])] = &[
-    ("", &["node", "replica"]),
+    ("", &["api", "node", "remote", "replica", "services"]),
     (
         "::cluster",
         &[
@@ -50,9 +67,11 @@ const SPLIT: &[(&str, &[&str])] = &[
 
 /// The successors of a module that exists no more, or of one inside it.
 fn successors(name: &str) -> impl Iterator<Item = String> {
-    let inside = move |(former, places): &'static (&str, &[&str])| {
+    // The module `tier` was renamed twice.
+    let name = name.replace("_broker::tier", "_broker::remote");
+    let inside = |(former, places): &'static (&str, &[&str])| {
         let rest = name.strip_prefix(BROKER)?.strip_prefix(former)?;
-        (rest.is_empty() || rest.starts_with("::")).then_some((rest, *places))
+        (rest.is_empty() || rest.starts_with("::")).then(|| (rest.to_owned(), *places))
     };
     let closest = RENAMED
         .iter()
@@ -81,9 +100,20 @@ pub(super) fn present_places(name: &str) -> impl Iterator<Item = String> {
 
 /// A filter in which the former name of a module also applies to its present place.
 pub fn with_moved_modules(filter: &str) -> String {
+    let mut named: Vec<_> = filter
+        .split(',')
+        .map(str::trim)
+        .map(|directive| {
+            (
+                directive.split(['[', '=']).next().unwrap_or_default(),
+                directive,
+            )
+        })
+        .collect();
+    // Two former names may lead to one place, and the longer name then counts.
+    named.sort_by_key(|(name, _)| name.len());
     let mut directives = Vec::new();
-    for directive in filter.split(',').map(str::trim) {
-        let name = directive.split(['[', '=']).next().unwrap_or_default();
+    for (name, directive) in named {
         let rest = directive.strip_prefix(name).unwrap_or_default();
         directives.extend(present_places(name).map(|place| place + rest));
     }
@@ -105,11 +135,16 @@ mod tests {
             ),
             (
                 "strandline_broker=debug",
-                "strandline_node=debug,strandline_replica=debug,",
+                "strandline_api=debug,strandline_node=debug,strandline_remote=debug,\
+                 strandline_replica=debug,strandline_services=debug,",
             ),
             (
                 "info,strandline_broker::tier=debug",
-                "strandline_broker::remote=debug,",
+                "strandline_remote=debug,",
+            ),
+            (
+                "strandline_broker::remote::passes=debug",
+                "strandline_remote::upload::passes=debug,",
             ),
             (
                 "strandline_broker::partition::flusher",

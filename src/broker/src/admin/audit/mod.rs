@@ -12,7 +12,7 @@ use strandline_node::security::{Audit, AuditTarget};
 use strandline_replica::BrokerConnections;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::TopicCreator;
+use strandline_services::cluster::TopicCreator;
 
 /// Lines gather for so long between two writes. A write to a topic causes fetches, whose grants may be lines again.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -39,8 +39,8 @@ use crate::admin::home::{self, Home};
 use crate::admin::metrics;
 use crate::admin::readiness::{facts, no_leader, out_of_sync, reasons, restore_warning};
 use crate::admin::releases::upgrade_status;
-use crate::recovery::recovery_warning;
-use crate::remote::{OrphanError, OrphanRequest, look_for_orphans};
+use strandline_remote::recovery_warning;
+use strandline_remote::{OrphanError, OrphanRequest, look_for_orphans};
 
 /// The sources of the pages. The listener answers from the beginning of the start on, with what there is by then.
 pub struct Pages {

@@ -18,7 +18,7 @@ use strandline_tiering::cost::PriceSheet;
 use super::access::refused;
 use super::{Pages, broker_only, not_yet};
 use crate::console::UserClient;
-use crate::recovery::{CloneRequest, ListedPoint, Recovery, RecoveryError, ScrubMode};
+use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError, ScrubMode};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()
@@ -62,7 +62,7 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
         let prices =
             PriceSheet::of_broker(&recovery.node.config()).map_err(RecoveryError::Unavailable)?;
-        Ok(crate::usage::measure(&recovery, prices, address.unwrap_or_default()).await)
+        Ok(strandline_remote::usage::measure(&recovery, prices, address.unwrap_or_default()).await)
     })
     .await
 }

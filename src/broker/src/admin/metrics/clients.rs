@@ -1,7 +1,7 @@
 //! The metrics that clients have pushed (KIP-714).
 
 use super::page::Page;
-use crate::api::telemetry::ClientTelemetry;
+use strandline_api::telemetry::ClientTelemetry;
 
 pub(super) fn render(page: &mut Page, telemetry: &ClientTelemetry) {
     const DROPPED: &str = "strandline_client_telemetry_dropped_series_total";

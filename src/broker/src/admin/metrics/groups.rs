@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::page::Page;
 use crate::admin::lag::{GroupLag, Lags};
-use crate::coordinators::share::ShareService;
+use strandline_services::coordinators::share::ShareService;
 
 pub(super) fn render(page: &mut Page, lags: &Lags) {
     let offset: fn(&GroupLag) -> i64 = |lag| lag.committed;

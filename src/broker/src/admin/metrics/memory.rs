@@ -3,7 +3,7 @@
 use strandline_node::limits::memory::Memory;
 
 use super::page::Page;
-use crate::api::fetch_session::FetchSessions;
+use strandline_api::fetch_session::FetchSessions;
 
 pub(super) fn render(page: &mut Page, memory: &Memory, sessions: &FetchSessions) {
     const NAME: &str = "strandline_memory_bytes";

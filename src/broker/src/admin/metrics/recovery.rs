@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::page::Page;
-use crate::recovery::Recovery;
+use strandline_remote::Recovery;
 
 pub(super) fn render(page: &mut Page, recovery: &Recovery) {
     let (image, scrubber) = (recovery.node.quorum.image(), &recovery.scrubber);

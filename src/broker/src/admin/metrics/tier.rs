@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use strandline_tiering::meter::Operation;
 
 use super::page::Page;
-use crate::remote::Tier;
+use strandline_remote::Tier;
 
 pub(super) fn render(page: &mut Page, tier: &Tier) {
     page.family(

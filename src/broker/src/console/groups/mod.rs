@@ -19,7 +19,7 @@ use super::error::check;
 use super::page::{name_filter, page_of};
 use super::warnings::Warnings;
 use super::{ConsoleError, Reply, UserClient};
-use crate::coordinators::partition_for;
+use strandline_services::coordinators::partition_for;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]

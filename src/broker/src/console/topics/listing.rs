@@ -11,10 +11,10 @@ use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_types::{TopicId, TopicIdPartition, is_internal_topic};
 use uuid::Uuid;
 
-use crate::api::forwarding::TopicSize;
 use crate::console::page::{name_filter, page_of};
 use crate::console::warnings::Warnings;
 use crate::console::{Reply, UserClient};
+use strandline_api::forwarding::TopicSize;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

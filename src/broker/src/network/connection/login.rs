@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 use super::end::{End, close};
 use super::session::Session;
-use crate::api::response::{Answer, PendingResponse};
 use crate::network::ConnectionParts;
+use strandline_api::response::{Answer, PendingResponse};
 
 /// Logins of one connection are at least this far apart.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(1);

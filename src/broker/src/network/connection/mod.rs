@@ -27,11 +27,11 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::response::{Answer, PendingResponse};
 use crate::network::ConnectionParts;
 use end::{End, close};
 use login::{Login, Passage};
 use reading::FrameReader;
+use strandline_api::response::{Answer, PendingResponse};
 use strandline_node::limits::memory::Allowance;
 use strandline_node::runtime::stop;
 use strandline_node::security::ListenerSecurity;

@@ -21,8 +21,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::end::{End, close};
 use super::sending::send_range;
-use crate::api::response::{Answer, PendingResponse};
 use crate::network::ConnectionParts;
+use strandline_api::response::{Answer, PendingResponse};
 
 /// Bytes that one write hands to the socket before other connections of the thread get their turn.
 const TURN_BYTES: usize = 256 << 10;

@@ -1,0 +1,149 @@
+//! A request on its way to its handler, and the encoding of its answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::protocol::{Decodable, Encodable};
+use strandline_node::limits::memory::{Budget, Held, RequestMemory};
+use strandline_node::limits::quotas::{QuotaKind, Spender};
+use strandline_node::limits::request_meter::RequestMeter;
+use strandline_node::security::peer::Peer;
+use strandline_node::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
+use strandline_types::acl::AclOperation;
+use strandline_wire::api::codec_version;
+use strandline_wire::frame::{finish_response, start_response};
+use strandline_wire::primitive::{DecodeError, Writer};
+use strandline_wire::produce::TopicKey;
+use strandline_wire::{ApiId, ErrorCode, StrBytes};
+
+use super::Services;
+use super::access::Rights;
+use super::error_codes::ErrorCodes;
+use crate::response::Answer;
+
+/// A request, with the services that its handler needs to answer.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub services: Arc<Services>,
+    pub peer: Peer,
+    pub key: ApiId,
+    pub version: i16,
+    pub correlation_id: i32,
+    pub client_id: StrBytes,
+    /// The rights of the client; `None` where there is no authorizer and all is allowed.
+    pub rights: Option<Rights>,
+    /// The meter for the request's time, if any client has a quota of time.
+    pub meter: Option<Arc<RequestMeter>>,
+}
+
+impl Call {
+    /// Whether the client may do something with a topic. Requests that are decoded by hand ask for each partition.
+    pub(crate) fn authorize(
+        &self,
+        operation: AclOperation,
+        topic: &TopicKey,
+    ) -> Result<(), ErrorCode> {
+        let rights = self.rights.as_ref();
+        rights.map_or(Ok(()), |rights| rights.topic_key(operation, topic))
+    }
+
+    /// Whether the client may learn of a topic that it has not named: in a list of everything, or by the topic's id.
+    pub(crate) fn sees_topic(&self, name: &str) -> bool {
+        let rights = self.rights.as_ref();
+        rights.is_none_or(|rights| rights.sees_topic(name))
+    }
+
+    /// The client, for its quotas.
+    pub(crate) fn spender(&self) -> Spender<'_> {
+        Spender {
+            user: self.peer.principal.name(),
+            client_id: &self.client_id,
+        }
+    }
+
+    /// Counts the time that this request has taken against its client's quota; gives how long the client, which is not read
+    /// from any more, has to wait.
+    pub(crate) fn spend_time(&self) -> Duration {
+        let Some(meter) = &self.meter else {
+            return Duration::ZERO;
+        };
+        let spent = meter.spent().as_nanos() as usize;
+        let quotas = &self.services.quotas;
+        let wait = quotas.spend(QuotaKind::Request, self.spender(), spent);
+        self.peer.mute(wait);
+        wait
+    }
+
+    /// An answer that can only be the end of the connection.
+    pub(crate) fn close(&self, cause: Cause, reason: String) -> Answer {
+        let api = RequestedApi {
+            key: self.key.code(),
+            version: self.version,
+        };
+        Answer::Close(Disconnect {
+            cause,
+            api: Some(api),
+            reason,
+        })
+    }
+
+    /// Waits for the memory that a decoded request of so many array elements takes until it is answered. `Err` is the
+    /// answer where none comes.
+    pub(crate) async fn hold_elements(&self, elements: usize) -> Result<Held, Answer> {
+        let memory = &self.services.memory.requests;
+        let bytes = RequestMemory::element_bytes(elements);
+        self.take_in_time(&memory.elements, bytes, "a request of many elements")
+            .await
+    }
+
+    /// Waits for memory as long as a connection may be idle. `Err` is the answer where none comes.
+    pub(crate) async fn take_in_time(
+        &self,
+        budget: &Budget,
+        bytes: usize,
+        purpose: &str,
+    ) -> Result<Held, Answer> {
+        if let Some(held) = budget.try_take(bytes) {
+            return Ok(held);
+        }
+        let idle = self.services.node.connections_max_idle();
+        let taken = tokio::time::timeout(idle, budget.take(bytes)).await;
+        taken.map_err(|_| {
+            self.close(
+                Cause::NoMemory,
+                format!("no memory for {purpose} for {idle:?}"),
+            )
+        })
+    }
+
+    /// Counts the errors of an answer.
+    pub(crate) fn count_errors(&self, response: &impl ErrorCodes) {
+        response.each_code(&mut |code| self.services.node.metrics.answered(self.key, code));
+    }
+
+    /// Encodes an answer by hand.
+    pub(crate) fn respond_with(&self, encode: impl FnOnce(&mut Writer)) -> Answer {
+        let mut writer = start_response(self.key, self.version, self.correlation_id);
+        encode(&mut writer);
+        Answer::Frame(finish_response(writer, Vec::new()))
+    }
+
+    /// Encodes an answer made of `kafka-protocol`'s types.
+    pub(crate) fn respond(&self, response: &impl Encodable) -> Answer {
+        let mut writer = start_response(self.key, self.version, self.correlation_id);
+        let version = codec_version(self.key, self.version);
+        if let Err(error) = response.encode(&mut writer.buffer, version) {
+            // A field that this version cannot express was set: a defect of the handler, not of the request.
+            tracing::error!(api = ?self.key, version, %error, "a response cannot be encoded");
+            return self.close(Cause::Internal, "its response cannot be encoded".into());
+        }
+        Answer::Frame(finish_response(writer, Vec::new()))
+    }
+
+    /// Decodes a request, whose bytes were checked, into one of `kafka-protocol`'s types.
+    pub(crate) fn decode<T: Decodable>(&self, mut body: Bytes) -> Result<T, DecodeError> {
+        let version = codec_version(self.key, self.version);
+        T::decode(&mut body, version).map_err(|_| DecodeError::InvalidUtf8)
+    }
+}

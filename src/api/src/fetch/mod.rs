@@ -1,0 +1,165 @@
+//! Fetch: hot records from the local log, cold ones from the remote tier, both through the same offsets.
+//!
+//! Local reads never wait for the object store. A response has the remote records that have arrived.
+//! A fetch without any records waits for them, for `remote.fetch.max.wait.ms` if its own wait is shorter.
+//!
+//! Read next: `wait.rs` (the loop), `plan.rs` (which tier is asked), `local.rs`, `cold.rs`.
+
+mod aborted;
+mod available;
+mod cold;
+mod local;
+mod plan;
+mod reader;
+mod reading;
+mod room;
+mod throttle;
+mod wait;
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use strandline_types::BrokerId;
+use strandline_wire::ErrorCode;
+use strandline_wire::fetch::{FetchPartitionResponse, FetchRequest, FetchResponse};
+use strandline_wire::frame::{ResponseFrame, finish_response, start_response};
+use strandline_wire::primitive::DecodeError;
+use strandline_wire::produce::TopicKey;
+
+use super::Call;
+use crate::response::{Answer, PendingResponse};
+pub(super) use cold::{RemoteReads, reader_id, remote_error};
+pub(super) use plan::check_epoch;
+use plan::confirm_resets;
+use reader::Reader;
+use strandline_node::limits::memory::Held;
+use strandline_node::limits::quotas::QuotaKind;
+use wait::collect;
+
+pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeError> {
+    let request = FetchRequest::decode(call.version, body)?;
+    let held = hold(&call, &request).await;
+    let number = call.peer.sent();
+    Ok(async move {
+        match held {
+            Ok(_held) => fetch(&call, request, number).await,
+            Err(answer) => answer,
+        }
+    }
+    .boxed())
+}
+
+/// Waits for the memory of the partitions that a request names. A broker of the cluster does not wait behind clients: it
+/// would suspect its leader.
+async fn hold(call: &Call, request: &FetchRequest) -> Result<Option<Held>, Answer> {
+    let image = call.services.node.quorum.image();
+    let sender = image.brokers.get(&BrokerId(request.replica_id));
+    if sender.is_some_and(|broker| broker.epoch.0 == request.replica_epoch) {
+        return Ok(None);
+    }
+    call.hold_elements(request.elements).await.map(Some)
+}
+
+/// The request is the connection's of this `number`.
+async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
+    let uses_topic_ids = call.version >= 13;
+    let reader = Reader::of(call, &request);
+    if request.replica_id < 0
+        && let Some(bytes) = call.services.quotas.fetch_allowance(call.spender())
+    {
+        request.max_bytes = request.max_bytes.min(bytes as i32);
+    }
+    let sessions = &call.services.fetch_sessions;
+    let context = match sessions.begin(&request, uses_topic_ids, reader.interest()) {
+        Ok(context) => context,
+        Err(error) => return refuse(call, error),
+    };
+    // The session has what it needs, and the fetch may wait: the request's bytes are free from here on.
+    request.topics = Vec::new();
+    request.forgotten = Vec::new();
+    request.rack_id = Bytes::new();
+    let mut readings = collect(call, &request, &context, &reader, number).await;
+    if matches!(reader, Reader::Consumer { .. }) {
+        confirm_resets(call, &mut readings).await;
+    }
+    // Local records must not yield to other traffic while the remote ones have not arrived.
+    let cold = readings
+        .iter()
+        .any(|r| r.remote && r.answer.records_len() > 0);
+    let answers = readings
+        .into_iter()
+        .map(|r| (r.visit.slot, r.visit.topic, r.answer));
+    let answers = answers.collect();
+    let (session_id, answers) = context.finish(answers);
+    let racks = match &reader {
+        Reader::Consumer {
+            rack: Some(rack), ..
+        } => call
+            .services
+            .node
+            .config()
+            .get("broker.rack")
+            .map(|own| (rack, own)),
+        _ => None,
+    };
+    let mut read_bytes = 0;
+    let mut topics: Vec<(TopicKey, Vec<FetchPartitionResponse>)> = Vec::new();
+    for (topic, answer) in answers {
+        call.services
+            .node
+            .metrics
+            .answered(call.key, answer.error.code());
+        read_bytes += answer.records_len();
+        let (metrics, bytes) = (&call.services.node.metrics, answer.records_len() as u64);
+        if request.replica_id >= 0 {
+            let counter = &metrics.replication_bytes_out;
+            counter.fetch_add(bytes, Ordering::Relaxed);
+        } else if bytes > 0 {
+            metrics.fetched_between(
+                &topic,
+                bytes,
+                racks
+                    .as_ref()
+                    .map(|(rack, own)| (rack.as_str(), own.as_str())),
+            );
+        }
+        match topics.last_mut() {
+            Some((last, partitions)) if *last == topic => partitions.push(answer),
+            _ => topics.push((topic, vec![answer])),
+        }
+    }
+    // Followers have throttles of their own.
+    let wait = if request.replica_id < 0 {
+        let quotas = &call.services.quotas;
+        let wait = quotas.spend(QuotaKind::Fetch, call.spender(), read_bytes);
+        wait.max(call.spend_time())
+    } else {
+        Duration::ZERO
+    };
+    call.peer.mute(wait);
+    let response = FetchResponse {
+        throttle_time_ms: wait.as_millis() as i32,
+        error: ErrorCode::None,
+        session_id,
+        topics,
+    };
+    let frame = encode(call, response);
+    if cold {
+        Answer::ColdFrame(frame)
+    } else {
+        Answer::Frame(frame)
+    }
+}
+
+fn refuse(call: &Call, error: ErrorCode) -> Answer {
+    call.services.node.metrics.answered(call.key, error.code());
+    Answer::Frame(encode(call, FetchResponse::error(error)))
+}
+
+fn encode(call: &Call, response: FetchResponse) -> ResponseFrame {
+    let mut writer = start_response(call.key, call.version, call.correlation_id);
+    let parts = response.encode(call.version, &mut writer);
+    finish_response(writer, parts)
+}

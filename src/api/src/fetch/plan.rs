@@ -1,0 +1,215 @@
+//! Decides which part of a partition a reader may read, and from which tier: epoch, role, range, lineage.
+
+use std::sync::Arc;
+
+use strandline_log::LogView;
+use strandline_replica::partition::{Partition, Role};
+use strandline_replica::{Freshness, LeaderClaim};
+use strandline_types::BrokerId;
+use strandline_types::acl::AclOperation;
+use strandline_wire::ErrorCode;
+use strandline_wire::fetch::{FetchPartition, FetchPartitionResponse};
+
+use super::reader::Reader;
+use super::reading::{Reading, Throttled};
+use crate::Call;
+use crate::fetch_session::Visit;
+use crate::look_up::{current_leader, find};
+
+/// Finds the partition and checks epoch and range; decides which tier is asked.
+pub(super) fn start(
+    call: &Call,
+    visit: Visit,
+    reader: &Reader,
+    watch: &mut impl FnMut(u32, &Arc<Partition>),
+) -> Reading {
+    let wanted = visit.request;
+    let mut reading = Reading {
+        answer: FetchPartitionResponse::error(wanted.partition, ErrorCode::None),
+        visit,
+        partition: None,
+        led_in: None,
+        remote: false,
+        throttle: Throttled::No,
+    };
+    let answer = &mut reading.answer;
+    let (partition, role) = match readable(call, &reading.visit, reader, watch) {
+        Ok(readable) => readable,
+        Err(code) => {
+            answer.error = code;
+            // Kafka has an empty list for what it does not know, and null for other errors.
+            if matches!(
+                code,
+                ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId
+            ) {
+                answer.aborted_transactions = Some(Vec::new());
+            }
+            if matches!(
+                code,
+                ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
+            ) {
+                answer.current_leader =
+                    current_leader(call, &reading.visit.topic, wanted.partition);
+            }
+            return reading;
+        }
+    };
+    reading.led_in = role.is_leader.then_some(role.leader_epoch);
+    let view = partition.view();
+    answer.high_watermark = view.high_watermark;
+    answer.last_stable_offset = view.last_stable_offset;
+    answer.log_start_offset = view.log_start_offset;
+    answer.aborted_transactions = reader.is_read_committed().then(Vec::new);
+    if let Reader::Consumer {
+        rack: Some(rack), ..
+    } = reader
+        && role.is_leader
+        && let Some(nearer) = nearest_replica(call, &partition, rack)
+    {
+        answer.preferred_read_replica = nearer.0;
+        reading.partition = Some(partition);
+        return reading;
+    }
+    let is_follower = matches!(reader, Reader::Follower { .. });
+    let history = history(&view, &wanted);
+    if !role.is_leader && (history == History::Unknown || wanted.fetch_offset > view.log_end_offset)
+    {
+        // The leader may have it.
+        answer.error = ErrorCode::OffsetNotAvailable;
+    } else if history == History::Unknown && !is_follower {
+        answer.error = ErrorCode::OffsetOutOfRange;
+    } else if let History::Diverges(epoch, end) = history {
+        // Checked first: a log that has diverged from this one may be longer.
+        answer.diverging_epoch = Some((epoch, end));
+    } else if wanted.fetch_offset < view.log_start_offset
+        || wanted.fetch_offset > view.log_end_offset
+    {
+        answer.error = ErrorCode::OffsetOutOfRange;
+    } else if is_follower && wanted.fetch_offset < view.local_log_start_offset {
+        // The follower takes epochs and producer state from the cold tier, and begins where this log begins.
+        answer.error = ErrorCode::OffsetMovedToTieredStorage;
+    } else {
+        reading.remote = wanted.fetch_offset < view.local_log_start_offset;
+    }
+    if answer.error == ErrorCode::OffsetOutOfRange && !is_follower {
+        // As in Kafka, this error alone tells a consumer nothing of the log.
+        *answer = FetchPartitionResponse::error(wanted.partition, answer.error);
+    }
+    reading.partition = Some(partition);
+    reading
+}
+
+/// Replaces each response that makes a consumer reset or truncate by a retriable error, unless this
+/// broker still leads. A follower needs no such check: it names its leader epoch.
+pub(super) async fn confirm_resets(call: &Call, readings: &mut [Reading]) {
+    let claims: Vec<LeaderClaim> = readings.iter().filter_map(reset_claim).collect();
+    if claims.is_empty() {
+        return;
+    }
+    let stale = Box::pin(call.services.leadership.unconfirmed(claims, Freshness::Now)).await;
+    for reading in readings {
+        if reset_claim(reading).is_some_and(|claim| stale.contains(&claim.partition.id())) {
+            let index = reading.visit.request.partition;
+            reading.answer = FetchPartitionResponse::error(index, ErrorCode::NotLeaderOrFollower);
+        }
+    }
+}
+
+fn reset_claim(reading: &Reading) -> Option<LeaderClaim> {
+    let answer = &reading.answer;
+    if answer.error != ErrorCode::OffsetOutOfRange && answer.diverging_epoch.is_none() {
+        return None;
+    }
+    Some(LeaderClaim {
+        partition: reading.partition.clone()?,
+        leader_epoch: reading.led_in?,
+    })
+}
+
+/// The requested partition and this broker's role for it, if `reader` may read it here.
+fn readable(
+    call: &Call,
+    visit: &Visit,
+    reader: &Reader,
+    watch: &mut impl FnMut(u32, &Arc<Partition>),
+) -> Result<(Arc<Partition>, Arc<Role>), ErrorCode> {
+    let operation = match reader {
+        Reader::Consumer { .. } => AclOperation::Read,
+        Reader::Follower { .. } => AclOperation::ClusterAction,
+    };
+    call.authorize(operation, &visit.topic)?;
+    let wanted = visit.request;
+    let partition = find(call, &visit.topic, wanted.partition)?;
+    watch(visit.slot, &partition);
+    let role = partition.role();
+    check_epoch(wanted.current_leader_epoch, role.leader_epoch.0)?;
+    let may_read = match reader {
+        Reader::Consumer { from_followers, .. } => {
+            role.is_leader || *from_followers && role.leader.is_some() && !is_mine(call, &role)
+        }
+        // The request must name an epoch, or a follower of an older leader would pass for a follower of this one.
+        Reader::Follower { .. } => role.is_leader && wanted.current_leader_epoch >= 0,
+    };
+    if may_read {
+        Ok((partition, role))
+    } else {
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+}
+
+/// The metadata names this broker as the leader, though it may have stepped aside.
+fn is_mine(call: &Call, role: &Role) -> bool {
+    role.leader.map(|l| l.0) == Some(call.services.node.id())
+}
+
+/// An in-sync replica in the reader's rack, where the leader is in another one and `replica.selector.class` asks for it.
+fn nearest_replica(call: &Call, partition: &Partition, rack: &str) -> Option<BrokerId> {
+    if !call.services.node.prefers_near_replicas() {
+        return None;
+    }
+    let image = call.services.node.quorum.image();
+    let is_here = |id: &BrokerId| {
+        let broker = image.brokers.get(id);
+        broker.is_some_and(|b| !b.fenced && b.rack.as_deref() == Some(rack))
+    };
+    if is_here(&BrokerId(call.services.node.id())) {
+        return None;
+    }
+    let state = image.partition(partition.id())?;
+    state.isr.iter().copied().find(is_here)
+}
+
+/// Refuses a request of a client that knows an older leader epoch, or a newer one.
+pub(crate) fn check_epoch(claimed: i32, current: i32) -> Result<(), ErrorCode> {
+    match claimed {
+        -1 => Ok(()),
+        n if n < current => Err(ErrorCode::FencedLeaderEpoch),
+        n if n > current => Err(ErrorCode::UnknownLeaderEpoch),
+        _ => Ok(()),
+    }
+}
+
+/// A reader's log beside this one, by the epoch of the reader's last record (KIP-320, KIP-595).
+#[derive(PartialEq, Eq)]
+enum History {
+    /// One continues the other, or the reader names no epoch.
+    Shared,
+    /// This log's last epoch that both know, and where it ends here.
+    Diverges(i32, i64),
+    /// The reader's last epoch is newer than any of this log.
+    Unknown,
+}
+
+fn history(view: &LogView, wanted: &FetchPartition) -> History {
+    if wanted.last_fetched_epoch < 0 {
+        return History::Shared;
+    }
+    let last = strandline_types::LeaderEpoch(wanted.last_fetched_epoch);
+    match view.epochs.end_offset_for(last, view.log_end_offset) {
+        None => History::Unknown,
+        Some((epoch, end)) if epoch < last || end < wanted.fetch_offset => {
+            History::Diverges(epoch.0, end)
+        }
+        Some(_) => History::Shared,
+    }
+}

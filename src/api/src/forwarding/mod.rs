@@ -1,0 +1,223 @@
+//! The console's requests between brokers, as CBOR in a tagged field of an empty
+//! AddPartitionsToTxn (`docs/FORMATS.md`). This version needs `ClusterAction`.
+//!
+//! A user's request travels in an envelope, as in KIP-590, and the broker that serves it applies the
+//! user's ACLs and quotas. Only a ticket is sent: the receiver collects the envelope from the
+//! sender's registered address. So `ClusterAction` alone cannot impersonate a user, and a request
+//! that is sent twice is served once.
+
+mod envelope;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use kafka_protocol::messages as m;
+use minicbor::{Decode, Encode};
+use strandline_node::security::peer::Peer;
+use strandline_types::{BrokerId, TopicId};
+use strandline_wire::ApiKey;
+
+pub use self::envelope::Outbox;
+use self::envelope::{Envelope, Ticket};
+use super::{RequestHandler, Services};
+use strandline_remote::PartitionLayout;
+
+const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
+const TAG: i32 = 10_003;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+const UNEXPECTED: &str = "unexpected response";
+
+#[derive(Encode, Decode)]
+enum ConsoleRequest {
+    /// Collect an envelope from this broker, and serve it.
+    #[n(0)]
+    Serve(#[n(0)] BrokerId, #[n(1)] Ticket),
+    #[n(1)]
+    Collect(#[n(0)] Ticket),
+    #[n(2)]
+    Sizes,
+    #[n(3)]
+    Layouts(#[n(0)] String, #[n(1)] Vec<i32>),
+}
+
+#[derive(Encode, Decode)]
+enum ConsoleResponse {
+    #[n(0)]
+    Failed(#[n(0)] String),
+    #[n(1)]
+    Served(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(2)]
+    Envelope(#[n(0)] Envelope),
+    #[n(3)]
+    Sizes(#[n(0)] BTreeMap<TopicId, TopicSize>),
+    #[n(4)]
+    Layouts(#[n(0)] BTreeMap<i32, PartitionLayout>),
+}
+
+/// Of the partitions that one broker leads.
+#[derive(Clone, Copy, Default, Encode, Decode)]
+pub struct TopicSize {
+    #[n(0)]
+    pub offsets: i64,
+    #[n(1)]
+    pub local_bytes: u64,
+    #[n(2)]
+    pub partitions: u64,
+}
+
+impl TopicSize {
+    pub fn add(&mut self, other: Self) {
+        self.partitions = self.partitions.saturating_add(other.partitions);
+        self.offsets = self.offsets.saturating_add(other.offsets);
+        self.local_bytes = self.local_bytes.saturating_add(other.local_bytes);
+    }
+}
+
+fn to_bytes(message: &impl Encode<()>) -> Bytes {
+    minicbor::to_vec(message).unwrap_or_default().into()
+}
+
+/// `None` if `request` is not from a console.
+pub(super) async fn respond(
+    services: &Arc<Services>,
+    request: &m::AddPartitionsToTxnRequest,
+) -> Option<m::AddPartitionsToTxnResponse> {
+    let response = match minicbor::decode(request.unknown_tagged_fields.get(&TAG)?) {
+        Ok(request) => RequestHandler(services.clone()).handle(request).await,
+        Err(error) => Err(error.to_string()),
+    };
+    let response = to_bytes(&response.unwrap_or_else(ConsoleResponse::Failed));
+    Some(m::AddPartitionsToTxnResponse::default().with_unknown_tagged_field(TAG, response))
+}
+
+impl RequestHandler {
+    /// Has `broker` serve a request of `peer`, at most once. Neither frame has a size prefix.
+    pub async fn forward(
+        &self,
+        broker: BrokerId,
+        peer: &Peer,
+        frame: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, String> {
+        let posted = self.0.outbox.post(Envelope::new(peer, frame));
+        let request = ConsoleRequest::Serve(BrokerId(self.0.node.id()), posted.ticket);
+        match self.call(broker, request, limit).await? {
+            ConsoleResponse::Served(frame) => Ok(frame.into()),
+            _ => Err(UNEXPECTED.into()),
+        }
+    }
+
+    pub async fn topic_sizes(
+        &self,
+        broker: BrokerId,
+    ) -> Result<BTreeMap<TopicId, TopicSize>, String> {
+        match self
+            .call(broker, ConsoleRequest::Sizes, REPORT_TIMEOUT)
+            .await?
+        {
+            ConsoleResponse::Sizes(sizes) => Ok(sizes),
+            _ => Err(UNEXPECTED.into()),
+        }
+    }
+
+    /// Leaves out the partitions that `broker` does not lead.
+    pub async fn layouts(
+        &self,
+        broker: BrokerId,
+        topic: &str,
+        partitions: Vec<i32>,
+    ) -> Result<BTreeMap<i32, PartitionLayout>, String> {
+        let request = ConsoleRequest::Layouts(topic.to_owned(), partitions);
+        match self.call(broker, request, REPORT_TIMEOUT).await? {
+            ConsoleResponse::Layouts(layouts) => Ok(layouts),
+            _ => Err(UNEXPECTED.into()),
+        }
+    }
+
+    /// Boxed, because serving one request sends another.
+    fn call(
+        &self,
+        broker: BrokerId,
+        request: ConsoleRequest,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<ConsoleResponse, String>> {
+        let calling = async move {
+            if broker.0 == self.0.node.id() {
+                return self.handle(request).await;
+            }
+            let request = m::AddPartitionsToTxnRequest::default()
+                .with_unknown_tagged_field(TAG, to_bytes(&request));
+            let response = self.0.connections.call(broker, API, &request, limit).await;
+            let response: m::AddPartitionsToTxnResponse = response.map_err(|e| e.to_string())?;
+            let field = response.unknown_tagged_fields.get(&TAG);
+            let field = field.ok_or("the broker runs an older release, or denies ClusterAction")?;
+            minicbor::decode(field).map_err(|e| e.to_string())
+        };
+        let named = move |result| match result {
+            Err(_) => Err(format!("broker {broker}: no response within {limit:?}")),
+            Ok(Err(reason) | Ok(ConsoleResponse::Failed(reason))) => {
+                Err(format!("broker {broker}: {reason}"))
+            }
+            Ok(Ok(response)) => Ok(response),
+        };
+        tokio::time::timeout(limit, calling).map(named).boxed()
+    }
+
+    async fn handle(&self, request: ConsoleRequest) -> Result<ConsoleResponse, String> {
+        let Services {
+            node,
+            partitions,
+            tier,
+            outbox,
+            ..
+        } = &*self.0;
+        match request {
+            ConsoleRequest::Serve(sender, ticket) => match self
+                .call(sender, ConsoleRequest::Collect(ticket), REPORT_TIMEOUT)
+                .await?
+            {
+                ConsoleResponse::Envelope(envelope) => {
+                    envelope.serve(self).await.map(ConsoleResponse::Served)
+                }
+                _ => Err(UNEXPECTED.into()),
+            },
+            ConsoleRequest::Collect(ticket) => {
+                let envelope = outbox
+                    .take(ticket)
+                    .ok_or("the request was already collected or cancelled")?;
+                Ok(ConsoleResponse::Envelope(envelope))
+            }
+            ConsoleRequest::Sizes => {
+                let mut sizes = BTreeMap::<_, TopicSize>::new();
+                for partition in partitions.all().iter().filter(|p| p.is_leader()) {
+                    let view = partition.view();
+                    sizes
+                        .entry(partition.id().topic_id)
+                        .or_default()
+                        .add(TopicSize {
+                            offsets: view.high_watermark.saturating_sub(view.log_start_offset),
+                            local_bytes: view.local_bytes(),
+                            partitions: 1,
+                        });
+                }
+                Ok(ConsoleResponse::Sizes(sizes))
+            }
+            ConsoleRequest::Layouts(topic, numbers) => {
+                let mut layouts = BTreeMap::new();
+                for number in numbers {
+                    if let Some(partition) = partitions.get(&topic, number) {
+                        let layout =
+                            PartitionLayout::of(node, partitions, tier.as_deref(), &partition)
+                                .await;
+                        layouts.extend(layout.map(|layout| (number, layout)));
+                    }
+                }
+                Ok(ConsoleResponse::Layouts(layouts))
+            }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Consumer groups: requests in Kafka's words to commands of the coordinator, and its replies back.
+
+mod administration;
+mod consumer_description;
+mod consumer_heartbeat;
+mod find_coordinator;
+mod membership;
+mod offsets;
+mod streams;
+
+use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Reply};
+use strandline_types::{Now, OFFSETS_TOPIC};
+use strandline_wire::{ErrorCode, StrBytes};
+
+pub use administration::{delete_groups, describe_groups, list_groups};
+pub use consumer_description::consumer_group_describe;
+pub use consumer_heartbeat::consumer_group_heartbeat;
+pub use find_coordinator::find_coordinator;
+pub use membership::{heartbeat, join_group, leave_group, sync_group};
+pub use offsets::{offset_commit, offset_delete, offset_fetch};
+pub use streams::{streams_group_describe, streams_group_heartbeat};
+
+use super::Call;
+use super::message::AnswerRoom;
+use strandline_services::coordinators::partition_for;
+
+/// The partition that keeps a group; `NOT_COORDINATOR` where there is none.
+pub(crate) fn home(call: &Call, group: &str) -> Result<i32, ErrorCode> {
+    let image = call.services.node.quorum.image();
+    let topic = image
+        .topic(OFFSETS_TOPIC)
+        .ok_or(ErrorCode::NotCoordinator)?;
+    Ok(partition_for(group, topic.partitions.len() as i32))
+}
+
+/// Finds a group of one type with `describe`, unless the response is full.
+pub(crate) async fn describe_modern<T: Send + 'static>(
+    call: &Call,
+    group: &str,
+    kind: GroupType,
+    room: &AnswerRoom,
+    describe: fn(&GroupCoordinator, &str) -> Option<T>,
+) -> Result<T, GroupError> {
+    let (groups, id) = (&call.services.groups, group.to_owned());
+    groups.cluster().check_enabled(kind)?;
+    if room.is_spent() {
+        return Err(GroupError::invalid_request(AnswerRoom::reason()));
+    }
+    let query = move |c: &GroupCoordinator| describe(c, &id).ok_or_else(|| c.not_found(&id, kind));
+    groups.running.query(home(call, group)?, query).await?
+}
+
+pub(crate) fn hidden_topics() -> GroupError {
+    let message = "The group has described topic(s) that the client is not authorized to describe.";
+    GroupError::new(ErrorCode::TopicAuthorizationFailed, message)
+}
+
+async fn ask(
+    call: &Call,
+    group: &str,
+    command: impl FnOnce(
+        &mut strandline_coordinator::GroupCoordinator,
+        strandline_coordinator::Token,
+        Now,
+    ) -> strandline_coordinator::Outcome
+    + Send
+    + 'static,
+) -> Result<Reply, ErrorCode> {
+    call.services.groups.ask(home(call, group)?, command).await
+}
+
+pub(crate) fn string(value: &StrBytes) -> String {
+    value.to_string()
+}
+
+pub(crate) fn optional(value: Option<&StrBytes>) -> Option<String> {
+    value.map(string)
+}
+
+fn failure(reply: Result<Reply, ErrorCode>) -> ErrorCode {
+    reply.err().unwrap_or(ErrorCode::UnknownServerError)
+}

@@ -1,0 +1,73 @@
+//! The components that the handlers call.
+
+use std::sync::Arc;
+
+use strandline_metadata::BrokerImage;
+use strandline_node::Node;
+use strandline_node::limits::memory::Memory;
+use strandline_node::limits::quotas::ClientQuotas;
+use strandline_node::limits::throttle::Throttle;
+use strandline_node::security::{Audit, Authorization, DynamicSecurity, ListenerTable};
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::{BrokerConnections, LeadershipCheck, wait_until_current};
+use strandline_security::delegation::TokenSecret;
+
+use super::fetch_session::FetchSessions;
+use super::forwarding::Outbox;
+use super::telemetry::ClientTelemetry;
+use strandline_remote::Recovery;
+use strandline_remote::Tier;
+use strandline_services::balancing::Balancer;
+use strandline_services::cluster::TopicCreator;
+use strandline_services::coordinators::Groups;
+use strandline_services::coordinators::share::ShareService;
+use strandline_services::coordinators::transactions::TransactionService;
+
+pub struct Services {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    pub leadership: Arc<LeadershipCheck>,
+    pub fetch_sessions: Arc<FetchSessions>,
+    pub tier: Option<Arc<Tier>>,
+    pub recovery: Option<Arc<Recovery>>,
+    pub groups: Arc<Groups>,
+    pub share: Arc<ShareService>,
+    pub telemetry: Arc<ClientTelemetry>,
+    pub connections: Arc<BrokerConnections>,
+    pub transactions: Arc<TransactionService>,
+    pub topics: Arc<TopicCreator>,
+    pub memory: Arc<Memory>,
+    pub quotas: Arc<ClientQuotas>,
+    pub balancer: Arc<Balancer>,
+    /// `leader.replication.throttled.rate`
+    pub leader_throttle: Arc<Throttle>,
+    pub authorization: Arc<Authorization>,
+    pub audit: Arc<Audit>,
+    /// Makes the passwords of delegation tokens, where they are switched on.
+    pub token_secret: Option<Arc<TokenSecret>>,
+    pub dynamic_security: Arc<DynamicSecurity>,
+    pub listeners: Arc<ListenerTable>,
+    pub outbox: Outbox,
+}
+
+impl Services {
+    /// Host and port of a broker for clients of `listener`.
+    pub(crate) fn advertised_endpoint(
+        &self,
+        broker: &BrokerImage,
+        listener: &str,
+    ) -> Option<(String, i32)> {
+        let advertised = self.listeners.advertised.load();
+        let own = (broker.id.0 == self.node.id()).then_some(&**advertised);
+        let endpoint = own
+            .unwrap_or(&broker.listeners)
+            .iter()
+            .find(|l| l.name == listener)?;
+        Some((endpoint.host.clone(), i32::from(endpoint.port)))
+    }
+
+    /// Waits until this broker acts on everything that was committed before the call; `false` after a deadline.
+    pub(crate) async fn wait_until_applied(&self) -> bool {
+        wait_until_current(&self.node, &self.partitions).await
+    }
+}

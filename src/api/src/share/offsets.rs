@@ -1,0 +1,377 @@
+//! DescribeShareGroupOffsets, AlterShareGroupOffsets, DeleteShareGroupOffsets, and the deletion of a
+//! share group. The group coordinator serves them, and calls the share coordinators.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition as AlteredPartition,
+    AlterShareGroupOffsetsResponseTopic as AlteredTopic,
+};
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic;
+use strandline_coordinator::consumer::by_topic;
+use strandline_coordinator::share::{StateCommand, StateResult};
+use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Reply};
+use strandline_metadata::ClusterImage;
+use strandline_types::acl::AclOperation::{self, Describe, Read};
+use strandline_types::{TopicId, TopicIdPartition, TopicPartition};
+use strandline_wire::ErrorCode;
+use strandline_wire::produce::TopicKey;
+use strandline_wire::share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupOffsets,
+    PartitionOffset, RequestedOffsets, RequestedTopic, TopicOffsets,
+};
+use strandline_wire::share_state::InitializeState;
+
+use super::{check_enabled, group_step, on_coordinators, succeeded};
+use crate::groups::home;
+use crate::message::AnswerRoom;
+use crate::{Call, text};
+use strandline_services::coordinators::end_offsets;
+
+/// The size of a partition in a response.
+const PARTITION_BYTES: usize = 32;
+
+fn check_group(call: &Call, group: &str) -> Result<(), GroupError> {
+    check_enabled(call)?;
+    let is_valid = !group.trim().is_empty() && i16::try_from(group.len()).is_ok();
+    is_valid
+        .then_some(())
+        .ok_or(ErrorCode::InvalidGroupId.into())
+}
+
+/// The id of a topic on which the client has the right.
+fn topic_id(
+    call: &Call,
+    image: &ClusterImage,
+    operation: AclOperation,
+    name: &str,
+) -> Result<TopicId, ErrorCode> {
+    call.authorize(operation, &TopicKey::Name(name.as_bytes().to_vec().into()))?;
+    image
+        .topic(name)
+        .map(|topic| topic.id)
+        .ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+fn existing(
+    image: &ClusterImage,
+    topic: Result<TopicId, ErrorCode>,
+    partition: i32,
+) -> Result<TopicIdPartition, ErrorCode> {
+    let partition = TopicIdPartition {
+        topic_id: topic?,
+        partition,
+    };
+    image
+        .partition(partition)
+        .map(|_| partition)
+        .ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+pub async fn describe_share_group_offsets(
+    call: &Call,
+    request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
+    let (mut groups, mut room) = (Vec::new(), AnswerRoom::of(call));
+    for RequestedOffsets { group_id, topics } in request.groups {
+        groups.push(match describe(call, &group_id, topics, &mut room).await {
+            Ok(topics) => GroupOffsets {
+                group_id,
+                topics,
+                ..GroupOffsets::default()
+            },
+            Err(error) => GroupOffsets {
+                group_id,
+                topics: Vec::new(),
+                error_code: error.code.code(),
+                error_message: error.message,
+            },
+        });
+    }
+    DescribeShareGroupOffsetsResponse {
+        throttle_time_ms: 0,
+        groups,
+    }
+}
+
+async fn describe(
+    call: &Call,
+    group: &str,
+    topics: Option<Vec<RequestedTopic>>,
+    room: &mut AnswerRoom,
+) -> Result<Vec<TopicOffsets>, GroupError> {
+    check_group(call, group)?;
+    let (services, id) = (&call.services, group.to_owned());
+    let known = services
+        .groups
+        .running
+        .query(home(call, group)?, move |c| c.share_partitions(&id));
+    let (known, image) = (
+        known.await?.unwrap_or_default(),
+        services.node.quorum.image(),
+    );
+    let topics = topics.unwrap_or_else(|| {
+        let named = by_topic(&known).into_iter().filter_map(|(id, partitions)| {
+            Some(RequestedTopic {
+                name: image.topic_by_id(id)?.name.to_string(),
+                partitions,
+            })
+        });
+        named.filter(|topic| call.sees_topic(&topic.name)).collect()
+    });
+    if !room.takes(
+        topics
+            .iter()
+            .map(|topic| topic.name.len() + PARTITION_BYTES * (1 + topic.partitions.len()))
+            .sum(),
+    ) {
+        return Err(GroupError::invalid_request(AnswerRoom::reason()));
+    }
+    let ids: Vec<_> = topics
+        .iter()
+        .map(|topic| topic_id(call, &image, Describe, &topic.name))
+        .collect();
+    let mut wanted = BTreeMap::new();
+    for (topic, id) in topics.iter().zip(&ids) {
+        let each = topic
+            .partitions
+            .iter()
+            .filter_map(|index| existing(&image, *id, *index).ok());
+        wanted.extend(each.filter(|each| known.contains(each)).map(|each| {
+            (
+                each,
+                TopicPartition::new(topic.name.as_str(), each.partition),
+            )
+        }));
+    }
+    let summaries = wanted
+        .keys()
+        .map(|partition| (*partition, StateCommand::Summary))
+        .collect();
+    let states: BTreeMap<_, _> = on_coordinators(call, group, summaries)
+        .await
+        .into_iter()
+        .collect();
+    let ends = end_offsets(
+        &services.node,
+        &services.partitions,
+        &services.connections,
+        wanted.values().cloned().collect(),
+    )
+    .await;
+    let offset = |id: Result<TopicId, ErrorCode>, partition: i32| {
+        let key = existing(&image, id, partition).ok();
+        let blank = PartitionOffset {
+            partition,
+            ..PartitionOffset::default()
+        };
+        match (id, key.and_then(|key| states.get(&key))) {
+            (Err(error @ ErrorCode::TopicAuthorizationFailed), _) | (_, Some(&Err(error))) => {
+                PartitionOffset {
+                    error_code: error.code(),
+                    error_message: Some(error.message().to_owned()),
+                    ..blank
+                }
+            }
+            (_, Some(Ok(state))) => {
+                let end = key.and_then(|key| ends.get(wanted.get(&key)?));
+                let lag = end.and_then(|end| state.lag(*end)).unwrap_or(-1);
+                PartitionOffset {
+                    start_offset: state.start_offset,
+                    leader_epoch: state.leader_epoch,
+                    lag,
+                    ..blank
+                }
+            }
+            (_, None) => blank,
+        }
+    };
+    let described = topics.into_iter().zip(ids).map(|(topic, id)| TopicOffsets {
+        name: topic.name,
+        topic_id: id.map(|id| id.0).unwrap_or_default(),
+        partitions: topic
+            .partitions
+            .into_iter()
+            .map(|partition| offset(id, partition))
+            .collect(),
+    });
+    Ok(described.collect())
+}
+
+pub async fn alter_share_group_offsets(
+    call: &Call,
+    request: m::AlterShareGroupOffsetsRequest,
+) -> m::AlterShareGroupOffsetsResponse {
+    let image = call.services.node.quorum.image();
+    let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
+    for topic in request.topics {
+        let id = topic_id(call, &image, Read, &topic.topic_name);
+        let partitions = topic.partitions.iter().map(|each| {
+            let found = existing(&image, id, each.partition_index);
+            let found = found.and_then(|found| {
+                (each.start_offset >= 0)
+                    .then_some(found)
+                    .ok_or(ErrorCode::InvalidRequest)
+            });
+            offsets.extend(found.map(|found| (found, each.start_offset)));
+            (each.partition_index, found)
+        });
+        let partitions: Vec<_> = partitions.collect();
+        topics.push((topic.topic_name, id, partitions));
+    }
+    let response = m::AlterShareGroupOffsetsResponse::default();
+    let results = match alter(call, &request.group_id, offsets).await {
+        Ok(results) => results,
+        Err(error) => {
+            return response
+                .with_error_code(error.code.code())
+                .with_error_message(error.message.map(text));
+        }
+    };
+    let topics = topics.into_iter().map(|(name, id, partitions)| {
+        let partitions = partitions.into_iter().map(|(index, found)| {
+            let error = found.map_or_else(Some, |found| {
+                results
+                    .get(&found)
+                    .and_then(|result| result.as_ref().err().copied())
+            });
+            AlteredPartition::default()
+                .with_partition_index(index)
+                .with_error_code(error.map_or(0, ErrorCode::code))
+                .with_error_message(error.map(|error| text(error.message())))
+        });
+        AlteredTopic::default()
+            .with_topic_name(name)
+            .with_topic_id(id.map(|id| id.0).unwrap_or_default())
+            .with_partitions(partitions.collect())
+    });
+    response.with_responses(topics.collect())
+}
+
+/// Each new offset gets the next state epoch, which fences a leader that still has the old state.
+async fn alter(
+    call: &Call,
+    group: &str,
+    offsets: BTreeMap<TopicIdPartition, i64>,
+) -> Result<BTreeMap<TopicIdPartition, StateResult>, GroupError> {
+    check_group(call, group)?;
+    let partitions = offsets.keys().copied().collect();
+    let partitions = group_step(call, group, |c, token, id, now| {
+        c.begin_share_alteration(token, id, partitions, now)
+    })
+    .await?;
+    let summaries = partitions
+        .iter()
+        .map(|partition| (*partition, StateCommand::Summary));
+    let summaries = on_coordinators(call, group, summaries.collect()).await;
+    let commands = summaries.iter().zip(offsets.values()).filter_map(
+        |((partition, summary), &start_offset)| {
+            let state_epoch = summary.as_ref().ok()?.state_epoch.saturating_add(1);
+            Some((
+                *partition,
+                StateCommand::Initialize(InitializeState {
+                    partition: 0,
+                    state_epoch,
+                    start_offset,
+                }),
+            ))
+        },
+    );
+    let results = on_coordinators(call, group, commands.collect()).await;
+    let done = succeeded(&results);
+    group_step(call, group, move |c, token, id, _| {
+        c.finish_share_alteration(token, id, &done)
+    })
+    .await?;
+    Ok(summaries.into_iter().chain(results).collect())
+}
+
+pub async fn delete_share_group_offsets(
+    call: &Call,
+    request: m::DeleteShareGroupOffsetsRequest,
+) -> m::DeleteShareGroupOffsetsResponse {
+    let (image, group) = (call.services.node.quorum.image(), request.group_id.as_str());
+    let ids: Vec<_> = request
+        .topics
+        .iter()
+        .map(|topic| topic_id(call, &image, Read, &topic.topic_name))
+        .collect();
+    let topics: BTreeSet<TopicId> = ids.iter().flatten().copied().collect();
+    let deleting = async {
+        check_group(call, group)?;
+        let deleted = delete_states(call, group, Some(topics.clone())).await?;
+        group_step(call, group, move |c, token, id, _| {
+            c.finish_share_deletion(token, id, &topics)
+        })
+        .await?;
+        Ok::<_, GroupError>(deleted)
+    };
+    let response = m::DeleteShareGroupOffsetsResponse::default();
+    let deleted = match deleting.await {
+        Ok(deleted) => deleted,
+        Err(error) => {
+            return response
+                .with_error_code(error.code.code())
+                .with_error_message(error.message.map(text));
+        }
+    };
+    let results = request.topics.iter().zip(ids).map(|(topic, id)| {
+        let result = DeletedTopic::default().with_topic_name(topic.topic_name.clone());
+        let (code, message) = match id {
+            Ok(id) if deleted.contains(&id) => return result.with_topic_id(id.0),
+            Ok(_) => (
+                ErrorCode::UnknownTopicOrPartition,
+                "There is no offset information to delete.",
+            ),
+            Err(code) => (code, code.message()),
+        };
+        result
+            .with_error_code(code.code())
+            .with_error_message(Some(text(message)))
+    });
+    response.with_responses(results.collect())
+}
+
+/// DeleteGroups for a share group; `None` for a group of another type.
+pub async fn delete_share_group(call: &Call, group: &str) -> Option<Result<Reply, ErrorCode>> {
+    let (groups, id, partition) = (
+        &call.services.groups,
+        group.to_owned(),
+        home(call, group).ok()?,
+    );
+    let query =
+        move |c: &GroupCoordinator| (c.group_type(&id) == Some(GroupType::Share)).then_some(id);
+    let id = groups.running.query(partition, query).await.ok()??;
+    Some(match delete_states(call, group, None).await {
+        Ok(_) => {
+            groups
+                .ask(partition, move |c, token, _| {
+                    c.delete_share_group(token, &id)
+                })
+                .await
+        }
+        Err(error) => Err(error.code),
+    })
+}
+
+/// The first two steps of a deletion. Returns the topics that had state.
+async fn delete_states(
+    call: &Call,
+    group: &str,
+    topics: Option<BTreeSet<TopicId>>,
+) -> Result<BTreeSet<TopicId>, GroupError> {
+    let partitions = group_step(call, group, move |c, token, id, now| {
+        c.begin_share_deletion(token, id, topics.as_ref(), now)
+    })
+    .await?;
+    let commands = partitions
+        .iter()
+        .map(|partition| (*partition, StateCommand::Delete));
+    let results = on_coordinators(call, group, commands.collect())
+        .await
+        .into_iter();
+    results
+        .map(|(partition, result)| result.map(|_| partition.topic_id).map_err(GroupError::from))
+        .collect()
+}

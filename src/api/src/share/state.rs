@@ -1,0 +1,153 @@
+//! The requests of other brokers to this broker's share coordinators. Results have the order of the request.
+
+use futures::StreamExt;
+use strandline_coordinator::share::{ShareKey, ShareSnapshot, StateCommand};
+use strandline_wire::ErrorCode;
+use strandline_wire::share::TopicData;
+use strandline_wire::share_state::{
+    DeleteResult, DeleteState, InitializeResult, InitializeState, ReadResult, ReadState,
+    ReadSummary, StateRequest, StateResponse, SummaryResult, WriteResult, WriteState,
+};
+
+use super::{CONCURRENT_COMMANDS, check_enabled};
+use crate::Call;
+
+/// `result` gets the partition, the error code and the state.
+async fn serve<P, R>(
+    call: &Call,
+    request: StateRequest<P>,
+    partition: fn(&P) -> i32,
+    command: fn(P) -> StateCommand,
+    result: fn(i32, i16, ShareSnapshot) -> R,
+) -> StateResponse<R> {
+    let (states, enabled) = (
+        &call.services.share.states,
+        check_enabled(call).map_err(|_| ErrorCode::CoordinatorNotAvailable),
+    );
+    let commands = TopicData::flatten(request.topics, partition)
+        .map(|(partition, entry)| (partition, command(entry)));
+    let commands: Vec<_> = commands.collect();
+    let group = &request.group_id;
+    let results = futures::stream::iter(commands).map(|(partition, command)| async move {
+        let key = ShareKey {
+            group: group.clone(),
+            partition,
+        };
+        let run = async { enabled.and(Ok(states.execute_locally(key, command)))?.await };
+        let done = tokio::time::timeout(states.timeout, run)
+            .await
+            .unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
+        let code = done.as_ref().err().map_or(0, |error| error.code());
+        (
+            partition.topic_id,
+            result(partition.partition, code, done.unwrap_or_default()),
+        )
+    });
+    let results: Vec<_> = results.buffered(CONCURRENT_COMMANDS).collect().await;
+    StateResponse {
+        results: TopicData::group(results),
+    }
+}
+
+pub async fn initialize_state(
+    call: &Call,
+    request: StateRequest<InitializeState>,
+) -> StateResponse<InitializeResult> {
+    let result = |partition, error_code, _| InitializeResult {
+        partition,
+        error_code,
+        error_message: None,
+    };
+    serve(
+        call,
+        request,
+        |entry| entry.partition,
+        StateCommand::Initialize,
+        result,
+    )
+    .await
+}
+
+pub async fn read_state(
+    call: &Call,
+    request: StateRequest<ReadState>,
+) -> StateResponse<ReadResult> {
+    let command = |ReadState { leader_epoch, .. }| StateCommand::Read { leader_epoch };
+    let result = |partition,
+                  error_code,
+                  ShareSnapshot {
+                      state_epoch,
+                      start_offset,
+                      batches,
+                      ..
+                  }| ReadResult {
+        partition,
+        error_code,
+        error_message: None,
+        state_epoch,
+        start_offset,
+        batches,
+    };
+    serve(call, request, |entry| entry.partition, command, result).await
+}
+
+pub async fn write_state(
+    call: &Call,
+    request: StateRequest<WriteState>,
+) -> StateResponse<WriteResult> {
+    let result = |partition, error_code, _| WriteResult {
+        partition,
+        error_code,
+        error_message: None,
+    };
+    serve(
+        call,
+        request,
+        |entry| entry.partition,
+        StateCommand::Write,
+        result,
+    )
+    .await
+}
+
+pub async fn delete_state(
+    call: &Call,
+    request: StateRequest<DeleteState>,
+) -> StateResponse<DeleteResult> {
+    let result = |partition, error_code, _| DeleteResult {
+        partition,
+        error_code,
+        error_message: None,
+    };
+    serve(
+        call,
+        request,
+        |entry| entry.partition,
+        |_| StateCommand::Delete,
+        result,
+    )
+    .await
+}
+
+pub async fn read_state_summary(
+    call: &Call,
+    request: StateRequest<ReadSummary>,
+) -> StateResponse<SummaryResult> {
+    let result = |partition, error_code, state: ShareSnapshot| SummaryResult {
+        partition,
+        error_code,
+        error_message: None,
+        state_epoch: state.state_epoch,
+        leader_epoch: state.leader_epoch,
+        start_offset: state.start_offset,
+        delivery_complete_count: state.delivery_complete_count,
+    };
+    serve(
+        call,
+        request,
+        |entry| entry.partition,
+        |_| StateCommand::Summary,
+        result,
+    )
+    .await
+}

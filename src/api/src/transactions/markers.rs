@@ -1,0 +1,65 @@
+//! `WriteTxnMarkers`: a coordinator, or an administrator who ends a hanging transaction.
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use strandline_coordinator::{Producer, ProducerMarker};
+use strandline_types::TopicPartition;
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::TransactionResult;
+use strandline_wire::txn_markers::transaction_version;
+
+use crate::Call;
+use strandline_services::coordinators::transactions::{Destination, write_markers};
+
+pub async fn write_txn_markers(
+    call: &Call,
+    request: m::WriteTxnMarkersRequest,
+) -> m::WriteTxnMarkersResponse {
+    let mut destinations = Vec::new();
+    for marker in &request.markers {
+        let written = ProducerMarker {
+            producer: Producer {
+                id: marker.producer_id.0,
+                epoch: marker.producer_epoch,
+            },
+            result: if marker.transaction_result {
+                TransactionResult::Commit
+            } else {
+                TransactionResult::Abort
+            },
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: transaction_version(marker),
+        };
+        for topic in &marker.topics {
+            let partitions = topic.partition_indexes.iter();
+            destinations.extend(partitions.map(|index| Destination {
+                marker: written,
+                partition: TopicPartition::new(topic.name.as_str(), *index),
+            }));
+        }
+    }
+    let mut codes = write_markers(&call.services.transactions, destinations)
+        .await
+        .into_iter();
+    let markers = request.markers.into_iter().map(|marker| {
+        let topics = marker.topics.into_iter().map(|topic| {
+            let partitions = topic.partition_indexes.into_iter().map(|index| {
+                let code = codes.next().unwrap_or(ErrorCode::UnknownServerError);
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(index)
+                    .with_error_code(code.code())
+            });
+            let partitions = partitions.collect();
+            WritableTxnMarkerTopicResult::default()
+                .with_name(topic.name)
+                .with_partitions(partitions)
+        });
+        let topics = topics.collect();
+        WritableTxnMarkerResult::default()
+            .with_producer_id(marker.producer_id)
+            .with_topics(topics)
+    });
+    m::WriteTxnMarkersResponse::default().with_markers(markers.collect())
+}

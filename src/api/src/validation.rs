@@ -1,0 +1,71 @@
+//! Checks a batch of a producer against its topic's settings.
+
+use bytes::Bytes;
+use strandline_metadata::config::TopicConfig;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::Partition;
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::{
+    BatchError, BatchRules, TimestampType, ValidatedBatch, validate_batch, validate_small_batch,
+};
+use strandline_wire::compression::Compression;
+use strandline_wire::produce::ProducePartitionResponse;
+
+fn rules(config: &TopicConfig) -> BatchRules {
+    let compression = match config.compression_type.as_str() {
+        "uncompressed" => Some(Compression::None),
+        // `producer` is no codec.
+        name => Compression::from_name(name),
+    };
+    let timestamp_type = if config.message_timestamp_type == "LogAppendTime" {
+        TimestampType::LogAppendTime
+    } else {
+        TimestampType::CreateTime
+    };
+    BatchRules {
+        max_message_bytes: config.max_message_bytes.max(0) as usize,
+        compacted: config.cleanup_policy.compact,
+        timestamp_type,
+        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
+        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
+        compression,
+    }
+}
+
+type Validated = Result<ValidatedBatch, Box<ProducePartitionResponse>>;
+
+pub(crate) fn validate(partition: &Partition, records: &Bytes) -> Validated {
+    let checked = validate_batch(records, &rules(&partition.config()), now_ms());
+    answered(partition, checked)
+}
+
+/// The same; `None` where more than `most_plain_bytes` come out of a compressed batch.
+pub(crate) fn validate_small(
+    partition: &Partition,
+    records: &Bytes,
+    most_plain_bytes: u64,
+) -> Option<Validated> {
+    let rules = rules(&partition.config());
+    let checked = validate_small_batch(records, &rules, now_ms(), most_plain_bytes)?;
+    Some(answered(partition, checked))
+}
+
+fn answered(partition: &Partition, checked: Result<ValidatedBatch, BatchError>) -> Validated {
+    let fail =
+        |code, message: String| Box::new(ProducePartitionResponse::error(0, code, Some(message)));
+    let batch = checked.map_err(|error| {
+        let mut failed = fail(error.code(), error.to_string());
+        failed.record_errors = error
+            .faults()
+            .iter()
+            .map(|fault| (fault.index, fault.reason.to_string()))
+            .collect();
+        // Kafka's answers to these two have no log start.
+        let bare = [ErrorCode::CorruptMessage, ErrorCode::MessageTooLarge];
+        if !bare.contains(&failed.error) {
+            failed.log_start_offset = partition.view().log_start_offset;
+        }
+        failed
+    })?;
+    Ok(batch)
+}

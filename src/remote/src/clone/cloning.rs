@@ -1,0 +1,270 @@
+//! Clone and undelete: a new topic from another topic's state in a restore point. One command
+//! creates the topic, so a crash leaves all of it or nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::controller::{NewTopic, RecoveryCommand};
+use strandline_metadata::recovery::{POINT_RETENTION, POINT_TOPIC_KEY, PointRequest};
+use strandline_metadata::{ClusterImage, METADATA_TOPIC};
+use strandline_tiering::restore_point::{PointKey, Tail, clone_of, is_opted_out};
+use strandline_types::{
+    Offset, RemoteLogSegmentMetadata, TopicId, base64_id, is_internal_topic, validate_topic_name,
+};
+use uuid::Uuid;
+
+use super::source::{Defect, Source};
+use crate::Recovery;
+use crate::recovery_error::RecoveryError;
+use crate::restore_point::requests::{ListedPoint, finished_point};
+
+/// An election may make the source unavailable in a fresh restore point.
+const ATTEMPTS: usize = 3;
+
+/// The command must fit into a frame of the quorum.
+const MAX_ENTRIES: usize = 100_000;
+
+/// The leaders have this long, and a second for each MiB of the tails.
+const DOWNLOAD_SECONDS: u64 = 60;
+
+/// The response of `/tier/clone` and `/tier/undelete`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CloneReport {
+    pub topic: String,
+    /// As Kafka's tools print it.
+    pub kafka_id: String,
+    pub restore_point: ListedPoint,
+    /// By partition.
+    pub end_offsets: Vec<Offset>,
+    pub shared_segments: u64,
+    pub downloaded_bytes: u64,
+    pub warnings: Vec<String>,
+}
+
+/// The parameters of both routes.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CloneRequest {
+    pub topic: String,
+    to: Option<String>,
+    /// Takes the topic that had the name at this restore point.
+    point: Option<u64>,
+    retention_ms: Option<i64>,
+}
+
+impl CloneRequest {
+    fn to(&self) -> &str {
+        self.to.as_ref().unwrap_or(&self.topic)
+    }
+}
+
+impl Recovery {
+    pub async fn clone_topic(&self, request: &CloneRequest) -> Result<CloneReport, RecoveryError> {
+        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        if let Some(id) = request.point {
+            return self.clone_from(&image, id, request).await;
+        }
+        image
+            .topic(topic)
+            .ok_or_else(|| RecoveryError::NotFound(format!("topic {topic} does not exist")))?;
+        if is_opted_out(&image, topic) {
+            return Err(RecoveryError::Invalid(format!(
+                "topic {topic} has {POINT_TOPIC_KEY}=false"
+            )));
+        }
+        let (mut wanted, mut reason) = (PointRequest::Incremental, String::new());
+        for _ in 0..ATTEMPTS {
+            let source = self
+                .named_source(self.fresh_point(wanted).await?, topic)
+                .await?;
+            let Some(defect) = source.defect(&self.tier.store).await? else {
+                return self.create_clone(&source, request, Vec::new()).await;
+            };
+            if matches!(defect, Defect::LostBundle(..)) {
+                wanted = PointRequest::Full;
+            }
+            reason = defect.to_string();
+        }
+        Err(RecoveryError::Unavailable(reason))
+    }
+
+    /// Clones the last deleted topic of this name, from the newest restore point that has all of it.
+    pub async fn undelete_topic(
+        &self,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
+        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        if let Some(id) = request.point {
+            return self.clone_from(&image, id, request).await;
+        }
+        let points: Vec<_> = image
+            .recovery()
+            .points()
+            .rev()
+            .filter(|point| point.is_finished())
+            .copied()
+            .collect();
+        let (mut warnings, mut is_needed, mut found, mut seen) =
+            (Vec::new(), false, None, BTreeSet::new());
+        for point in points {
+            if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
+                continue;
+            }
+            let source = match Source::read(&self.tier.store, PointKey::of(&point), topic).await {
+                Ok(Some(source)) if image.topic_by_id(source.topic.id).is_none() => source,
+                Ok(_) => continue,
+                Err(RecoveryError::Object(error)) if error.is_loss() => {
+                    warnings.push(error.to_string());
+                    is_needed = true;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let is_new = seen.insert(source.topic.id);
+            if found.is_some() {
+                warnings.extend(is_new.then(|| {
+                    format!(
+                        "an earlier deleted topic had this name too; --point {} gives that one",
+                        point.id
+                    )
+                }));
+            } else if let Some(defect) = source.defect(&self.tier.store).await? {
+                warnings.push(defect.to_string());
+                is_needed = true;
+            } else {
+                found = Some(source);
+            }
+        }
+        let Some(source) = found else {
+            warnings.insert(0, format!("no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"));
+            return Err(RecoveryError::NotFound(warnings.join("; ")));
+        };
+        self.create_clone(&source, request, warnings).await
+    }
+
+    async fn clone_from(
+        &self,
+        image: &ClusterImage,
+        id: u64,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
+        let source = self
+            .named_source(finished_point(image, id)?, &request.topic)
+            .await?;
+        match source.defect(&self.tier.store).await? {
+            Some(defect) => Err(RecoveryError::NotFound(defect.to_string())),
+            None => self.create_clone(&source, request, Vec::new()).await,
+        }
+    }
+
+    async fn named_source(&self, key: PointKey, topic: &str) -> Result<Source, RecoveryError> {
+        Source::read(&self.tier.store, key, topic)
+            .await?
+            .ok_or_else(|| {
+                RecoveryError::NotFound(format!("restore point {} has no topic {topic}", key.id))
+            })
+    }
+
+    async fn check_names(
+        &self,
+        request: &CloneRequest,
+    ) -> Result<Arc<ClusterImage>, RecoveryError> {
+        self.check_enabled()?;
+        let to = request.to();
+        for name in [&request.topic, to] {
+            validate_topic_name(name).map_err(|error| RecoveryError::Invalid(error.to_string()))?;
+            if is_internal_topic(name) || name == METADATA_TOPIC {
+                return Err(RecoveryError::Invalid(format!(
+                    "{name} is an internal topic"
+                )));
+            }
+        }
+        let image = self.current_image().await?;
+        if image.topic(to).is_some() {
+            return Err(RecoveryError::Invalid(format!(
+                "topic {to} already exists; give another name with --to"
+            )));
+        }
+        Ok(image)
+    }
+
+    async fn create_clone(
+        &self,
+        source: &Source,
+        request: &CloneRequest,
+        mut warnings: Vec<String>,
+    ) -> Result<CloneReport, RecoveryError> {
+        let Source {
+            point,
+            image,
+            topic,
+        } = source;
+        let mut configs = image.topic_configs(&topic.name).clone();
+        configs.retain(|key, _| !key.ends_with("throttled.replicas"));
+        configs.extend(
+            request
+                .retention_ms
+                .map(|ms| ("retention.ms".to_owned(), ms.to_string())),
+        );
+        let (name, id) = (request.to(), TopicId(Uuid::new_v4()));
+        let new = NewTopic {
+            name: name.to_owned(),
+            id,
+            partitions: topic.partitions.len() as i32,
+            replication_factor: topic.replication_factor().min(self.image().brokers.len()) as i16,
+            assignments: BTreeMap::new(),
+            configs,
+        };
+        let clone = clone_of(
+            point,
+            image,
+            topic,
+            new,
+            &source.committed_producers(&self.tier.store).await?,
+        );
+        let entries = || {
+            clone
+                .partitions
+                .iter()
+                .flat_map(|partition| &partition.entries)
+        };
+        if entries().count() > MAX_ENTRIES {
+            return Err(RecoveryError::Invalid(format!(
+                "topic {} has more than {MAX_ENTRIES} remote segments outside manifest pages",
+                topic.name
+            )));
+        }
+        warnings.extend(is_opted_out(image, &topic.name).then(|| {
+            format!("the topic had {POINT_TOPIC_KEY}=false, so only its remote segments are back")
+        }));
+        warnings.extend(source.faulty_segments(&self.tier.store).await);
+        let report = CloneReport {
+            topic: name.to_owned(),
+            kafka_id: base64_id(id.0),
+            restore_point: point.key.into(),
+            end_offsets: source.tails(topic.id).map(|tail| tail.end_offset).collect(),
+            shared_segments: entries().map(RemoteLogSegmentMetadata::segment_count).sum(),
+            downloaded_bytes: source.tails(topic.id).map(Tail::bytes).sum(),
+            warnings,
+        };
+        self.commit(RecoveryCommand::CreateClone(clone)).await?;
+        tracing::info!(topic = name, source = %topic.name, restore_point = point.key.id, "created a topic from a restore point");
+        let limit =
+            Duration::from_secs(DOWNLOAD_SECONDS.saturating_add(report.downloaded_bytes >> 20));
+        let is_done = |image: &ClusterImage| {
+            image
+                .pending_tails()
+                .all(|(partition, _)| partition.topic_id != id)
+        };
+        self.wait_for(
+            "the leaders of the new topic, which keep downloading; see their logs",
+            limit,
+            is_done,
+        )
+        .await?;
+        Ok(report)
+    }
+}

@@ -1,0 +1,4 @@
+//! New topics from a restore point.
+
+pub(crate) mod cloning;
+pub(crate) mod source;

@@ -1,0 +1,177 @@
+//! A topic in a restore point: whether a clone can use it, and how its open transactions end.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt};
+use strandline_coordinator::transaction::{TransactionRecord, TransactionState};
+use strandline_metadata::{ClusterImage, TopicImage, decode_image};
+use strandline_tiering::restore_point::{
+    BundleCheck, ObjectError, PointKey, RestorePoint, Run, Tail, lost_runs, newest_objects, probe,
+    read_point, read_run,
+};
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{TRANSACTIONS_TOPIC, TopicId};
+use strandline_wire::batch::{Records, split_batches};
+use thiserror::Error;
+
+use crate::recovery_error::RecoveryError;
+
+/// Bounds on the checks, so that a clone stays quick.
+const MAX_VERIFIED_BYTES: u64 = 128 << 20;
+const BUNDLES_AT_ONCE: usize = 2;
+const MAX_PROBES: usize = 200;
+const PROBES_AT_ONCE: usize = 32;
+
+/// Each has the id of the restore point.
+#[derive(Debug, Error)]
+pub(crate) enum Defect {
+    #[error(
+        "partitions of the topic, or their transaction coordinators, were unavailable at restore point {0}"
+    )]
+    Unavailable(u64),
+    #[error("restore point {0} lacks records of the topic: {1}")]
+    LostBundle(u64, ObjectError),
+}
+
+pub(crate) struct Source {
+    pub point: RestorePoint,
+    pub image: ClusterImage,
+    pub topic: Arc<TopicImage>,
+}
+
+impl Source {
+    pub async fn read(
+        store: &RemoteStore,
+        key: PointKey,
+        topic: &str,
+    ) -> Result<Option<Self>, RecoveryError> {
+        let (_, point) = read_point(store, key).await?;
+        let image = decode_image(&point.image)?;
+        Ok(image.topic(topic).cloned().map(|topic| Self {
+            point,
+            image,
+            topic,
+        }))
+    }
+
+    pub fn tails(&self, topic: TopicId) -> impl Iterator<Item = &Tail> {
+        self.point
+            .tails
+            .iter()
+            .filter(move |(partition, _)| partition.topic_id == topic)
+            .map(|(_, tail)| tail)
+    }
+
+    fn open_producers(&self) -> BTreeSet<i64> {
+        self.tails(self.topic.id)
+            .flat_map(|tail| &tail.open_producers)
+            .copied()
+            .collect()
+    }
+
+    /// The coordinators' topic, if it must decide transactions of this one.
+    fn transactions(&self) -> Option<TopicId> {
+        self.image
+            .topic(TRANSACTIONS_TOPIC)
+            .map(|topic| topic.id)
+            .filter(|_| !self.open_producers().is_empty())
+    }
+
+    fn is_consistent(&self) -> bool {
+        let needed = [Some(self.topic.id), self.transactions()];
+        !self
+            .point
+            .unavailable
+            .iter()
+            .any(|partition| needed.contains(&Some(partition.topic_id)))
+    }
+
+    pub async fn defect(&self, store: &RemoteStore) -> Result<Option<Defect>, ObjectError> {
+        if !self.is_consistent() {
+            return Ok(Some(Defect::Unavailable(self.point.key.id)));
+        }
+        let mut bundles = self.point.runs_by_bundle();
+        bundles.retain(|_, runs| {
+            runs.retain(|(partition, _)| partition.topic_id == self.topic.id);
+            !runs.is_empty()
+        });
+        let check = BundleCheck::within(
+            bundles
+                .keys()
+                .filter_map(|bundle| self.point.bundles.get(bundle))
+                .sum(),
+            MAX_VERIFIED_BYTES,
+        );
+        let checks = futures::stream::iter(bundles)
+            .map(|(bundle, runs)| lost_runs(store, bundle, runs, check));
+        let lost: Vec<_> = checks.buffered(BUNDLES_AT_ONCE).try_collect().await?;
+        Ok(lost
+            .into_iter()
+            .flatten()
+            .next()
+            .map(|lost| Defect::LostBundle(self.point.key.id, lost.cause)))
+    }
+
+    /// A warning if one of the newest remote segments cannot be read.
+    pub async fn faulty_segments(&self, store: &RemoteStore) -> Option<String> {
+        let objects =
+            futures::stream::iter(newest_objects(&self.image, Some(self.topic.id), MAX_PROBES));
+        let probes = objects.map(|(object, end)| async move { probe(store, &object, end).await });
+        let error = probes
+            .buffered(PROBES_AT_ONCE)
+            .try_collect::<()>()
+            .await
+            .err()?;
+        Some(format!("{error}; run `strandline tier scrub --repair`"))
+    }
+
+    /// The producers whose open transactions had been decided as commits. A producer's last record
+    /// decides, so the coordinators' tails are read from their ends.
+    pub async fn committed_producers(
+        &self,
+        store: &RemoteStore,
+    ) -> Result<BTreeSet<i64>, RecoveryError> {
+        let (mut open, mut committed) = (self.open_producers(), BTreeSet::new());
+        let tails = self
+            .transactions()
+            .into_iter()
+            .flat_map(|topic| self.tails(topic));
+        let mut runs: Vec<(usize, Run)> = tails
+            .flat_map(|tail| tail.runs.iter().rev().copied().enumerate())
+            .collect();
+        runs.sort_by_key(|(depth, run)| (*depth, Reverse(run.bundle)));
+        for (_, run) in runs {
+            if open.is_empty() {
+                break;
+            }
+            let states = last_states(&read_run(store, run).await?)
+                .ok_or_else(|| ObjectError::Corrupt(run.bundle.object()))?;
+            for (producer, state) in states {
+                if open.remove(&producer) && state == TransactionState::PrepareCommit {
+                    committed.insert(producer);
+                }
+            }
+        }
+        Ok(committed)
+    }
+}
+
+/// By producer id. Skips the records that a coordinator skips.
+fn last_states(batches: &[u8]) -> Option<BTreeMap<i64, TransactionState>> {
+    let mut states = BTreeMap::new();
+    for batch in split_batches(batches) {
+        let (at, header) = batch.ok()?;
+        let mut records = Records::new(header, batches.get(at..)?.get(..header.size())?).ok()?;
+        while let Some(record) = records.next_record().ok()? {
+            let decoded = record.key.as_ref().and_then(|key| {
+                TransactionRecord::decode(key, record.value.as_ref(), &record.headers)
+                    .ok()?
+                    .metadata
+            });
+            states.extend(decoded.map(|metadata| (metadata.producer.id, metadata.state)));
+        }
+    }
+    Some(states)
+}

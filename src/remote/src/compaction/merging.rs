@@ -1,0 +1,195 @@
+//! Merges bundled segments, and moves them out of bundles with dead bytes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use strandline_metadata::config::keys;
+use strandline_metadata::controller::{Replacement, TierAction};
+use strandline_node::runtime::clock::now_ms;
+use strandline_quorum::SubmitError;
+use strandline_tiering::bundle::{BundleGroup, DeadBytes, Merge, plan_merges};
+use strandline_tiering::cache::FetchError;
+use strandline_tiering::restore_point::ObjectError;
+use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use tokio::task::block_in_place;
+
+use super::{Failures, Rewriter};
+use crate::{BundleWriter, RemoteLogError, RemoteLogManager, ScratchUse, member_id};
+
+/// Partitions whose inputs are read at the same time.
+const CONCURRENCY: usize = 8;
+
+impl RemoteLogManager {
+    /// Never returns.
+    pub(crate) async fn merge_segments(&self) {
+        block_in_place(|| ScratchUse::Merge.clean_up(&self.partitions));
+        let (mut failures, mut dead) = (Failures::new("merge"), DeadBytes::default());
+        loop {
+            let partitions = failures.next_partitions(self).await;
+            if self.node.quorum.image().bundles().len() == 0
+                || self.tier.bundle_turn(&self.node).await.is_err()
+            {
+                continue;
+            }
+            let (mut bundled, mut plain, now) =
+                (BTreeMap::<_, Vec<_>>::new(), Vec::new(), now_ms());
+            block_in_place(|| {
+                dead.update(
+                    &self.node.quorum.image(),
+                    self.node
+                        .config()
+                        .number_of(keys::STRANDLINE_REMOTE_BUNDLE_REWRITE_DELAY_MS),
+                    now,
+                );
+                for rewriter in partitions
+                    .into_iter()
+                    .filter_map(|partition| Rewriter::of(self, partition))
+                {
+                    let rules = self.bundles.rules(&rewriter.image, &rewriter.partition);
+                    let merges = plan_merges(&rewriter.log(), &rules, &dead, now);
+                    if merges.is_empty() {
+                        failures.note(&rewriter, Ok(()));
+                    }
+                    for merge in merges {
+                        let queue = if merge.is_bundled {
+                            bundled.entry((merge.window, rules.group)).or_default()
+                        } else {
+                            &mut plain
+                        };
+                        queue.push((rewriter.clone(), merge));
+                    }
+                }
+            });
+            for ((_, group), merges) in bundled {
+                let mut rest = merges.as_slice();
+                while let Some(members) = rest.split_off(
+                    ..self.bundles.fitting(
+                        rest.iter()
+                            .map(|(_, merge)| (merge.bytes, merge.inputs.len() + 1)),
+                    ),
+                ) {
+                    if let Err(error) =
+                        Box::pin(self.merge_into_bundle(group, members, &mut failures))
+                            .await
+                            .map_err(Arc::new)
+                    {
+                        members.iter().for_each(|(rewriter, merge)| {
+                            rewriter.merge_failed(
+                                merge,
+                                RemoteLogError::Bundle(error.clone()),
+                                &mut failures,
+                            );
+                        });
+                    }
+                }
+            }
+            for (rewriter, merge) in plain {
+                if let Err(error) = Box::pin(rewriter.merge_into_segment(&merge)).await {
+                    rewriter.merge_failed(&merge, error, &mut failures);
+                }
+            }
+        }
+    }
+
+    async fn merge_into_bundle(
+        &self,
+        group: BundleGroup,
+        members: &[(Rewriter<'_>, Merge)],
+        failures: &mut Failures,
+    ) -> Result<(), RemoteLogError> {
+        let mut writer = BundleWriter::begin(
+            &self.node,
+            &self.tier,
+            group.storage_class,
+            members.iter().map(|(_, merge)| merge.bytes).sum(),
+        )
+        .await?;
+        let reads: Vec<_> = members
+            .iter()
+            .map(|(rewriter, merge)| rewriter.merge_in_memory(merge, member_id(writer.id)))
+            .collect();
+        let mut reads = futures::stream::iter(reads)
+            .buffered(CONCURRENCY)
+            .zip(futures::stream::iter(members));
+        while let Some((read, (rewriter, merge))) = reads.next().await {
+            match read {
+                Ok((entry, log, side)) => writer.add(entry, &log, &side, |output| {
+                    rewriter.request(TierAction::Replace(Replacement::of(&merge.inputs, output)))
+                }),
+                // The other members would wait for the same store, and hold up the bundles of new segments.
+                Err(
+                    error @ (RemoteLogError::Fetch(FetchError::Store { .. })
+                    | RemoteLogError::Object(ObjectError::Unreadable(..))),
+                ) => {
+                    rewriter.merge_failed(merge, error, failures);
+                    break;
+                }
+                Err(error) => rewriter.merge_failed(merge, error, failures),
+            }
+        }
+        drop(reads);
+        let rejected = writer.finish().await?;
+        for (rewriter, merge) in members {
+            if let Some(refusal) = rejected.get(&rewriter.partition.id()) {
+                rewriter.merge_failed(
+                    merge,
+                    SubmitError::Refused(refusal.clone()).into(),
+                    failures,
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Rewriter<'_> {
+    fn check_inputs(&self, merge: &Merge) -> Result<(), RemoteLogError> {
+        let log = self.log();
+        merge
+            .inputs
+            .iter()
+            .all(|input| log.get(input.base_offset, input.id) == Some(input))
+            .then_some(())
+            .ok_or(RemoteLogError::Overtaken)
+    }
+
+    fn merge_failed(&self, merge: &Merge, error: RemoteLogError, failures: &mut Failures) {
+        failures.note(self, self.check_inputs(merge).and(Err(error)));
+    }
+
+    /// The entry, the log object and the side object.
+    async fn merge_in_memory(
+        &self,
+        merge: &Merge,
+        id: RemoteLogSegmentId,
+    ) -> Result<(RemoteLogSegmentMetadata, Vec<u8>, Bytes), RemoteLogError> {
+        self.check_inputs(merge)?;
+        let (tier, mut log) = (&self.manager.tier, Vec::with_capacity(merge.bytes as usize));
+        let written = self.write_batches(&merge.inputs, None, &mut log).await?;
+        let (started, files, check) = self.describe_output(&merge.inputs, id, written)?;
+        let (entry, side) = block_in_place(|| {
+            tier.uploader
+                .describe(&started, &log, &files, check, Some(self.topic()))
+        })?;
+        tier.rewrites
+            .merged_bytes
+            .fetch_add(entry.log_bytes(), Ordering::Relaxed);
+        Ok((entry, log, side))
+    }
+
+    async fn merge_into_segment(&self, merge: &Merge) -> Result<(), RemoteLogError> {
+        let _claim = self.manager.rewriting.claim(&self.partition)?;
+        self.check_inputs(merge)?;
+        let output = self.upload_output(&merge.inputs, None).await?;
+        self.manager
+            .tier
+            .rewrites
+            .merged_bytes
+            .fetch_add(output.log_bytes(), Ordering::Relaxed);
+        self.commit(TierAction::Replace(Replacement::of(&merge.inputs, output)))
+            .await
+    }
+}

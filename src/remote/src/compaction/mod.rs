@@ -1,0 +1,201 @@
+//! A leader's rewrites of remote segments: compaction (ADR 68), and merges of bundled segments (ADR 69).
+//! The decisions are in `tiering::compaction` and `tiering::bundle`.
+//!
+//! | last step before a crash | left behind | who repairs |
+//! |---|---|---|
+//! | output written to the disk | a scratch file | the next start |
+//! | output announced, or uploaded | an unfinished entry | the next leader abandons it |
+//! | some outputs committed | a log whose front is compacted | the next round |
+//! | round committed | released inputs | the garbage collector |
+
+mod input;
+mod merging;
+mod output;
+mod rounds;
+
+use std::collections::HashSet;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use strandline_metadata::controller::{TierAction, TierRequest, leads_tier, tiering_epoch};
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::{ClusterImage, RemoteLogImage};
+use strandline_node::runtime::clock::monotonic;
+use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_replica::partition::Partition;
+use strandline_replica::retention::retention_is_due;
+use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+
+use crate::upload::back_off::BackOff;
+use crate::{RemoteLogError, RemoteLogManager};
+
+/// An attempt may read a whole log, so it waits longer than other steps after repeated failures.
+const BACK_OFF_FACTOR: i64 = 10;
+
+#[derive(Default)]
+pub struct RewriteStats {
+    pub rounds: AtomicU64,
+    pub compacted_bytes: AtomicU64,
+    pub merged_bytes: AtomicU64,
+}
+
+/// The partitions with a rewrite in progress, by their keys.
+#[derive(Default)]
+pub(crate) struct Rewriting(Mutex<HashSet<u64>>);
+
+struct RewriteClaim<'a>(&'a Rewriting, u64);
+
+impl Rewriting {
+    pub fn contains(&self, partition: &Partition) -> bool {
+        self.keys().contains(&partition.key())
+    }
+
+    fn claim(&self, partition: &Partition) -> Result<RewriteClaim<'_>, RemoteLogError> {
+        if self.keys().insert(partition.key()) {
+            Ok(RewriteClaim(self, partition.key()))
+        } else {
+            Err(RemoteLogError::Overtaken)
+        }
+    }
+
+    fn keys(&self) -> MutexGuard<'_, HashSet<u64>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for RewriteClaim<'_> {
+    fn drop(&mut self) {
+        self.0.keys().remove(&self.1);
+    }
+}
+
+/// One partition, and the metadata on which its leader has decided.
+#[derive(Clone)]
+pub(crate) struct Rewriter<'a> {
+    manager: &'a RemoteLogManager,
+    partition: Arc<Partition>,
+    image: Arc<ClusterImage>,
+    leader: (BrokerId, LeaderEpoch),
+}
+
+impl<'a> Rewriter<'a> {
+    /// `None` unless this broker may rewrite the partition's remote segments.
+    fn of(manager: &'a RemoteLogManager, partition: Arc<Partition>) -> Option<Self> {
+        let (leader, image) = (
+            (BrokerId(manager.node.id()), partition.leader_epoch()),
+            manager.node.quorum.image(),
+        );
+        image.remote_log(partition.id())?;
+        let is_allowed = image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
+            && !image.recovery().pauses_retention();
+        Some(Self {
+            manager,
+            partition,
+            image,
+            leader,
+        })
+        .filter(|rewriter| is_allowed && rewriter.is_current())
+    }
+
+    fn request(&self, action: TierAction) -> TierRequest {
+        TierRequest::new(&self.image, self.partition.id(), self.leader, action)
+    }
+
+    async fn commit(&self, action: TierAction) -> Result<(), RemoteLogError> {
+        self.manager.commit(self.request(action).into()).await
+    }
+
+    fn is_current(&self) -> bool {
+        self.partition.is_leader()
+            && !self.partition.is_taking_over()
+            && self.manager.tier.is_owned()
+            && leads_tier(
+                &self.manager.node.quorum.image(),
+                self.partition.id(),
+                self.leader,
+                tiering_epoch(&self.image, self.partition.id()),
+            )
+    }
+
+    /// The remote log as it is now.
+    fn log(&self) -> Arc<RemoteLogImage> {
+        self.manager
+            .node
+            .quorum
+            .image()
+            .remote_state(self.partition.id())
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    fn topic(&self) -> &str {
+        &self.partition.topic_partition.topic
+    }
+}
+
+/// The back-off and the reports of one kind of rewrite.
+pub(crate) struct Failures {
+    work: &'static str,
+    back_off: BackOff<TopicIdPartition>,
+    lines: LogLimit<TopicIdPartition>,
+}
+
+impl Failures {
+    fn new(work: &'static str) -> Self {
+        Self {
+            work,
+            back_off: BackOff::default(),
+            lines: LogLimit::default(),
+        }
+    }
+
+    /// Waits for the next interval; returns the leaders that do not back off.
+    async fn next_partitions(&mut self, manager: &RemoteLogManager) -> Vec<Arc<Partition>> {
+        retention_is_due(&manager.node, &manager.partitions, true).await;
+        let (image, mut partitions) = (manager.node.quorum.image(), manager.partitions.all());
+        self.back_off.retain(|id| image.partition(*id).is_some());
+        partitions.retain(|partition| {
+            partition.is_leader() && self.back_off.is_due(&partition.id(), monotonic())
+        });
+        partitions
+    }
+
+    fn note(&mut self, rewriter: &Rewriter<'_>, result: Result<(), RemoteLogError>) {
+        let (tier, partition, id) = (
+            &rewriter.manager.tier,
+            &rewriter.partition.topic_partition,
+            rewriter.partition.id(),
+        );
+        match result {
+            Ok(()) => {
+                if self.back_off.forget(&id) {
+                    tier.status
+                        .update(partition, |status| status.note_rewrite(self.work, None));
+                }
+            }
+            Err(error)
+                if matches!(error, RemoteLogError::Overtaken)
+                    || !rewriter.is_current()
+                    || tier.uploader.stop.is_cancelled() =>
+            {
+                tracing::debug!(%partition, step = self.work, %error, "a rewrite has ended early");
+            }
+            Err(error) => {
+                let ((base_ms, most_ms), jitter) = rewriter.manager.back_off_bounds();
+                let delay_ms = self.back_off.failed(
+                    &id,
+                    (base_ms, most_ms.saturating_mul(BACK_OFF_FACTOR)),
+                    jitter,
+                    monotonic(),
+                );
+                tier.count_failed_step();
+                if let Some(unsaid) = self.lines.line(id, monotonic()) {
+                    tracing::warn!(%partition, step = self.work, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");
+                }
+                tier.status.update(partition, |status| {
+                    status.note_rewrite(self.work, Some((error.to_string(), delay_ms)));
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Writes the segment that replaces others.
+//!
+//! Replicas take their producers from the snapshot of the last input, and never replay a remote segment. So
+//! compaction need not keep the empty batches that a local log keeps for its producers.
+
+use std::collections::BTreeMap;
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+
+use strandline_log::{AbortedTransaction, encode_transaction_index};
+use strandline_metadata::config::storage_class;
+use strandline_metadata::controller::TierAction;
+use strandline_node::runtime::clock::now_ms;
+use strandline_tiering::compaction::DeadRecords;
+use strandline_tiering::merge::output_of;
+use strandline_tiering::side::SectionKind;
+use strandline_tiering::upload::{PART_BYTES, SegmentCheck, SegmentFiles, Walked};
+use strandline_types::{EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use strandline_wire::batch::{Compacted, DeleteHorizon, compacted, placeholder};
+use tokio::task::block_in_place;
+use uuid::Uuid;
+
+use super::Rewriter;
+use super::input::Input;
+use crate::upload::sections;
+use crate::{BatchCheck, Claimed, RemoteLogError, Scratch, ScratchUse};
+
+const WRITE_BYTES: usize = 256 << 10;
+
+/// The facts about an output that its batches do not tell.
+#[derive(Default)]
+pub(super) struct Written {
+    bytes: u64,
+    /// An entry whose marker has been removed from the output would hide the later transactions of its producer.
+    aborted: BTreeMap<Offset, AbortedTransaction>,
+    producer_snapshot: Vec<u8>,
+    leader_epochs: String,
+}
+
+/// Derives the indexes from the batches. Leader epochs and producers stay those of the inputs.
+struct OutputCheck {
+    batches: BatchCheck,
+    written: Written,
+    epochs: Vec<EpochStart>,
+}
+
+impl SegmentCheck for OutputCheck {
+    fn check(&mut self, bytes: &[u8]) -> Result<(), (u64, String)> {
+        self.batches.check(bytes)
+    }
+
+    fn finish(&mut self) -> Result<Walked, (u64, String)> {
+        let Written {
+            producer_snapshot,
+            leader_epochs,
+            ..
+        } = std::mem::take(&mut self.written);
+        Ok(Walked {
+            producer_snapshot,
+            leader_epochs,
+            segment_leader_epochs: self.epochs.clone(),
+            ..self.batches.finish()?
+        })
+    }
+}
+
+impl Rewriter<'_> {
+    /// Announces and uploads the replacement of `inputs` as a plain segment. A merge has no `dead` records.
+    pub(super) async fn upload_output(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+        dead: Option<&DeadRecords>,
+    ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
+        let manager = self.manager;
+        let (purpose, part_bytes) = if dead.is_some() {
+            (ScratchUse::Compaction, PART_BYTES as u64)
+        } else {
+            (ScratchUse::Merge, manager.bundles.full_bytes)
+        };
+        let mut scratch =
+            BufWriter::with_capacity(WRITE_BYTES, Scratch::create(&manager.partitions, purpose)?);
+        let written = self.write_batches(inputs, dead, &mut scratch).await?;
+        block_in_place(|| scratch.flush())?;
+
+        let id = manager.node.quorum.image().next_segment_id(Uuid::new_v4());
+        let (started, mut files, check) = self.describe_output(inputs, id, written)?;
+        files.log.clone_from(&scratch.get_ref().path);
+        self.commit(TierAction::StartRewrite(started.clone()))
+            .await?;
+        let uploader = manager
+            .tier
+            .uploader
+            .with_storage_class(storage_class(self.image.topic_configs(self.topic())))
+            .with_part_bytes(part_bytes);
+        Ok(Box::pin(uploader.upload_named(&started, &files, check, Some(self.topic()))).await?)
+    }
+
+    /// The unfinished entry, and the sources of its side object.
+    pub(super) fn describe_output(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+        id: RemoteLogSegmentId,
+        written: Written,
+    ) -> Result<
+        (
+            RemoteLogSegmentMetadata,
+            SegmentFiles,
+            Box<dyn SegmentCheck>,
+        ),
+        RemoteLogError,
+    > {
+        let started = output_of(
+            inputs,
+            id,
+            self.leader,
+            self.manager.tier.uploader.planned(written.bytes),
+        )
+        .ok_or(RemoteLogError::Overtaken)?;
+        let (config, epochs, aborted) = (
+            self.partition.config(),
+            started.segment_leader_epochs.clone(),
+            written.aborted.values().copied().collect::<Vec<_>>(),
+        );
+        let files = SegmentFiles {
+            log: PathBuf::new(),
+            transaction_index: PathBuf::new(),
+            aborted_transactions: encode_transaction_index(&aborted),
+            describes_itself: true,
+        };
+        let batches = BatchCheck::new(Claimed {
+            base_offset: started.base_offset,
+            end_offset: started.end_offset,
+            index_interval_bytes: config.index_interval_bytes as u64,
+            lineage: epochs.clone(),
+            compacted: config
+                .cleanup_policy
+                .compact
+                .then_some(sections::Compacted {
+                    topic_id: started.partition.topic_id,
+                    aborted,
+                }),
+            ..Claimed::default()
+        });
+        Ok((
+            started,
+            files,
+            Box::new(OutputCheck {
+                batches,
+                written,
+                epochs,
+            }),
+        ))
+    }
+
+    /// Where inputs overlap, the first one gives the batches.
+    pub(super) async fn write_batches(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+        dead: Option<&DeadRecords>,
+        out: &mut impl Write,
+    ) -> Result<Written, RemoteLogError> {
+        let (mut written, mut end_offset, mut dropped_last) = (Written::default(), 0, None);
+        let mut still_open = Vec::new();
+        let horizon = DeleteHorizon::OfTombstones(
+            now_ms().saturating_add(self.partition.config().delete_retention_ms),
+        );
+        for entry in inputs {
+            if entry.end_offset <= end_offset {
+                continue;
+            }
+            let input = Input::open(self, entry).await?;
+            input
+                .for_each_batch(|header, batch| {
+                    if header.end_offset() <= end_offset {
+                        return Ok(());
+                    }
+                    let aborted = input.aborted(header);
+                    let result = match dead {
+                        None => Compacted::Unchanged,
+                        Some(dead)
+                            if aborted.is_some()
+                                || header.record_count == 0
+                                || header.is_control() && dead.contains(header.last_offset()) =>
+                        {
+                            Compacted::Empty
+                        }
+                        Some(_) if header.is_control() => Compacted::Unchanged,
+                        Some(dead) => compacted(header, batch, horizon, |record| {
+                            !dead.contains(record.offset)
+                        })
+                        .map_err(|error| input.corrupt(error))?,
+                    };
+                    dropped_last = (result == Compacted::Empty).then_some(*header);
+                    let kept = match &result {
+                        Compacted::Empty => return Ok(()),
+                        Compacted::Unchanged => batch,
+                        Compacted::Changed(new) => new,
+                    };
+                    if let Some(aborted) = aborted.filter(|_| header.record_count > 0) {
+                        written
+                            .aborted
+                            .entry(aborted.last_offset)
+                            .or_insert(aborted);
+                    }
+                    written.bytes += kept.len() as u64;
+                    Ok(out.write_all(kept)?)
+                })
+                .await?;
+            let section = |kind| input.side.section(kind).unwrap_or_default();
+            written.producer_snapshot = section(SectionKind::ProducerSnapshot).to_vec();
+            written.leader_epochs =
+                String::from_utf8_lossy(&section(SectionKind::LeaderEpochs)).into_owned();
+            (end_offset, still_open) = (entry.end_offset, input.aborted_later());
+        }
+        // A salvage ends these transactions with their true result.
+        for aborted in still_open {
+            written
+                .aborted
+                .entry(aborted.last_offset)
+                .or_insert(aborted);
+        }
+        // The last batch moves a consumer to the segment's end.
+        let last = dropped_last.as_ref().map(placeholder).unwrap_or_default();
+        written.bytes += last.len() as u64;
+        out.write_all(&last)?;
+        Ok(written)
+    }
+}

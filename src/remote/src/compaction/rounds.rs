@@ -1,0 +1,223 @@
+//! Runs the rounds of remote compaction, one partition at a time.
+
+use std::sync::atomic::Ordering;
+
+use strandline_metadata::config::TopicConfig;
+use strandline_metadata::config::keys;
+use strandline_metadata::controller::{Replacement, TierAction};
+use strandline_metadata::{ClusterImage, CompactionFence};
+use strandline_node::runtime::clock::now_ms;
+use strandline_tiering::compaction::{
+    DeadRecords, RoundPlan, RoundRules, Survey, overlap_groups, plan_rewrites,
+};
+use strandline_types::RemoteLogSegmentMetadata;
+use tokio::task::block_in_place;
+
+use super::input::Input;
+use super::{Failures, Rewriter};
+use crate::{RemoteLogError, RemoteLogManager, ScratchUse};
+
+impl RemoteLogManager {
+    /// Never returns.
+    pub(crate) async fn compact_segments(&self) {
+        block_in_place(|| ScratchUse::Compaction.clean_up(&self.partitions));
+        let mut failures = Failures::new("remote compaction");
+        loop {
+            for partition in failures.next_partitions(self).await {
+                if let Some(rewriter) = Rewriter::of(self, partition) {
+                    failures.note(&rewriter, Box::pin(rewriter.compact()).await);
+                }
+            }
+        }
+    }
+}
+
+impl Rewriter<'_> {
+    async fn compact(&self) -> Result<(), RemoteLogError> {
+        let (manager, id) = (self.manager, self.partition.id());
+        let Some((rules, log)) = self.rules(&self.image).zip(self.image.remote_log(id)) else {
+            return Ok(());
+        };
+        // Behind a hole, a tombstone might not meet all values of its key.
+        let (state, start) = (
+            self.image.compaction(id),
+            self.partition.view().log_start_offset,
+        );
+        let end = log.covered_until(start);
+        let entries: Vec<_> = log
+            .readable()
+            .filter(|entry| entry.end_offset > start && entry.base_offset < end && !entry.is_gap())
+            .cloned()
+            .collect();
+        let removal_offset = match rules.removal_offset(&state, end, now_ms()) {
+            Some(_) => rules.removal_offset(
+                &state,
+                manager
+                    .cleaner
+                    .cleaned_by_replicas(&self.partition)
+                    .await
+                    .min(end),
+                now_ms(),
+            ),
+            None => None,
+        };
+        if end < state.cleaned_offset
+            || removal_offset.is_none() && !rules.may_be_due(&entries, &state, now_ms())
+        {
+            return Ok(());
+        }
+        let _claim = manager.rewriting.claim(&self.partition)?;
+        let mut segments = Vec::new();
+        for entry in &entries {
+            segments.extend(manager.tier.segments_of(entry).await?);
+        }
+        segments.sort_by_key(|segment| (segment.base_offset, segment.id));
+        let Some(plan) = RoundPlan::new(&segments, &state, &rules, removal_offset, now_ms()) else {
+            return Ok(());
+        };
+        let round = self.run_round(&segments, &plan, &rules).await;
+        round.or_else(|error| self.check_rules(&rules).and(Err(error)))
+    }
+
+    fn rules(&self, image: &ClusterImage) -> Option<RoundRules> {
+        let broker = self
+            .partition
+            .config()
+            .cleanup_policy
+            .compact
+            .then(|| self.manager.node.config())?;
+        let is_enabled = broker
+            .get("log.cleaner.enable")
+            .is_none_or(|on| on != "false")
+            && broker.number_of(keys::LOG_CLEANER_THREADS) > 0;
+        RoundRules::of(
+            &TopicConfig::resolve(image.topic_configs(self.topic()), &broker),
+            broker.number_of(keys::STRANDLINE_REMOTE_COMPACTION_MIN_BYTES) as u64,
+        )
+        .filter(|_| is_enabled)
+    }
+
+    fn fence(&self) -> CompactionFence {
+        self.image.compaction_fence(self.partition.id())
+    }
+
+    /// The controller's fence covers the topic's own settings. This check also covers the broker's defaults.
+    fn check_rules(&self, rules: &RoundRules) -> Result<(), RemoteLogError> {
+        let image = self.manager.node.quorum.image();
+        (self.rules(&image) == Some(*rules)
+            && image.compaction_fence(self.partition.id()) == self.fence())
+        .then_some(())
+        .ok_or(RemoteLogError::Overtaken)
+    }
+
+    /// Retention may delete a segment during the round, which then continues without it.
+    fn has_expired(&self, segment: &RemoteLogSegmentMetadata) -> bool {
+        segment.end_offset <= self.log().tiering().unwrap_or_default().log_start_offset
+    }
+
+    async fn run_round(
+        &self,
+        segments: &[RemoteLogSegmentMetadata],
+        plan: &RoundPlan,
+        rules: &RoundRules,
+    ) -> Result<(), RemoteLogError> {
+        // After a `DeleteRecords`, the next leader must not serve the values that this round leaves out.
+        self.commit(TierAction::AdvanceLogStart(
+            self.partition.view().log_start_offset,
+        ))
+        .await?;
+        let groups = overlap_groups(segments, plan);
+        let dead = self.find_dead_records(&groups, plan).await?;
+        let rewrites = block_in_place(|| plan_rewrites(&groups, plan, rules, &dead));
+        for mut inputs in rewrites.outputs.iter().cloned() {
+            loop {
+                inputs.retain(|input| !self.has_expired(input));
+                match self.replace(&inputs, &dead, rules).await {
+                    Err(_) if inputs.iter().any(|input| self.has_expired(input)) => {}
+                    replaced => break replaced?,
+                }
+            }
+        }
+        let state = plan.state_after(
+            &self.image.compaction(self.partition.id()),
+            &dead,
+            &rewrites,
+            now_ms(),
+        );
+        self.commit(TierAction::FinishCompaction(self.fence(), state))
+            .await?;
+        self.manager
+            .tier
+            .rewrites
+            .rounds
+            .fetch_add(1, Ordering::Relaxed);
+        tracing::debug!(partition = %self.partition.topic_partition, ?plan, outputs = rewrites.outputs.len(), "the remote segments were compacted");
+        Ok(())
+    }
+
+    async fn find_dead_records(
+        &self,
+        groups: &[&[RemoteLogSegmentMetadata]],
+        plan: &RoundPlan,
+    ) -> Result<DeadRecords, RemoteLogError> {
+        // The local cleaner may use all of its buffer at the same time.
+        let mut survey = Survey::new(
+            *plan,
+            self.manager
+                .node
+                .config()
+                .number_of(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)
+                .max(1 << 16) as usize
+                / 2,
+        );
+        loop {
+            for group in groups.iter().rev() {
+                for segment in *group {
+                    let surveyed =
+                        async { Input::open(self, segment).await?.survey(&mut survey).await }.await;
+                    if !self.has_expired(segment) {
+                        surveyed?;
+                    }
+                }
+                survey.end_group(group.first().map_or(0, |first| first.base_offset));
+            }
+            if let Some(dead) = block_in_place(|| survey.end_pass()) {
+                return Ok(dead);
+            }
+        }
+    }
+
+    async fn replace(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+        dead: &DeadRecords,
+        rules: &RoundRules,
+    ) -> Result<(), RemoteLogError> {
+        if inputs.is_empty() {
+            return Ok(());
+        }
+        for entry in self.log().readable() {
+            if entry.page().is_some()
+                && inputs
+                    .iter()
+                    .any(|input| (entry.base_offset..entry.end_offset).contains(&input.base_offset))
+            {
+                let segments = self.manager.tier.page(entry).await?.left(entry).to_vec();
+                self.commit(TierAction::ExpandPage(entry.clone(), segments))
+                    .await?;
+            }
+        }
+        let output = self.upload_output(inputs, Some(dead)).await?;
+        self.manager
+            .tier
+            .rewrites
+            .compacted_bytes
+            .fetch_add(output.log_bytes(), Ordering::Relaxed);
+        self.check_rules(rules)?;
+        self.commit(TierAction::Replace(Replacement {
+            fence: Some(self.fence()),
+            ..Replacement::of(inputs, output)
+        }))
+        .await
+    }
+}

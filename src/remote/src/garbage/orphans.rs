@@ -1,0 +1,147 @@
+//! Orphans: objects at the prefix that no record names. One broker counts them every hour. Only an
+//! operator's request removes them, because they may be the only copy of another history.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use serde::Serialize;
+use strandline_metadata::config::keys;
+use strandline_metadata::{ClusterImage, SegmentBundle};
+use strandline_node::Node;
+use strandline_tiering::known::KnownObjects;
+use strandline_tiering::orphans::{
+    SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
+};
+use strandline_tiering::ownership::Purpose;
+use thiserror::Error;
+
+use crate::Tier;
+use crate::ownership::{OwnershipError, confirmed_image, recheck};
+use crate::upload::passes::RemoteLogManager;
+
+/// How often orphans are counted.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// Above this share of all objects, only [`OrphanRequest::ForceRemove`] removes orphans.
+const SWEEP_MAX_SHARE: f64 = 0.5;
+
+/// The treatment of the orphans that are found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrphanRequest {
+    Report,
+    Remove,
+    /// Removes them whatever their share of the bucket is.
+    ForceRemove,
+}
+
+/// The response of `/tier/orphans`.
+#[derive(Debug, Serialize)]
+pub struct OrphanReport {
+    #[serde(flatten)]
+    sweep: SweepReport,
+    /// Places that were not listed, because the broker does not know them to be its quorum's.
+    not_owned: Vec<String>,
+}
+
+#[derive(Debug, Error)]
+pub enum OrphanError {
+    #[error(
+        "no orphan is deleted before `strandline tier restore --finish`, or by a read-only cluster"
+    )]
+    Restoring,
+    #[error(transparent)]
+    Sweep(#[from] SweepError),
+    #[error(transparent)]
+    Ownership(#[from] OwnershipError),
+}
+
+impl RemoteLogManager {
+    /// The hourly look at the bucket: verifies its owner and reports orphans. Deletes nothing.
+    pub(crate) async fn sweep_orphans(&self) {
+        let (node, tier) = (&self.node, &self.tier);
+        for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
+            if let Err(error) = recheck(store, id, &node.quorum, Purpose::Verify).await {
+                tracing::warn!(%error, "the owner of the bucket prefix was not verified");
+            }
+        }
+        match look_for_orphans(node, tier, OrphanRequest::Report).await {
+            Ok(OrphanReport { sweep, .. }) if sweep.orphans > 0 || sweep.open_uploads > 0 => {
+                tracing::warn!(
+                    orphans = sweep.orphans,
+                    bytes = sweep.orphan_bytes,
+                    open_uploads = sweep.open_uploads,
+                    "the bucket has objects that no metadata name; they stay until `strandline tier orphans --delete`"
+                );
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "orphans were not counted"),
+        }
+    }
+}
+
+/// Finds objects in the bucket that the image does not know. A removal confirms the image and the
+/// owner of each prefix twice: before it lists, and again before it deletes.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "compared with the times that the store gives to objects"
+)]
+pub async fn look_for_orphans(
+    node: &Node,
+    tier: &Tier,
+    request: OrphanRequest,
+) -> Result<OrphanReport, OrphanError> {
+    let grace = node
+        .config()
+        .number_of(keys::STRANDLINE_REMOTE_ORPHAN_GRACE_MS)
+        .max(60_000) as u64;
+    let (mode, max_share) = match request {
+        OrphanRequest::Report => (SweepMode::DryRun, SWEEP_MAX_SHARE),
+        OrphanRequest::Remove => (SweepMode::Delete, SWEEP_MAX_SHARE),
+        OrphanRequest::ForceRemove => (SweepMode::Delete, 1.0),
+    };
+    let rules = SweepRules {
+        mode,
+        grace: Duration::from_millis(grace),
+        max_share,
+    };
+    let image = match mode {
+        SweepMode::DryRun => node.quorum.image(),
+        SweepMode::Delete if node.quorum.image().recovery().pauses_retention() => {
+            return Err(OrphanError::Restoring);
+        }
+        SweepMode::Delete => confirm_all(node, tier).await?,
+    };
+    let not_owned = tier.store.all().filter(|(_, store)| !store.is_owned());
+    let not_owned = not_owned.map(|(_, store)| store.place().to_owned());
+    let not_owned = not_owned.collect();
+    let (known, cache) = (known_objects(&image), &tier.reader.cache);
+    let found = find_orphans(&tier.store, cache, &known, &rules, SystemTime::now()).await;
+    let (mut sweep, orphans) = found?;
+    let mut left = (sweep.orphans, sweep.orphan_bytes);
+    if mode == SweepMode::Delete {
+        let known = known_objects(&*confirm_all(node, tier).await?);
+        sweep.deleted = remove_orphans(&tier.store, cache, orphans, &known).await?;
+        let (deleted, bytes) = (sweep.deleted, sweep.orphan_bytes);
+        tracing::warn!(deleted, bytes, "an operator has deleted orphans");
+        left = (0, 0);
+    }
+    let metrics = &node.metrics;
+    metrics.orphan_objects.store(left.0, Ordering::Relaxed);
+    metrics.orphan_bytes.store(left.1, Ordering::Relaxed);
+    Ok(OrphanReport { sweep, not_owned })
+}
+
+/// Fails unless the quorum owns every prefix.
+async fn confirm_all(node: &Node, tier: &Tier) -> Result<Arc<ClusterImage>, OwnershipError> {
+    for (id, store) in tier.store.all() {
+        confirmed_image(store, id, &node.quorum).await?;
+    }
+    Ok(node.quorum.image())
+}
+
+fn known_objects(image: &ClusterImage) -> KnownObjects {
+    let entries = image.remote_logs().flat_map(|(_, log)| log.segments());
+    let bundles: Vec<_> = image.bundles().map(SegmentBundle::object).collect();
+    KnownObjects::new(entries, image.shared_objects().keys().chain(&bundles))
+        .with_purging(image.purging().map(|(id, _)| *id))
+}

@@ -1,0 +1,205 @@
+//! Executes the checks of `strandline_tiering::ownership` against a store and the quorum. Until a
+//! check has passed, the broker neither writes to the prefix nor deletes from it (ADR 20).
+//!
+//! Read next: `prefix_keeper`, which decides when to check.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use strandline_log::LogDir;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::controller::prefix_command;
+use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_node::config::Settings;
+use strandline_quorum::Quorum;
+use strandline_tiering::marker::{
+    MarkerError, list_prefix, read_marks, write_generation, write_marker,
+};
+use strandline_tiering::ownership::{Effect, Event, OwnershipCheck, Purpose, StoreSettings};
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{ObjectKey, PrefixChange};
+use thiserror::Error;
+use uuid::Uuid;
+
+/// Between looks for a marker that another broker is about to write.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// Between writing a marker and looking whether another cluster wrote one at the same moment.
+const SETTLE: Duration = Duration::from_millis(500);
+/// A check ends after this many effects: a store that drops writes would keep it busy for ever.
+const MAX_EFFECTS: usize = 400;
+/// The same for writes alone.
+const MAX_WRITES: usize = 16;
+/// Failed writes of the generation that one check tries again.
+const MAX_FAILED_WRITES: usize = 3;
+/// The pause before that, in milliseconds. The range separates brokers that write together.
+const WRITE_PAUSE_MS: Range<u64> = 1_000..2_000;
+
+/// Why a prefix is not used.
+#[derive(Debug, Error)]
+pub enum OwnershipError {
+    /// The prefix belongs to another quorum, or the properties name the wrong place.
+    #[error("strandline.remote.store.url: {place}: {reason}")]
+    Refused { place: String, reason: String },
+    #[error(transparent)]
+    Marker(#[from] MarkerError),
+    #[error("the metadata quorum: {0}")]
+    Quorum(String),
+    #[error("a store with an id needs {STRANDLINE_VERSION} {PAGES}: strandline upgrade status")]
+    LevelTooLow,
+    #[error("{0}: the store does not return the marker or the generation that was written")]
+    Unsettled(String),
+}
+
+/// The cluster that a process belongs to, as its properties or its log directories say.
+pub fn cluster_of(settings: &Settings) -> Option<String> {
+    let mut directories = settings.log_dirs.iter();
+    let stored = directories.find_map(|directory| LogDir::stored_cluster_id(directory));
+    settings.cluster_id.clone().or(stored)
+}
+
+/// An image that is certainly up to date, of a quorum that owns the prefix. Call this after choosing
+/// objects and before deleting them, and delete nothing if it fails.
+///
+/// At level 3 the call writes a new generation, so that a quorum which is rolled back to before the
+/// deletion is refused. The call then costs two GETs and one PUT.
+pub async fn confirmed_image(
+    store: &RemoteStore,
+    id: Option<&str>,
+    quorum: &Quorum,
+) -> Result<Arc<ClusterImage>, OwnershipError> {
+    recheck(store, id, quorum, Purpose::Renew).await
+}
+
+/// Checks a prefix that the broker uses. A conflict stops every broker of the cluster from using it.
+pub async fn recheck(
+    store: &RemoteStore,
+    id: Option<&str>,
+    quorum: &Quorum,
+    purpose: Purpose,
+) -> Result<Arc<ClusterImage>, OwnershipError> {
+    if !store.is_owned() {
+        return Err(OwnershipError::Refused {
+            place: store.place().to_owned(),
+            reason: "the prefix is not known to be this quorum's".to_owned(),
+        });
+    }
+    let checked = check(store, id, quorum, purpose, "").await;
+    if let Err(error @ OwnershipError::Refused { .. }) = &checked {
+        store.clear_owned();
+        tracing::error!(%error, "the cluster has lost its bucket prefix");
+        if quorum.image().prefix_history(id).is_some() {
+            // Without this record the other brokers notice at their own next check.
+            let _ = submit(quorum, id, PrefixChange::Dispute).await;
+        }
+    }
+    checked
+}
+
+/// Runs one check to its end; `adopt` has the operator's tokens. Cancel safe.
+pub(crate) async fn check(
+    store: &RemoteStore,
+    id: Option<&str>,
+    quorum: &Quorum,
+    purpose: Purpose,
+    adopt: &str,
+) -> Result<Arc<ClusterImage>, OwnershipError> {
+    let (url, place) = (store.url(), store.place());
+    if url.starts_with("memory:") {
+        return Ok(quorum.image());
+    }
+    check_quorum(&quorum.image(), id)?;
+    let mut check = OwnershipCheck::new(purpose, StoreSettings { url, adopt });
+    let (mut event, mut writes, mut failed_writes) = (Event::Continue, 0, 0);
+    for _ in 0..MAX_EFFECTS {
+        writes += usize::from(event == Event::Written);
+        failed_writes += usize::from(event == Event::WriteFailed);
+        let image = quorum.image();
+        event = match check.step(event, &image.prefix_view(id), Uuid::new_v4()) {
+            Effect::Read => Event::Read(read_marks(store).await?),
+            Effect::List => list(store, id, quorum, &check).await?,
+            Effect::Submit(change) => {
+                submit(quorum, id, change).await?;
+                Event::Committed
+            }
+            Effect::WriteMarker(_) | Effect::WriteGeneration(_) if writes >= MAX_WRITES => break,
+            Effect::WriteMarker(marker) => {
+                write_marker(store, &marker).await?;
+                tracing::info!(place, store_id = %marker.store_id, "the prefix is marked as this cluster's remote store");
+                tokio::time::sleep(SETTLE).await;
+                Event::Written
+            }
+            Effect::WriteGeneration(generation) => {
+                match write_generation(store, generation).await {
+                    Err(error) if error.is_transient() && failed_writes < MAX_FAILED_WRITES => {
+                        let pause = Duration::from_millis(rand::random_range(WRITE_PAUSE_MS));
+                        tokio::time::sleep(pause).await;
+                        Event::WriteFailed
+                    }
+                    written => written.map(|()| Event::Written)?,
+                }
+            }
+            Effect::Pause => {
+                tokio::time::sleep(LOOK_AGAIN).await;
+                Event::Continue
+            }
+            Effect::Owned => {
+                if let Some(conflict) = check.adopted() {
+                    tracing::warn!(place, %conflict, "the bucket prefix is adopted; `strandline tier status --verify` lists missing objects, `strandline tier orphans` unknown ones");
+                }
+                return Ok(image);
+            }
+            Effect::Refuse(refusal) => {
+                return Err(OwnershipError::Refused {
+                    place: place.to_owned(),
+                    reason: refusal.to_string(),
+                });
+            }
+        };
+    }
+    Err(OwnershipError::Unsettled(place.to_owned()))
+}
+
+fn check_quorum(image: &ClusterImage, id: Option<&str>) -> Result<(), OwnershipError> {
+    if image.cluster_id.is_none() {
+        return Err(OwnershipError::Quorum("no cluster yet".into()));
+    }
+    if id.is_some() && image.feature_level(STRANDLINE_VERSION) < PAGES {
+        return Err(OwnershipError::LevelTooLow);
+    }
+    Ok(())
+}
+
+/// Lists the prefix, unless another broker makes that unnecessary meanwhile.
+async fn list(
+    store: &RemoteStore,
+    id: Option<&str>,
+    quorum: &Quorum,
+    check: &OwnershipCheck<'_>,
+) -> Result<Event, MarkerError> {
+    let is_known = |key: &ObjectKey| {
+        let image = quorum.image();
+        let log = image.remote_log(key.partition);
+        log.is_some_and(|log| log.get(key.base_offset, key.id).is_some() || log.holds(key))
+            || image.bundle(key.id).is_some()
+    };
+    let is_unnecessary = async {
+        while !check.can_skip_listing(&quorum.image().prefix_view(id)) {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    };
+    tokio::select! {
+        listing = list_prefix(store, is_known) => listing.map(Event::Listed),
+        () = is_unnecessary => Ok(Event::Continue),
+    }
+}
+
+async fn submit(
+    quorum: &Quorum,
+    id: Option<&str>,
+    change: PrefixChange,
+) -> Result<(), OwnershipError> {
+    let submitted = quorum.submit(prefix_command(id, change)).await;
+    submitted.map_err(|error| OwnershipError::Quorum(error.to_string()))?;
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! The state that restore points, clones and scrubs of a running cluster share (ADR 67).
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::keys;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::recovery::PointState;
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::PartitionManager;
+use strandline_tiering::collector::collecting_broker;
+use strandline_tiering::ownership::Purpose;
+use strandline_types::BrokerId;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::restore_point::participant::Session;
+use crate::scrub::Scrubber;
+use crate::{RecoveryError, Tier, recheck};
+
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Methods that use the store must run on its threads: see [`Tier::spawn`].
+pub struct Recovery {
+    pub node: Arc<Node>,
+    pub tier: Arc<Tier>,
+    pub scrubber: Scrubber,
+    pub(crate) partitions: Arc<PartitionManager>,
+    pub(crate) connections: Arc<BrokerConnections>,
+    /// The threads that serve clients. A pause must not wait behind the background work of the store.
+    foreground: Handle,
+    pub(crate) session: tokio::sync::Mutex<Option<Session>>,
+    /// When restore points were last seen to be disabled, or the process started.
+    pub(crate) enabled_since: Mutex<Instant>,
+}
+
+impl Recovery {
+    pub fn new(
+        node: Arc<Node>,
+        partitions: Arc<PartitionManager>,
+        connections: Arc<BrokerConnections>,
+        tier: Arc<Tier>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            tier,
+            scrubber: Scrubber::default(),
+            partitions,
+            connections,
+            foreground: Handle::current(),
+            session: tokio::sync::Mutex::default(),
+            enabled_since: Mutex::new(Instant::now()),
+        })
+    }
+
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let work =
+            async { tokio::join!(self.take_points(), self.scrub_in_background(), self.watch()) };
+        stop.run_until_cancelled(Box::pin(work)).await;
+        self.session.lock().await.take();
+    }
+
+    /// `None` while restore points are disabled.
+    pub fn interval_ms(&self) -> Option<i64> {
+        Some(
+            self.node
+                .config()
+                .number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS),
+        )
+        .filter(|ms| *ms > 0 && !self.image().recovery().is_read_only())
+    }
+
+    /// The age of the newest complete restore point, or else the time for which one has been due.
+    pub fn age_ms(&self) -> i64 {
+        match self.image().recovery().newest(PointState::Complete) {
+            Some(point) => now_ms().saturating_sub(point.time_ms).max(0),
+            None => self
+                .enabled_since
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .elapsed()
+                .as_millis() as i64,
+        }
+    }
+
+    pub(crate) fn check_enabled(&self) -> Result<(), RecoveryError> {
+        let image = self.image();
+        if image.recovery().is_read_only() {
+            return Err(RecoveryError::ReadOnly);
+        }
+        self.interval_ms().ok_or(RecoveryError::Disabled)?;
+        (image.feature_level(STRANDLINE_VERSION) >= LEVEL_3)
+            .then_some(())
+            .ok_or(RecoveryError::LevelTooLow)
+    }
+
+    /// Whether this broker does the work of the whole cluster.
+    pub(crate) fn is_driver(&self) -> bool {
+        let image = self.image();
+        collecting_broker(&image, None) == Some(BrokerId(self.node.id()))
+            && image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
+            && image.unplaced_topics().is_none()
+            && !image.recovery().is_read_only()
+            && !self.node.stopping.is_cancelled()
+    }
+
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.node.quorum.image()
+    }
+
+    /// An image with all that was committed before the call.
+    pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, RecoveryError> {
+        self.node
+            .quorum
+            .current_image(CONFIRM_TIMEOUT)
+            .await
+            .ok_or(RecoveryError::TimedOut("the active controller"))
+    }
+
+    /// The first image that satisfies a condition. `subject` completes "timed out waiting for".
+    pub(crate) async fn wait_for(
+        &self,
+        subject: &'static str,
+        limit: Duration,
+        condition: impl Fn(&ClusterImage) -> bool,
+    ) -> Result<Arc<ClusterImage>, RecoveryError> {
+        let mut images = self.node.quorum.subscribe();
+        match tokio::time::timeout(limit, images.wait_for(|image| condition(image))).await {
+            Ok(Ok(image)) => Ok(image.clone()),
+            _ => Err(RecoveryError::TimedOut(subject)),
+        }
+    }
+
+    pub(crate) async fn commit(
+        &self,
+        command: RecoveryCommand,
+    ) -> Result<Arc<ClusterImage>, RecoveryError> {
+        Ok(self.node.quorum.submit(command.into()).await?.image)
+    }
+
+    pub(crate) async fn verify_owner(&self) -> Result<Arc<ClusterImage>, RecoveryError> {
+        Ok(recheck(&self.tier.store, None, &self.node.quorum, Purpose::Verify).await?)
+    }
+
+    /// Runs work beside the requests of clients, until the handle is dropped.
+    pub(crate) fn in_foreground<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> AbortOnDropHandle<T> {
+        AbortOnDropHandle::new(self.foreground.spawn(work))
+    }
+}

@@ -1,0 +1,349 @@
+//! `strandline tier restore`: prepares the empty directories of one controller from the bucket (ADR 66, ADR 67).
+//!
+//! Crash consistency: the same command resumes after a crash at any step.
+//!
+//! | last step | left behind | the next run |
+//! |---|---|---|
+//! | scan of the bucket | nothing | begins anew |
+//! | local copy of the claim | a node that refuses to start | takes the same claim |
+//! | claim in the bucket | the same; other restores need `--force` | writes the claim again |
+//! | generations and markers | an old cluster that has lost its prefix | writes the same ones again |
+//! | side objects and pages | orphans | uses or replaces them |
+//! | quorum files | a node that still refuses to start | replaces the files |
+//! | removal of the local claim | a node that can start | finds directories that are not empty |
+
+mod directories;
+mod error;
+mod from_point;
+mod identity;
+mod objections;
+mod report;
+pub mod salvage;
+mod salvaging;
+pub(crate) mod tails;
+mod verification;
+
+use std::fs::File;
+
+use futures::future::LocalBoxFuture;
+use strandline_metadata::config::keys;
+use strandline_metadata::recovery::{POINT_INTERVAL, RecoveryRecord, RecoveryState, RestoreState};
+use strandline_metadata::{ClusterImage, MetadataRecord};
+use strandline_node::config::{Settings, open_stores};
+use strandline_tiering::marker::read_marks;
+use strandline_tiering::restore::{RestoreClaim, StoreHandover, read_claims};
+use strandline_tiering::restore_point::list_points;
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{TimestampMs, base64_id};
+use uuid::Uuid;
+
+use self::directories::Directories;
+use self::identity::{add_identity, first_leader_epoch};
+use self::objections::objections;
+use crate::PointList;
+
+pub use self::directories::check_no_restore;
+pub use self::error::RestoreError;
+pub use self::report::{OffsetRange, RestoreReport, RestoredPartition, RestoredTopic};
+
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Each is `ID=NAME`.
+    pub names: Vec<String>,
+    /// The topics are placed when so many brokers are up.
+    pub brokers: Option<u16>,
+    pub replication_factor: Option<u16>,
+    /// Further metadata of the new cluster, such as its first users.
+    pub records: Vec<MetadataRecord>,
+    /// Writes nothing.
+    pub is_dry_run: bool,
+    /// Overrules [`RestoreError::Objections`].
+    pub is_forced: bool,
+    pub point: PointChoice,
+    /// Accepts a partial restore point, and one whose bundles are lost.
+    pub allows_partial: bool,
+    /// Restores without SCRAM credentials and dynamic passwords, and so without their key.
+    pub skips_secrets: bool,
+    /// Neither the restore nor the restored cluster writes to the bucket.
+    pub is_read_only: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PointChoice {
+    /// A salvage if the bucket has no restore point.
+    #[default]
+    Newest,
+    Id(u64),
+    /// The newest one that is not later.
+    Time(TimestampMs),
+    /// Ignores restore points.
+    Salvage,
+}
+
+/// `progress` gets the number of inspected objects, and that of all.
+#[inline(never)]
+pub fn restore<'a>(
+    settings: &'a Settings,
+    options: &'a RestoreOptions,
+    progress: &'a dyn Fn(usize, usize),
+) -> LocalBoxFuture<'a, Result<RestoreReport, RestoreError>> {
+    Box::pin(async move {
+        let stores = open(settings).await?;
+        Restore {
+            settings,
+            options,
+            progress,
+            stores,
+        }
+        .run()
+        .await
+    })
+}
+
+/// Lists the restore points from the bucket alone.
+pub async fn list_restore_points(settings: &Settings) -> Result<PointList, RestoreError> {
+    let stores = open(settings).await?;
+    let restore_points: Vec<_> = list_points(&stores)
+        .await?
+        .into_iter()
+        .map(Into::into)
+        .collect();
+    let warning = restore_points.is_empty().then(|| {
+        format!(
+            "{} has no restore point; check the prefix, and {POINT_INTERVAL}",
+            stores.place()
+        )
+    });
+    Ok(PointList {
+        restore_points,
+        warnings: warning.into_iter().collect(),
+    })
+}
+
+async fn open(settings: &Settings) -> Result<RemoteStore, RestoreError> {
+    let stores = open_stores(settings).await?.ok_or(RestoreError::NoStore)?;
+    for (id, store) in stores.all() {
+        store
+            .find_prefix(false)
+            .await
+            .map_err(|error| error.of_any_store(id))?;
+    }
+    Ok(stores)
+}
+
+struct Restore<'a> {
+    settings: &'a Settings,
+    options: &'a RestoreOptions,
+    progress: &'a dyn Fn(usize, usize),
+    stores: RemoteStore,
+}
+
+impl Restore<'_> {
+    async fn run(self) -> Result<RestoreReport, RestoreError> {
+        let (options, directories) = (self.options, Directories::of(self.settings));
+        self.placement(1)?;
+        let (interrupted, mut warnings) = match directories.check() {
+            Err(error) if options.is_dry_run => (None, vec![error.to_string()]),
+            checked => (checked?, Vec::new()),
+        };
+        let claim = match interrupted {
+            Some(claim) => self.resumed(claim).await?,
+            None => self.new_claim(&mut warnings).await?,
+        };
+        let points = list_points(&self.stores).await?;
+        let mut report = if options.point == PointChoice::Salvage
+            || options.point == PointChoice::Newest && points.is_empty()
+        {
+            self.salvage(claim, &points, &directories).await?
+        } else {
+            self.restore_point(claim, points, &directories).await?
+        };
+        report.warnings.splice(..0, warnings);
+        report.read_only = options.is_read_only;
+        Ok(report)
+    }
+
+    /// The number of brokers, and the default replication factor. `needed` is the highest known one.
+    fn placement(&self, needed: u16) -> Result<(u16, u16), RestoreError> {
+        let configured = self
+            .settings
+            .file()
+            .number_of(keys::DEFAULT_REPLICATION_FACTOR)
+            .try_into()
+            .unwrap_or(1_u16);
+        let replication_factor = self
+            .options
+            .replication_factor
+            .unwrap_or(configured.min(self.options.brokers.unwrap_or(u16::MAX)));
+        let expected = if self.settings.roles.broker {
+            self.settings.voters.len().try_into().unwrap_or(0)
+        } else {
+            self.options.replication_factor.unwrap_or(needed)
+        };
+        let brokers = self
+            .options
+            .brokers
+            .unwrap_or(replication_factor.max(expected));
+        if !(1..=brokers).contains(&replication_factor) {
+            return Err(RestoreError::ReplicationFactor {
+                replication_factor,
+                brokers,
+            });
+        }
+        Ok((brokers, replication_factor))
+    }
+
+    /// Locks the directories and takes the prefixes, unless the restore is read-only.
+    async fn take_over(
+        &self,
+        claim: &RestoreClaim,
+        directories: &Directories<'_>,
+    ) -> Result<Vec<File>, RestoreError> {
+        if self.options.is_read_only {
+            return directories.begin(claim);
+        }
+        for (id, store) in self.stores.all() {
+            store
+                .prepare()
+                .await
+                .map_err(|error| error.of_any_store(id))?;
+        }
+        let locks = directories.begin(claim)?;
+        self.check_rivals(claim, directories).await?;
+        claim.write(&self.stores).await?;
+        self.check_rivals(claim, directories).await?;
+        claim.take_prefixes(&self.stores).await?;
+        Ok(locks)
+    }
+
+    /// Writes the first metadata, and lets the node start. A salvage pauses retention only for the sake of restore points.
+    async fn format(
+        &self,
+        mut image: ClusterImage,
+        claim: &RestoreClaim,
+        directories: &Directories<'_>,
+        report: &mut RestoreReport,
+    ) -> Result<(), RestoreError> {
+        let restore = add_identity(
+            &mut image,
+            claim,
+            first_leader_epoch(claim).ok_or(RestoreError::NoLeaderEpochs)?,
+        );
+        let is_read_only = self.options.is_read_only;
+        let last_id = image
+            .recovery()
+            .points()
+            .next_back()
+            .map_or(0, |point| point.id);
+        let restore = Some(RestoreState {
+            is_read_only,
+            is_finished: last_id == 0 && !is_read_only,
+            ..restore
+        });
+        image.apply(
+            RecoveryRecord::State(RecoveryState {
+                last_id,
+                restore,
+                ..RecoveryState::default()
+            })
+            .into(),
+        );
+        self.options
+            .records
+            .iter()
+            .for_each(|record| image.apply(record.clone()));
+        (report.cluster_id, report.retention_paused) = (
+            Some(claim.cluster_id.clone()),
+            image.recovery().pauses_retention(),
+        );
+        if !is_read_only {
+            self.check_rivals(claim, directories).await?;
+        }
+        directories.format(image)?;
+        directories.end()
+    }
+
+    /// Fails unless the operator has accepted the objections, or nothing is written.
+    fn overrule(
+        &self,
+        objections: Vec<String>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), RestoreError> {
+        if !objections.is_empty() && !self.options.is_forced && !self.options.is_dry_run {
+            return Err(RestoreError::Objections(objections));
+        }
+        let suffix = if self.options.is_forced {
+            ""
+        } else {
+            " (a real restore needs --force)"
+        };
+        warnings.extend(objections.into_iter().map(|objection| objection + suffix));
+        Ok(())
+    }
+
+    async fn new_claim(&self, warnings: &mut Vec<String>) -> Result<RestoreClaim, RestoreError> {
+        let last = read_claims(&self.stores)
+            .await?
+            .into_iter()
+            .max_by_key(|claim| claim.number);
+        let mut stores = Vec::new();
+        for (id, store) in self.stores.all() {
+            stores.push(StoreHandover::new(id, read_marks(store).await?));
+        }
+        let claim = RestoreClaim {
+            id: Uuid::new_v4(),
+            number: last
+                .as_ref()
+                .map_or(0, |last| last.number)
+                .saturating_add(1),
+            cluster_id: self
+                .settings
+                .cluster_id
+                .clone()
+                .unwrap_or_else(|| base64_id(Uuid::new_v4())),
+            node_id: self.settings.node_id,
+            stores,
+        };
+        let last = last.filter(|_| !self.options.is_read_only);
+        self.overrule(
+            objections(self.settings, &claim, last.as_ref()).await,
+            warnings,
+        )?;
+        Ok(claim)
+    }
+
+    /// The operator has accepted the objections to this claim, but not those to another prefix.
+    async fn resumed(&self, claim: RestoreClaim) -> Result<RestoreClaim, RestoreError> {
+        let mut fits = self.stores.all().map(|(id, _)| id).eq(claim
+            .stores
+            .iter()
+            .map(|handover| handover.store.as_deref()))
+            && self
+                .settings
+                .cluster_id
+                .as_ref()
+                .is_none_or(|id| *id == claim.cluster_id);
+        for ((_, store), handover) in self.stores.all().zip(&claim.stores) {
+            let marker = read_marks(store).await?.marker;
+            fits &= marker == handover.previous_marker
+                || marker.is_some_and(|marker| marker.store_id == handover.store_id);
+        }
+        fits.then_some(claim).ok_or(RestoreError::CannotResume)
+    }
+
+    async fn check_rivals(
+        &self,
+        claim: &RestoreClaim,
+        directories: &Directories<'_>,
+    ) -> Result<(), RestoreError> {
+        let Some(rival) = claim.find_rival(&self.stores).await? else {
+            return Ok(());
+        };
+        directories.withdraw()?;
+        Err(RestoreError::Rival {
+            node_id: rival.node_id,
+        })
+    }
+}

@@ -1,0 +1,102 @@
+//! The restore of a bucket without restore points. `salvage` has the work on the objects.
+
+use std::sync::Arc;
+
+use strandline_metadata::UnplacedTopics;
+use strandline_metadata::recovery::RecoveryImage;
+use strandline_tiering::restore::{Inventory, RestoreClaim, list_uploads};
+use strandline_tiering::restore_point::{PointKey, inherited_points};
+use strandline_tiering::throttle::Throttle;
+
+use super::Restore;
+use super::directories::Directories;
+use super::error::RestoreError;
+use super::identity::{first_leader_epoch, restores_before};
+use super::report::RestoreReport;
+use crate::restore::salvage;
+use crate::restore::salvage::Salvage;
+use crate::uploader;
+
+impl Restore<'_> {
+    /// `points` are the restore points that the operator has ruled out.
+    pub(super) async fn salvage(
+        &self,
+        mut claim: RestoreClaim,
+        points: &[PointKey],
+        directories: &Directories<'_>,
+    ) -> Result<RestoreReport, RestoreError> {
+        let (brokers, replication_factor) = self.placement(1)?;
+        let uploads = list_uploads(&self.stores).await?;
+        let mut found = self.scan(&uploads).await?;
+        claim.number = claim
+            .number
+            .max(restores_before(found.highest_leader_epoch).saturating_add(1));
+        let leader_epoch = first_leader_epoch(&claim).ok_or(RestoreError::NoLeaderEpochs)?;
+        let unplaced = UnplacedTopics {
+            brokers,
+            replication_factor,
+            leader_epoch,
+            topics: Vec::new(),
+        };
+        if self.options.is_dry_run {
+            return Ok(RestoreReport::of_salvage(&found, &unplaced));
+        }
+        let _locks = self.take_over(&claim, directories).await?;
+        let mut warnings = Vec::new();
+        if self.options.is_read_only {
+            warnings.push(
+                "a read-only salvage cannot serve segments whose side objects are unusable"
+                    .to_owned(),
+            );
+        } else {
+            // Until now, a running cluster could delete objects.
+            let remaining = list_uploads(&self.stores).await?;
+            if remaining != uploads {
+                warnings.push("the bucket has changed during the restore: stop the old cluster, whose further records are not restored".to_owned());
+                drop(found);
+                found = self.scan(&remaining).await?;
+            }
+        }
+        let (mut report, config) = (
+            RestoreReport {
+                warnings,
+                ..RestoreReport::of_salvage(&found, &unplaced)
+            },
+            self.settings.file(),
+        );
+        if !self.options.is_read_only {
+            let writer = uploader(
+                self.stores.clone(),
+                &config,
+                Arc::new(Throttle::new(u64::MAX)),
+            );
+            Box::pin(salvage::complete(
+                &mut found,
+                &writer,
+                &directories.scratch(),
+            ))
+            .await?;
+        }
+        let mut image = salvage::first_image(found, unplaced, &config);
+        inherited_points(&RecoveryImage::default(), points).for_each(|record| image.apply(record));
+        self.format(image, &claim, directories, &mut report).await?;
+        Ok(report)
+    }
+
+    async fn scan(&self, uploads: &Inventory) -> Result<Salvage, RestoreError> {
+        let mut salvage = salvage::scan(&self.stores, uploads, self.progress).await?;
+        if salvage.topics.is_empty() {
+            return Err(match salvage.unusable.first().cloned() {
+                Some(first) => RestoreError::OnlyUnusable {
+                    count: salvage.unusable.len(),
+                    first,
+                },
+                None => RestoreError::NoSegments {
+                    place: self.stores.place().to_owned(),
+                },
+            });
+        }
+        salvage::choose_names(&mut salvage.topics, &self.options.names)?;
+        Ok(salvage)
+    }
+}

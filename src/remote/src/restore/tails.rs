@@ -1,0 +1,209 @@
+//! Downloads a partition's tail from a restore point, before its first leader serves.
+//!
+//! | last step before a crash | what follows |
+//! |---|---|
+//! | some runs appended | the next attempt continues at the log end offset |
+//! | all flushed | the next attempt only commits |
+//! | `TailsRestored` committed | an ordinary takeover; the followers copy the log |
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use strandline_log::AppendError;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::recovery::PendingTail;
+use strandline_replica::partition::{OwnedPartition, Partition, PartitionError};
+use strandline_replica::{RemoteState, RemoteStateError};
+use strandline_tiering::restore_point::{PointKey, RestorePoint, Tail, read_point, read_run};
+use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+use tokio::sync::Semaphore;
+
+use crate::Tier;
+use crate::error::RemoteLogError;
+use crate::read::state::state_at;
+use crate::upload::takeover::Reconciler;
+
+/// Partitions that download at the same time, and requests of each.
+const PARTITIONS: usize = 32;
+const RUNS_AHEAD: usize = 3;
+
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
+const FLUSH_POLL: Duration = Duration::from_millis(10);
+
+/// The state that the downloads of one broker share.
+pub struct TailRestorer {
+    point: tokio::sync::Mutex<Weak<RestorePoint>>,
+    downloads: Semaphore,
+    /// Flushed tails. One command commits all that have gathered during the command before.
+    flushed: Mutex<Vec<(TopicIdPartition, LeaderEpoch)>>,
+    committing: tokio::sync::Mutex<()>,
+}
+
+impl Default for TailRestorer {
+    fn default() -> Self {
+        Self {
+            point: tokio::sync::Mutex::default(),
+            downloads: Semaphore::new(PARTITIONS),
+            flushed: Mutex::default(),
+            committing: tokio::sync::Mutex::default(),
+        }
+    }
+}
+
+impl Reconciler {
+    pub(crate) async fn restore_tail(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        pending: PendingTail,
+    ) -> Result<(), RemoteLogError> {
+        let tier = self.tier.as_ref().ok_or(RemoteStateError::Disabled)?;
+        let point = self.point(tier, pending.point).await?;
+        let tail = point.tails.get(&TopicIdPartition {
+            topic_id: pending.topic_id,
+            ..partition.id()
+        });
+        let tail = tail.ok_or(RemoteLogError::NoTail(pending.point))?;
+        let download = self.tails.downloads.acquire().await;
+        if partition.view().log_end_offset < tail.start_offset {
+            self.begin_log(tier, partition, epoch, tail).await?;
+        }
+        let missing = partition.view().log_end_offset..pending.end_offset;
+        let runs: Vec<_> = tail
+            .runs
+            .iter()
+            .filter(|run| run.end_offset > missing.start && run.end_offset <= missing.end)
+            .copied()
+            .collect();
+        for runs in runs.chunks(RUNS_AHEAD) {
+            let _room = tier
+                .uploader
+                .memory
+                .room(runs.iter().map(|run| run.length).sum())
+                .await;
+            let reads: Vec<_> = runs
+                .iter()
+                .map(|&run| {
+                    let store = tier.store.clone();
+                    tier.spawn(async move { read_run(&store, run).await })
+                })
+                .collect();
+            for read in reads {
+                let records = read.await??;
+                change(partition, epoch, |owned| owned.append_restored(records)).await?;
+            }
+        }
+        drop(download);
+        let epochs = tail.epochs.clone();
+        let end_offset = change(partition, epoch, move |owned| {
+            owned.end_restored(&pending, epochs, epoch)
+        })
+        .await?;
+        let flushing = async {
+            while partition.view().flushed_offset < end_offset {
+                tokio::time::sleep(FLUSH_POLL).await;
+            }
+        };
+        tokio::time::timeout(FLUSH_TIMEOUT, flushing)
+            .await
+            .map_err(|_| RemoteLogError::NotFlushed)?;
+        change(partition, epoch, |owned| {
+            owned.commit_restored();
+            Ok(())
+        })
+        .await?;
+        self.commit_tail(partition.id(), epoch).await
+    }
+
+    async fn point(&self, tier: &Tier, id: u64) -> Result<Arc<RestorePoint>, RemoteLogError> {
+        let mut cached = self.tails.point.lock().await;
+        if let Some(point) = cached.upgrade().filter(|point| point.key.id == id) {
+            return Ok(point);
+        }
+        let key = self
+            .node
+            .quorum
+            .image()
+            .recovery()
+            .point(id)
+            .map(PointKey::of)
+            .ok_or(RemoteLogError::NoTail(id))?;
+        let store = tier.store.clone();
+        let point = Arc::new(
+            tier.spawn(async move { read_point(&store, key).await })
+                .await??
+                .1,
+        );
+        *cached = Arc::downgrade(&point);
+        Ok(point)
+    }
+
+    async fn begin_log(
+        &self,
+        tier: &Arc<Tier>,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        tail: &Tail,
+    ) -> Result<(), RemoteLogError> {
+        let (start, log_start, epochs) = (
+            tail.start_offset,
+            tail.log_start_offset,
+            tail.epochs.clone(),
+        );
+        let remote = self.node.quorum.image().remote_log(partition.id()).cloned();
+        let (_, producers) = match remote
+            .filter(|log| start > log_start && log.segment_for(start.saturating_sub(1)).is_some())
+        {
+            Some(log) => state_at(tier, &log, start).await?,
+            None => RemoteState::default(),
+        };
+        change(partition, epoch, move |owned| {
+            Ok(owned
+                .change_log(|log| log.start_behind_cold_tier(start, log_start, epochs, producers))
+                .map_err(AppendError::Log)?)
+        })
+        .await
+    }
+
+    /// A tail that another partition's command failed to commit is still pending, and comes here again.
+    async fn commit_tail(
+        &self,
+        partition: TopicIdPartition,
+        epoch: LeaderEpoch,
+    ) -> Result<(), RemoteLogError> {
+        let flushed = || {
+            self.tails
+                .flushed
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        flushed().push((partition, epoch));
+        let _turn = self.tails.committing.lock().await;
+        let all = std::mem::take(&mut *flushed());
+        if !all.is_empty() {
+            let manager = self.partitions.clone();
+            tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;
+            self.node
+                .quorum
+                .submit(RecoveryCommand::TailsRestored(BrokerId(self.node.id()), all).into())
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Changes the log, unless the takeover in this epoch is over.
+async fn change<T: Send + 'static>(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    change: impl FnOnce(&mut OwnedPartition) -> Result<T, PartitionError> + Send + 'static,
+) -> Result<T, RemoteLogError> {
+    let changed = partition.run(move |owned| {
+        if owned.takeover_epoch() == Some(epoch) {
+            change(owned)
+        } else {
+            Err(PartitionError::Gone)
+        }
+    });
+    Ok(changed.await??)
+}

@@ -1,0 +1,19 @@
+//! Restore points of a running cluster. The decisions are in `strandline_tiering::restore_point`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `schedule` | when to take a restore point, and the fence after a restore |
+//! | `taking` | takes one restore point |
+//! | `participant` | one broker's pause and upload |
+//! | `parts` | splits long messages between brokers |
+//! | `tail_bundles` | packs tails into objects |
+//! | `cleanup` | deletes expired restore points and their tail bundles |
+//! | `requests` | an operator lists or requests restore points, or finishes a restore |
+
+pub(crate) mod cleanup;
+pub(crate) mod participant;
+pub(crate) mod parts;
+pub(crate) mod requests;
+pub(crate) mod schedule;
+pub(crate) mod tail_bundles;
+pub(crate) mod taking;

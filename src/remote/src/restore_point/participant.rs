@@ -1,0 +1,176 @@
+//! One broker's part in a restore point: it pauses its appends, keeps the views of its logs, and
+//! uploads from them. Nothing here is durable.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use strandline_replica::partition::LeaderLog;
+use strandline_tiering::restore_point::{Capture, PauseReport, Rewrites, Tail};
+use strandline_types::TopicIdPartition;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::parts::MessagePart;
+use super::tail_bundles::upload_tails;
+use crate::Recovery;
+use crate::peer::Attempt;
+use crate::peer::to_bytes;
+use crate::recovery_error::RecoveryError;
+
+/// No request pauses appends for longer.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_secs(2);
+
+/// Dropping a session resumes the appends and cancels the upload.
+pub(crate) struct Session {
+    pub attempt: Attempt,
+    logs: Vec<LeaderLog>,
+    /// The task holds the pause, and returns whether the sender has ended it.
+    pause: Option<(oneshot::Sender<()>, AbortOnDropHandle<bool>)>,
+    was_paused: bool,
+    /// The parts of the request to upload.
+    received: Vec<u8>,
+    upload: Option<Shared<BoxFuture<'static, Result<Bytes, String>>>>,
+}
+
+fn session_of(
+    session: &mut Option<Session>,
+    attempt: Attempt,
+) -> Result<&mut Session, RecoveryError> {
+    session
+        .as_mut()
+        .filter(|session| session.attempt == attempt)
+        .ok_or(RecoveryError::Abandoned)
+}
+
+impl Recovery {
+    pub(crate) async fn pause(
+        &self,
+        attempt: Attempt,
+        limit: Duration,
+    ) -> Result<(), RecoveryError> {
+        let mut session = self.session.lock().await;
+        let last = session.as_ref().map(|session| session.attempt);
+        if last == Some(attempt) {
+            return Ok(());
+        }
+        if last > Some(attempt) || !self.image().recovery().is_started(attempt.point) {
+            return Err(RecoveryError::Abandoned);
+        }
+        session.take();
+        let deadline = tokio::time::Instant::now() + limit.min(MAX_PAUSE);
+        let capturing = async {
+            (
+                self.partitions.pause_appends().await,
+                self.partitions.leader_logs().await,
+            )
+        };
+        let Ok((pause, Some(logs))) = tokio::time::timeout_at(deadline, capturing).await else {
+            return Err(RecoveryError::TimedOut("the appends in progress"));
+        };
+        let (resume, resumed) = oneshot::channel();
+        let holding = self.in_foreground(async move {
+            let _pause = pause;
+            matches!(tokio::time::timeout_at(deadline, resumed).await, Ok(Ok(())))
+        });
+        *session = Some(Session {
+            attempt,
+            logs,
+            pause: Some((resume, holding)),
+            was_paused: false,
+            received: Vec::new(),
+            upload: None,
+        });
+        Ok(())
+    }
+
+    pub(crate) async fn resume(&self, attempt: Attempt) -> Result<PauseReport, RecoveryError> {
+        let mut session = self.session.lock().await;
+        let session = session_of(&mut session, attempt)?;
+        if let Some((resume, holding)) = session.pause.take() {
+            session.was_paused = resume.send(()).is_ok() && holding.await?;
+        }
+        Ok(PauseReport {
+            was_paused: session.was_paused,
+            captures: session
+                .logs
+                .iter()
+                .map(|log| (log.partition.id(), capture(log)))
+                .collect(),
+        })
+    }
+
+    pub(crate) async fn begin_upload(
+        &self,
+        attempt: Attempt,
+        mut tails: BTreeMap<TopicIdPartition, Tail>,
+        rewrites: Rewrites,
+    ) -> Result<(), RecoveryError> {
+        let mut session = self.session.lock().await;
+        let session = session_of(&mut session, attempt)?;
+        if session.upload.is_none() {
+            let logs = session
+                .logs
+                .drain(..)
+                .filter_map(|log| Some((tails.remove(&log.partition.id())?, log)))
+                .collect();
+            let uploading = self.tier.spawn(upload_tails(
+                self.tier.clone(),
+                attempt.point,
+                logs,
+                rewrites,
+            ));
+            let response =
+                uploading.map(
+                    |result| match result.unwrap_or_else(|error| Err(error.into())) {
+                        Ok(uploaded) => Ok(to_bytes(&uploaded)),
+                        Err(error) => Err(error.to_string()),
+                    },
+                );
+            session.upload = Some(response.boxed().shared());
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn receive_part(
+        &self,
+        attempt: Attempt,
+        part: MessagePart,
+    ) -> Result<(), RecoveryError> {
+        let whole =
+            part.append_to(&mut session_of(&mut *self.session.lock().await, attempt)?.received)?;
+        match whole {
+            Some((tails, rewrites)) => self.begin_upload(attempt, tails, rewrites).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The encoded result; `None` while the upload runs.
+    pub(crate) async fn poll_upload(
+        &self,
+        attempt: Attempt,
+    ) -> Result<Option<Bytes>, RecoveryError> {
+        let upload = session_of(&mut *self.session.lock().await, attempt)?
+            .upload
+            .clone();
+        let result = tokio::time::timeout(POLL, upload.ok_or(RecoveryError::Abandoned)?).await;
+        result.ok().transpose().map_err(RecoveryError::Unavailable)
+    }
+}
+
+fn capture(log: &LeaderLog) -> Capture {
+    let view = &log.view;
+    Capture {
+        leader_epoch: log.leader_epoch,
+        log_start_offset: view.log_start_offset,
+        local_start_offset: view.local_log_start_offset,
+        last_stable_offset: view.last_stable_offset,
+        high_watermark: view.high_watermark,
+        log_end_offset: view.log_end_offset,
+        epochs: view.epochs.entries().to_vec(),
+        open_producers: log.open_producers.clone(),
+    }
+}

@@ -1,0 +1,162 @@
+//! An operator's requests about restore points, which any broker serves.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::recovery::PointRequest;
+use strandline_metadata::{ClusterImage, decode_image};
+use strandline_tiering::restore_point::{PointKey, read_point};
+use strandline_types::TimestampMs;
+
+use super::schedule::recovery_warning;
+use crate::Recovery;
+use crate::recovery_error::RecoveryError;
+use crate::{PartitionVerification, verify_tier};
+
+/// The first restore point uploads every local log that is not tiered.
+const POINT_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// The response of `/tier/restore-points`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PointList {
+    /// Oldest first.
+    pub restore_points: Vec<ListedPoint>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ListedPoint {
+    pub id: u64,
+    pub time_ms: TimestampMs,
+    pub complete: bool,
+}
+
+impl From<PointKey> for ListedPoint {
+    fn from(key: PointKey) -> Self {
+        Self {
+            id: key.id,
+            time_ms: key.time_ms,
+            complete: key.is_complete,
+        }
+    }
+}
+
+pub(crate) fn finished_point(image: &ClusterImage, id: u64) -> Result<PointKey, RecoveryError> {
+    let point = image
+        .recovery()
+        .point(id)
+        .filter(|point| point.is_finished());
+    point
+        .map(PointKey::of)
+        .ok_or_else(|| RecoveryError::NotFound(format!("this cluster has no restore point {id}")))
+}
+
+impl Recovery {
+    /// Compares current metadata with the bucket, for one topic or for all.
+    pub async fn verify(
+        self: &std::sync::Arc<Self>,
+        topic: Option<&str>,
+    ) -> Result<Vec<PartitionVerification>, RecoveryError> {
+        let image = self.current_image().await?;
+        let topics =
+            match topic {
+                None => image.topics().cloned().collect(),
+                Some(name) => vec![image.topic(name).cloned().ok_or_else(|| {
+                    RecoveryError::NotFound(format!("topic {name} does not exist"))
+                })?],
+            };
+        let mut all = verify_tier(&self.node, &self.tier, topics).await;
+        if topic.is_none() {
+            let mut points = PartitionVerification {
+                topic: "(restore points)".to_owned(),
+                partition: -1,
+                ..PartitionVerification::default()
+            };
+            for fault in self.scrub_points().await? {
+                points.fault(format!("{}: {}", fault.kind, fault.object));
+            }
+            all.extend((points.faults > 0).then_some(points));
+        }
+        Ok(all)
+    }
+
+    /// The metadata that a restore point has saved.
+    pub async fn image_at(&self, id: u64) -> Result<ClusterImage, RecoveryError> {
+        let (_, point) = read_point(&self.tier.store, finished_point(&self.image(), id)?).await?;
+        Ok(decode_image(&point.image)?)
+    }
+
+    pub fn list_points(&self) -> PointList {
+        let image = self.image();
+        let finished = image
+            .recovery()
+            .points()
+            .filter(|point| point.is_finished());
+        let last_error = image
+            .recovery()
+            .state
+            .last_error
+            .as_ref()
+            .map(|error| format!("the last attempt gave no complete restore point: {error}"));
+        let obstacle = self
+            .check_enabled()
+            .err()
+            .map(|error| error.to_string())
+            .or(last_error);
+        PointList {
+            restore_points: finished.map(|point| PointKey::of(point).into()).collect(),
+            warnings: obstacle
+                .into_iter()
+                .chain(recovery_warning(&image))
+                .collect(),
+        }
+    }
+
+    /// A restore point that began after the call, complete or not.
+    pub async fn fresh_point(&self, request: PointRequest) -> Result<PointKey, RecoveryError> {
+        self.check_enabled()?;
+        let image = self.current_image().await?;
+        if image.unplaced_topics().is_some() {
+            return Err(RecoveryError::Unavailable(
+                "the restored cluster still waits for its brokers".into(),
+            ));
+        }
+        let before = &image.recovery().state;
+        self.commit(RecoveryCommand::RequestPoint(request)).await?;
+        let fresh = |image: &ClusterImage| {
+            image
+                .recovery()
+                .newest_finished()
+                .map(PointKey::of)
+                .filter(|key| key.id > before.last_id)
+        };
+        let has_ended = |image: &ClusterImage| {
+            fresh(image).is_some() || image.recovery().state.failures > before.failures
+        };
+        let image = self
+            .wait_for("a restore point", POINT_TIMEOUT, has_ended)
+            .await?;
+        let error = image
+            .recovery()
+            .state
+            .last_error
+            .as_deref()
+            .unwrap_or_default();
+        fresh(&image).ok_or_else(|| {
+            RecoveryError::Unavailable(format!("no restore point was taken: {error}"))
+        })
+    }
+
+    /// Resumes retention. Returns whether it was paused.
+    pub async fn finish_restore(&self) -> Result<bool, RecoveryError> {
+        let was_paused = self.current_image().await?.recovery().pauses_retention();
+        if was_paused {
+            self.commit(RecoveryCommand::FinishRestore).await?;
+            tracing::info!("the restore is finished, and retention resumes");
+        }
+        Ok(was_paused)
+    }
+}

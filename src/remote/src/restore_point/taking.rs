@@ -1,0 +1,266 @@
+//! Takes one restore point.
+//!
+//! | last step before a crash | left behind | who repairs |
+//! |---|---|---|
+//! | `StartPoint` committed | an entry that keeps released objects | the next start expires it |
+//! | pause | paused brokers | each resumes by itself |
+//! | uploads | bundles that nothing names | the cleanup |
+//! | object written | a restore point that can be restored | the next start expires it |
+//! | `FinishPoint` committed | nothing | – |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
+use strandline_metadata::recovery::{POINT_KEY, PointRequest};
+use strandline_metadata::{ClusterImage, encode_records};
+use strandline_node::config::secret;
+use strandline_node::runtime::clock::now_ms;
+use strandline_security::sealed::seal;
+use strandline_tiering::restore_point::{
+    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_bundles,
+    read_point,
+};
+use strandline_types::{BrokerId, TopicIdPartition};
+
+use super::parts::MessagePart;
+use super::tail_bundles::Uploaded;
+use crate::Recovery;
+use crate::peer::to_bytes;
+use crate::peer::{Attempt, CALL_TIMEOUT, Request, Response};
+use crate::recovery_error::RecoveryError;
+
+/// The longest pause of each attempt, without the round trips.
+const PAUSES_MS: [u64; 3] = [50, 150, 450];
+const PAUSE_ROUND_TRIPS: u32 = 3;
+
+/// Lets an election end.
+const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(100);
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Partitions that an error names.
+const NAMED: usize = 5;
+
+impl Recovery {
+    /// `cached` may be the newest restore point.
+    pub(crate) async fn take_point(
+        self: &Arc<Self>,
+        cached: Option<RestorePoint>,
+    ) -> Result<RestorePoint, RecoveryError> {
+        self.check_enabled()?;
+        let config = self.node.config();
+        let key = tokio::task::spawn_blocking(move || secret(&config, POINT_KEY)).await??;
+        let before = self.verify_owner().await?;
+        let (id, time_ms) = (before.newest_upload().saturating_add(1), now_ms());
+        let started = self
+            .commit(RecoveryCommand::StartPoint { id, time_ms })
+            .await?;
+        let previous = match before.recovery().state.request {
+            Some(PointRequest::Full) => None,
+            // An operator relies on this one, so it does not wait for the listing of the next cleanup.
+            Some(PointRequest::Incremental) => {
+                let listed = list_bundles(&self.tier.store).await?;
+                self.previous_point(&started, cached)
+                    .await?
+                    .filter(|point| {
+                        point
+                            .bundles
+                            .keys()
+                            .all(|bundle| listed.binary_search(bundle).is_ok())
+                    })
+            }
+            None => self.previous_point(&started, cached).await?,
+        };
+        let oldest = started
+            .recovery()
+            .points()
+            .find(|point| point.is_finished())
+            .map_or(0, |point| point.id);
+        let rewrites = previous
+            .as_ref()
+            .map(|point| Rewrites::after(point, oldest))
+            .unwrap_or_default();
+        let (attempt, mut draft, mut errors) = self.capture(id, previous.as_ref()).await?;
+        let uploads = std::mem::take(&mut draft.uploads)
+            .into_iter()
+            .map(|(broker, tails)| self.upload_on(broker, attempt, tails, rewrites.clone()));
+        for uploaded in join_all(uploads).await {
+            match uploaded {
+                Ok(uploaded) => draft.add(uploaded.tails, uploaded.bundles),
+                Err(error) => errors.push(error),
+            }
+        }
+        let image = draft.image.clone();
+        // The key derivation takes seconds on these low-priority threads if the CPUs are busy, and
+        // a stop must not wait for it.
+        let encoding = tokio::task::spawn_blocking(move || {
+            let (point, secrets) = draft.finish(id, time_ms);
+            let mut object = PointObject::new(&point);
+            if let Some(key) = key {
+                object.secrets = Some(seal(&key, &object.body, encode_records(&secrets))?);
+            }
+            Some((point, object.encode()))
+        });
+        let (point, encoded) = encoding
+            .await?
+            .ok_or_else(|| RecoveryError::Unavailable("the secrets cannot be encrypted".into()))?;
+        if !self.current_image().await?.recovery().is_started(id) {
+            return Err(RecoveryError::Abandoned);
+        }
+        self.tier
+            .uploader
+            .upload_object(&point.key.object(), encoded)
+            .await?;
+        let error =
+            (!point.key.is_complete).then(|| describe_partial(&point, &image, errors.first()));
+        self.commit(RecoveryCommand::FinishPoint {
+            id,
+            newest_upload: image.newest_upload(),
+            error,
+        })
+        .await?;
+        Ok(point)
+    }
+
+    async fn previous_point(
+        &self,
+        image: &ClusterImage,
+        cached: Option<RestorePoint>,
+    ) -> Result<Option<RestorePoint>, RecoveryError> {
+        let Some(key) = image.recovery().newest_finished().map(PointKey::of) else {
+            return Ok(None);
+        };
+        if cached.as_ref().is_some_and(|point| point.key == key) {
+            return Ok(cached);
+        }
+        match read_point(&self.tier.store, key).await {
+            Err(error) if error.is_loss() => {
+                tracing::warn!(%error, "the last restore point is lost; the next one uploads all tails again");
+                Ok(None)
+            }
+            read => Ok(Some(read?.1)),
+        }
+    }
+
+    /// Pauses until all leaders are captured together, or the attempts are used up.
+    async fn capture(
+        self: &Arc<Self>,
+        point: u64,
+        previous: Option<&RestorePoint>,
+    ) -> Result<(Attempt, Draft, Vec<RecoveryError>), RecoveryError> {
+        let mut last = None;
+        for (number, pause_ms) in (0..).zip(PAUSES_MS) {
+            let (attempt, before) = (Attempt { point, number }, self.image());
+            let limit = Duration::from_millis(pause_ms).saturating_add(
+                self.node
+                    .quorum
+                    .round_trip()
+                    .saturating_mul(PAUSE_ROUND_TRIPS),
+            );
+            let (reports, errors) = self
+                .in_foreground(self.clone().pause_all(before.clone(), attempt, limit))
+                .await?;
+            let draft = Draft::new(&before, self.current_image().await?, &reports, previous);
+            if last.insert((attempt, draft, errors)).1.has_all_leaders() {
+                break;
+            }
+            tokio::time::sleep(BETWEEN_ATTEMPTS).await;
+        }
+        last.ok_or(RecoveryError::Abandoned)
+    }
+
+    /// Each round begins when the one before has ended on all brokers. A broker that fails one is left out.
+    async fn pause_all(
+        self: Arc<Self>,
+        image: Arc<ClusterImage>,
+        attempt: Attempt,
+        limit: Duration,
+    ) -> (BTreeMap<BrokerId, PauseReport>, Vec<RecoveryError>) {
+        let mut brokers: Vec<_> = image.live_brokers().map(|broker| broker.id).collect();
+        let (mut reports, mut errors) = (BTreeMap::new(), Vec::new());
+        // The first round opens the connections, and finds the brokers that would hold up the others.
+        for (request, timeout) in [
+            (Request::Prepare(image.applied_index), PREPARE_TIMEOUT),
+            (Request::Pause(attempt, limit), limit),
+            (Request::Resume(attempt), CALL_TIMEOUT),
+        ] {
+            let responses = join_all(
+                brokers
+                    .iter()
+                    .map(|broker| self.call(*broker, request.clone(), timeout)),
+            )
+            .await;
+            for (broker, response) in std::mem::take(&mut brokers).into_iter().zip(responses) {
+                match response {
+                    Ok(Response::Resumed(report)) => {
+                        reports.insert(broker, report);
+                    }
+                    Ok(_) => brokers.push(broker),
+                    Err(error) => errors.push(error),
+                }
+            }
+        }
+        (reports, errors)
+    }
+
+    /// Waits as long as the broker responds. Each of its requests to the store has a deadline.
+    async fn upload_on(
+        self: &Arc<Self>,
+        broker: BrokerId,
+        attempt: Attempt,
+        tails: BTreeMap<TopicIdPartition, Tail>,
+        rewrites: Rewrites,
+    ) -> Result<Uploaded, RecoveryError> {
+        let call = |request| self.call(broker, request, CALL_TIMEOUT);
+        if self.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 {
+            call(Request::Upload(attempt, tails, rewrites)).await?;
+            loop {
+                if let Response::Uploaded(uploaded) = call(Request::Poll(attempt)).await? {
+                    return Ok(uploaded);
+                }
+            }
+        }
+        let parts: Vec<_> = MessagePart::split(&to_bytes(&(tails, rewrites))).collect();
+        for part in parts {
+            call(Request::UploadPart(attempt, part)).await?;
+        }
+        let mut received = Vec::new();
+        loop {
+            let response = call(Request::PollPart(attempt, received.len() as u64)).await?;
+            if let Response::Part(part) = response
+                && let Some(uploaded) = part.append_to(&mut received)?
+            {
+                return Ok(uploaded);
+            }
+        }
+    }
+}
+
+fn describe_partial(
+    point: &RestorePoint,
+    image: &ClusterImage,
+    cause: Option<&RecoveryError>,
+) -> String {
+    let name = |id: &TopicIdPartition| {
+        Some(format!(
+            "{}-{}",
+            image.topic_by_id(id.topic_id)?.name,
+            id.partition
+        ))
+    };
+    let named: Vec<_> = point
+        .unavailable
+        .iter()
+        .take(NAMED)
+        .filter_map(name)
+        .collect();
+    let cause = cause.map(|error| format!(" ({error})")).unwrap_or_default();
+    format!(
+        "{} partition(s) were unavailable, such as {}{cause}",
+        point.unavailable.len(),
+        named.join(", ")
+    )
+}

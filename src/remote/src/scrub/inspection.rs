@@ -1,0 +1,183 @@
+//! Checks one object against its recorded length and checksum, and names its fault.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use strandline_tiering::manifest::ManifestPage;
+use strandline_tiering::marker::read_marker;
+use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
+use strandline_tiering::side::{SideObject, replaced_by};
+use strandline_tiering::store::RemoteStore;
+use strandline_tiering::upload::SegmentCheck;
+use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
+
+use super::report::{Fault, FaultKind};
+use crate::RecoveryError;
+use crate::{BatchCheck, Claimed};
+
+const RANGE_BYTES: u64 = 8 << 20;
+
+/// A larger side object or page is not decoded.
+const MAX_DECODED_BYTES: u64 = 256 << 20;
+
+/// One object of an entry.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub entry: RemoteLogSegmentMetadata,
+    pub extent: Extent,
+    pub kind: ObjectKind,
+}
+
+impl Target {
+    pub fn all_of(entry: &RemoteLogSegmentMetadata) -> Vec<Self> {
+        entry
+            .extents()
+            .map(|(extent, kind)| Self {
+                entry: entry.clone(),
+                extent: extent.clone(),
+                kind,
+            })
+            .collect()
+    }
+
+    pub fn object(&self) -> ObjectName {
+        self.entry.object_of(&self.extent, self.kind)
+    }
+
+    pub fn recorded(&self) -> (u64, u32) {
+        (self.extent.length, self.extent.crc32c)
+    }
+}
+
+pub(super) struct Finding {
+    pub target: Target,
+    pub fault: Fault,
+    /// The length and the CRC-32C of a well-formed log object, which may be the only copy of another segment.
+    pub foreign: Option<(u64, u32)>,
+}
+
+/// Hands a range to `sink` in parts, and returns its CRC-32C.
+pub(super) async fn stream(
+    store: &RemoteStore,
+    object: &ObjectName,
+    range: Range<u64>,
+    mut sink: impl FnMut(&[u8]),
+) -> Result<u32, ObjectError> {
+    let mut crc = 0;
+    for start in range.clone().step_by(RANGE_BYTES as usize) {
+        let part = read_range(
+            store,
+            object,
+            Some(start..start.saturating_add(RANGE_BYTES).min(range.end)),
+        )
+        .await?;
+        crc = crc32c::crc32c_append(crc, &part);
+        sink(&part);
+    }
+    Ok(crc)
+}
+
+/// Tells an outage, which ends the step, from an error that concerns one object.
+pub(super) async fn confirmed<T, F: Future<Output = Result<T, ObjectError>>>(
+    stores: &RemoteStore,
+    read: impl Fn() -> F,
+) -> Result<Result<T, ObjectError>, RecoveryError> {
+    let mut is_first = true;
+    loop {
+        let result = read().await;
+        let Err(ObjectError::Unreadable(object, _)) = &result else {
+            return Ok(result);
+        };
+        read_marker(stores.locate(object)?.0).await?;
+        if !std::mem::take(&mut is_first) {
+            return Ok(result);
+        }
+    }
+}
+
+/// `None` if the object is intact.
+pub(super) async fn inspect(
+    store: &RemoteStore,
+    target: Target,
+) -> Result<Option<Finding>, RecoveryError> {
+    Ok(confirmed(store, || check(store, &target))
+        .await?
+        .unwrap_or_else(|error| {
+            Some(Finding {
+                target,
+                fault: Fault::from(&error),
+                foreign: None,
+            })
+        }))
+}
+
+async fn check(store: &RemoteStore, target: &Target) -> Result<Option<Finding>, ObjectError> {
+    let (object, extent) = (target.object(), &target.extent);
+    let end = extent.offset.saturating_add(extent.length);
+    match stream(store, &object, extent.offset..end, |_| ()).await {
+        Ok(crc) if crc == extent.crc32c => return Ok(None),
+        Ok(_) | Err(ObjectError::Corrupt(_)) => {}
+        Err(error) => return Err(error),
+    }
+    // This second read also shows whether the network had changed the bytes.
+    let size = object_size(store, &object).await?;
+    if object.is_bundle() {
+        let kind = if size < end {
+            FaultKind::Truncated
+        } else {
+            FaultKind::Corrupt
+        };
+        let is_intact =
+            size >= end && stream(store, &object, extent.range(), |_| ()).await? == extent.crc32c;
+        return Ok((!is_intact).then(|| Finding {
+            target: target.clone(),
+            fault: Fault::new(&object, kind),
+            foreign: None,
+        }));
+    }
+    let is_log = target.kind == ObjectKind::Log;
+    let mut batches = is_log.then(batch_check);
+    let mut kept = Vec::new();
+    let crc = stream(store, &object, 0..size, |part| {
+        batches.take_if(|batches| batches.check(part).is_err());
+        if kept.is_empty() || !is_log && size <= MAX_DECODED_BYTES {
+            kept.extend_from_slice(part);
+        }
+    })
+    .await?;
+    let kept = Bytes::from(kept);
+    if (size, crc) == target.recorded()
+        || target.kind == ObjectKind::Side && replaced_by(&kept) == Some(target.recorded())
+    {
+        return Ok(None);
+    }
+    let is_segment = size > 0 && batches.is_some_and(|mut batches| batches.finish().is_ok());
+    let is_own_front = size < end && kept.starts_with(&target.entry.base_offset.to_be_bytes());
+    let describes_another = |segment: &RemoteLogSegmentMetadata| {
+        Some(segment.id) != ObjectKey::parse(&object.key).map(|key| key.id)
+    };
+    let is_other_side = SideObject::decode_unrecorded(&kept)
+        .and_then(|side| side.segment())
+        .is_ok_and(|segment| is_log || describes_another(&segment));
+    let is_other_page = size != end && ManifestPage::decode(&kept).is_ok();
+    let kind = if is_segment && !is_own_front || is_other_side || is_other_page {
+        FaultKind::Swapped
+    } else if size < end {
+        FaultKind::Truncated
+    } else {
+        FaultKind::Corrupt
+    };
+    Ok(Some(Finding {
+        target: target.clone(),
+        fault: Fault::new(&object, kind),
+        foreign: is_segment.then_some((size, crc)),
+    }))
+}
+
+/// Accepts the batches of any segment.
+pub(super) fn batch_check() -> BatchCheck {
+    BatchCheck::new(Claimed {
+        index_interval_bytes: u64::MAX,
+        ..Claimed::default()
+    })
+}

@@ -1,0 +1,302 @@
+//! Reads every object that the metadata name, compares it with its recorded checksum, and repairs it.
+//!
+//! A pass is a sequence of short steps. The caller holds the cursor, so the broker keeps no state.
+//! A fault counts only if current metadata still name the object, so retention causes no alarm.
+//! A repair overwrites only an object that is faulty, and deletes nothing.
+//!
+//! | module | job |
+//! |---|---|
+//! | `inspection` | checks one object, and names its fault |
+//! | `segments` | walks segments and manifest pages |
+//! | `points` | walks restore points and bundles |
+//! | `copies` | finds the same batches in replicas, bundles and remote segments |
+//! | `repair` | writes log objects again, and has pages rebuilt |
+//! | `bundled` | replaces a faulty segment of a segment bundle |
+//! | `side` | rebuilds a side object from its log object |
+
+mod bundled;
+mod copies;
+mod inspection;
+mod points;
+mod repair;
+mod report;
+pub(crate) mod segment_repair;
+mod segments;
+mod side;
+pub(crate) mod verify;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::keys;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::recovery::ScrubState;
+use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_tiering::restore_point::Run;
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};
+
+use self::report::{Cursor, Position};
+use crate::{Recovery, RecoveryError};
+
+pub use report::{Fault, FaultKind, ScrubReport};
+
+const INTERVAL: keys::NumberKey = keys::STRANDLINE_REMOTE_SCRUB_INTERVAL_MS;
+const RATE: keys::NumberKey = keys::STRANDLINE_REMOTE_SCRUB_BYTES_PER_SECOND;
+
+/// A step ends after so many bytes. Each object adds some, for its request.
+const STEP_BYTES: u64 = 64 << 20;
+const OBJECT_BYTES: u64 = 64 << 10;
+
+/// The first background pass of a cluster begins after the interval, or after this time.
+const FIRST_PASS_MS: i64 = 86_400_000;
+const TICK: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScrubMode {
+    Check,
+    Repair,
+    /// Checks one object at a time.
+    Background,
+}
+
+#[derive(Default)]
+pub struct Scrubber {
+    pub objects: AtomicU64,
+    pub bytes: AtomicU64,
+    pub repairs: AtomicU64,
+    /// Steps run one at a time, which bounds their memory, and lets repairs share one scratch file.
+    turn: tokio::sync::Mutex<()>,
+}
+
+pub(crate) struct Step<'a> {
+    recovery: &'a Arc<Recovery>,
+    image: Arc<ClusterImage>,
+    mode: ScrubMode,
+    report: ScrubReport,
+    /// The runs of one partition in all restore points, once a repair has needed them.
+    runs: Option<(TopicIdPartition, Vec<Run>)>,
+}
+
+impl Step<'_> {
+    fn store(&self) -> &RemoteStore {
+        &self.recovery.tier.store
+    }
+
+    fn count(&mut self, bytes: u64) {
+        self.report.objects = self.report.objects.saturating_add(1);
+        self.report.bytes = self.report.bytes.saturating_add(bytes);
+    }
+
+    fn is_full(&self) -> bool {
+        cost(&self.report) >= STEP_BYTES
+    }
+}
+
+fn first_point(image: &ClusterImage) -> Position {
+    Position::Points {
+        checked: 0,
+        last: image.recovery().state.last_id,
+        bundle: None,
+    }
+}
+
+fn cost(report: &ScrubReport) -> u64 {
+    report
+        .bytes
+        .saturating_add(report.objects.saturating_mul(OBJECT_BYTES))
+}
+
+impl Recovery {
+    /// One step of a pass over one topic, or over all topics and restore points.
+    pub async fn scrub(
+        self: &Arc<Self>,
+        mode: ScrubMode,
+        topic: Option<&str>,
+        cursor: Option<&str>,
+    ) -> Result<ScrubReport, RecoveryError> {
+        let cursor = cursor.map_or(Some(Cursor::default()), Cursor::parse);
+        let mut cursor = cursor.ok_or_else(|| {
+            RecoveryError::Invalid("the cursor is not one that a scrub has returned".into())
+        })?;
+        let _turn = self.scrubber.turn.lock().await;
+        if mode == ScrubMode::Repair && self.image().recovery().is_read_only() {
+            return Err(RecoveryError::ReadOnly);
+        }
+        let image = self.current_image().await?;
+        let unknown = |name| RecoveryError::NotFound(format!("topic {name} does not exist"));
+        let topic = topic
+            .map(|name| {
+                image
+                    .topic(name)
+                    .map(|topic| topic.id)
+                    .ok_or_else(|| unknown(name))
+            })
+            .transpose()?;
+        let points = first_point(&image);
+        let mut step = Step {
+            recovery: self,
+            image,
+            mode,
+            report: ScrubReport::default(),
+            runs: None,
+        };
+        step.report.total_segments = step
+            .logs(topic)
+            .iter()
+            .flat_map(|(_, log)| log.readable())
+            .map(RemoteLogSegmentMetadata::segment_count)
+            .sum();
+        let next = match cursor.position {
+            Position::Segments(from) => Box::pin(step.check_segments(topic, from))
+                .await?
+                .or(topic.is_none().then_some(points)),
+            Position::Points {
+                checked,
+                last,
+                bundle,
+            } => Box::pin(step.check_points(checked, last, bundle)).await?,
+        };
+        let mut report = step.report;
+        self.note(&report);
+        cursor.faults = cursor.faults.saturating_add(report.unrepaired() as u64);
+        report.next = next.map(|position| Cursor { position, ..cursor }.to_text());
+        if mode == ScrubMode::Background
+            || mode == ScrubMode::Repair && topic.is_none() && next.is_none()
+        {
+            self.commit_progress(report.next.clone(), cursor.faults)
+                .await?;
+        } else if mode == ScrubMode::Check {
+            self.raise_faults(report.unrepaired() as u64).await?;
+        }
+        Ok(report)
+    }
+
+    /// The faults of the restore points and their bundles.
+    pub(crate) async fn scrub_points(self: &Arc<Self>) -> Result<Vec<Fault>, RecoveryError> {
+        let mut report = ScrubReport {
+            next: Some(
+                Cursor {
+                    position: first_point(&self.image()),
+                    ..Cursor::default()
+                }
+                .to_text(),
+            ),
+            ..ScrubReport::default()
+        };
+        while let Some(cursor) = report.next.take() {
+            report.add(self.scrub(ScrubMode::Check, None, Some(&cursor)).await?);
+        }
+        Ok(report.faults)
+    }
+
+    /// A check never lowers the count, because its caller chooses the cursor.
+    async fn raise_faults(&self, faults: u64) -> Result<(), RecoveryError> {
+        let image = self.image();
+        let before = &image.recovery().state.scrub;
+        if faults > before.faults && image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 {
+            self.commit(RecoveryCommand::NoteScrub(ScrubState {
+                faults,
+                ..before.clone()
+            }))
+            .await?;
+        }
+        Ok(())
+    }
+
+    fn note(&self, report: &ScrubReport) {
+        self.scrubber
+            .objects
+            .fetch_add(report.objects, Ordering::Relaxed);
+        self.scrubber
+            .bytes
+            .fetch_add(report.bytes, Ordering::Relaxed);
+        for Fault {
+            object,
+            kind,
+            repaired_from,
+            ..
+        } in &report.faults
+        {
+            self.scrubber
+                .repairs
+                .fetch_add(repaired_from.is_some().into(), Ordering::Relaxed);
+            tracing::warn!(object, %kind, repaired_from, "a scrub has found a faulty object");
+        }
+    }
+
+    async fn commit_progress(
+        &self,
+        cursor: Option<String>,
+        faults: u64,
+    ) -> Result<(), RecoveryError> {
+        let image = self.image();
+        let before = &image.recovery().state.scrub;
+        let state = match cursor {
+            Some(_) => ScrubState {
+                cursor,
+                faults: faults.max(before.faults),
+                finished_ms: before.finished_ms,
+            },
+            None => ScrubState {
+                cursor,
+                faults,
+                finished_ms: Some(now_ms()),
+            },
+        };
+        if image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 {
+            self.commit(RecoveryCommand::NoteScrub(state)).await?;
+        }
+        Ok(())
+    }
+
+    /// Never returns. The cursor is in the metadata, so a pass survives restarts.
+    pub(crate) async fn scrub_in_background(self: &Arc<Self>) {
+        let (started, mut last_step) = (monotonic(), (monotonic(), 0_u64));
+        loop {
+            tokio::time::sleep(TICK).await;
+            let (config, state) = (
+                self.node.config(),
+                self.image().recovery().state.scrub.clone(),
+            );
+            let interval = config.number_of(INTERVAL);
+            let is_due = state.cursor.is_some()
+                || match state.finished_ms {
+                    Some(at) => now_ms().abs_diff(at) >= interval as u64,
+                    None => monotonic().ms_since(started) >= interval.min(FIRST_PASS_MS),
+                };
+            let allowed = monotonic()
+                .ms_since(last_step.0)
+                .saturating_mul(config.number_of(RATE))
+                / 1000;
+            if interval <= 0
+                || !is_due
+                || (allowed as u64) < last_step.1
+                || !self.is_driver()
+                || !self.tier.store.is_owned()
+            {
+                continue;
+            }
+            let (began, cursor) = (
+                monotonic(),
+                state
+                    .cursor
+                    .filter(|cursor| Cursor::parse(cursor).is_some()),
+            );
+            match self
+                .scrub(ScrubMode::Background, None, cursor.as_deref())
+                .await
+            {
+                Ok(report) => last_step = (began, cost(&report)),
+                Err(error) => {
+                    tracing::warn!(%error, "a step of the background scrub failed and is retried");
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Walks the restore points and their bundles. A bundle is checked against the oldest restore point
+//! that names it, because later ones name no other runs in it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::recovery::{PointEntry, PointRequest};
+use strandline_tiering::restore_point::{
+    BundleId, ObjectError, PointKey, RestorePoint, Run, read_point, read_range,
+};
+use strandline_types::{ObjectName, TopicIdPartition};
+
+use super::inspection::confirmed;
+use super::report::{Fault, FaultKind, Position};
+use super::{ScrubMode, Step};
+use crate::RecoveryError;
+
+impl Step<'_> {
+    /// Returns the position of the next step, if restore points remain.
+    pub(super) async fn check_points(
+        &mut self,
+        mut checked: u64,
+        last: u64,
+        mut from: Option<BundleId>,
+    ) -> Result<Option<Position>, RecoveryError> {
+        let points = self
+            .image
+            .recovery()
+            .points()
+            .filter(|point| point.is_finished() && point.id > checked && point.id <= last);
+        let keys: Vec<_> = points.map(PointKey::of).collect();
+        for key in keys {
+            let (object, point) =
+                match confirmed(self.store(), || read_point(self.store(), key)).await? {
+                    Ok(read) => read,
+                    Err(error) => {
+                        self.note_point(key, &error).await?;
+                        continue;
+                    }
+                };
+            let first = from.take();
+            if first.is_none() {
+                self.count(object.body.len() as u64);
+            }
+            for (bundle, runs) in point.runs_by_bundle() {
+                if bundle.point <= checked || Some(bundle) < first {
+                    continue;
+                }
+                if self.is_full() {
+                    return Ok(Some(Position::Points {
+                        checked,
+                        last,
+                        bundle: Some(bundle),
+                    }));
+                }
+                self.check_bundle(&point, bundle, &runs).await?;
+            }
+            checked = key.id;
+        }
+        Ok(None)
+    }
+
+    async fn is_retained(&self, key: PointKey) -> Result<bool, RecoveryError> {
+        Ok(self
+            .recovery
+            .current_image()
+            .await?
+            .recovery()
+            .point(key.id)
+            .is_some_and(PointEntry::is_finished))
+    }
+
+    async fn note_point(
+        &mut self,
+        key: PointKey,
+        error: &ObjectError,
+    ) -> Result<(), RecoveryError> {
+        if self.is_retained(key).await? {
+            let mut fault = Fault::from(error);
+            if self.mode == ScrubMode::Repair && error.is_loss() {
+                fault.note_repair(self.replace_point(key).await);
+            }
+            self.report.faults.push(fault);
+        }
+        Ok(())
+    }
+
+    /// The object has no copy, so a new restore point takes its place.
+    async fn replace_point(&self, key: PointKey) -> Result<String, RecoveryError> {
+        let new = self.recovery.fresh_point(PointRequest::Incremental).await?;
+        self.recovery
+            .commit(RecoveryCommand::ExpirePoints(vec![key.id]))
+            .await?;
+        if self.is_retained(key).await? {
+            return Err(RecoveryError::Unavailable(
+                "a restore or a clone still needs the restore point".into(),
+            ));
+        }
+        Ok(format!(
+            "the new restore point {}, which replaces it",
+            new.id
+        ))
+    }
+
+    async fn check_bundle(
+        &mut self,
+        point: &RestorePoint,
+        bundle: BundleId,
+        runs: &[(TopicIdPartition, Run)],
+    ) -> Result<(), RecoveryError> {
+        let (object, length) = (
+            bundle.object(),
+            point.bundles.get(&bundle).copied().unwrap_or_default(),
+        );
+        self.count(length);
+        let is_whole = |read: &Result<Bytes, _>| {
+            read.as_ref()
+                .is_ok_and(|bytes| runs.iter().all(|(_, run)| run.within(bytes).is_some()))
+        };
+        if is_whole(&read_range(self.store(), &object, None).await) {
+            return Ok(());
+        }
+        let read = confirmed(self.store(), || read_range(self.store(), &object, None)).await?;
+        if is_whole(&read) || !self.is_retained(point.key).await? {
+            return Ok(());
+        }
+        let mut fault = match &read {
+            Ok(bytes) if (bytes.len() as u64) < length => Fault::new(&object, FaultKind::Truncated),
+            Ok(_) => Fault::new(&object, FaultKind::Corrupt),
+            Err(error) => error.into(),
+        };
+        let mut bytes = Vec::from(read.unwrap_or_default());
+        let lost: Vec<_> = runs
+            .iter()
+            .filter(|(_, run)| run.within(&bytes).is_none())
+            .copied()
+            .collect();
+        lost.iter().for_each(|(partition, run)| {
+            fault.affects(&self.image, *partition, run.base_offset..run.end_offset);
+        });
+        if self.mode == ScrubMode::Repair && fault.kind != FaultKind::Unreadable {
+            bytes.resize(length as usize, 0);
+            fault.note_repair(self.repair_bundle(&object, bytes, lost).await);
+        }
+        if self.mode != ScrubMode::Check
+            && fault.repaired_from.is_none()
+            && let Err(error) = self.stop_using(bundle).await
+        {
+            tracing::warn!(%bundle, %error, "new restore points may still name a faulty bundle");
+        }
+        self.report.faults.push(fault);
+        Ok(())
+    }
+
+    async fn repair_bundle(
+        &mut self,
+        object: &ObjectName,
+        mut bytes: Vec<u8>,
+        lost: Vec<(TopicIdPartition, Run)>,
+    ) -> Result<String, RecoveryError> {
+        let mut sources = BTreeSet::new();
+        for (partition, run) in lost {
+            let mut place =
+                std::io::Cursor::new(bytes.get_mut(run.position as usize..).unwrap_or_default());
+            let copied = self
+                .copy_batches(
+                    partition,
+                    run.base_offset,
+                    (run.length, run.crc32c),
+                    &mut place,
+                )
+                .await?;
+            sources.insert(copied.ok_or_else(|| RecoveryError::NotFound("no exact copy exists; only the restore points that name the bundle lack these records".into()))?);
+        }
+        self.check_writable(object).await?;
+        self.recovery
+            .tier
+            .uploader
+            .upload_object(object, bytes.into())
+            .await?;
+        Ok(Vec::from_iter(sources).join(", "))
+    }
+
+    async fn stop_using(&self, bundle: BundleId) -> Result<(), RecoveryError> {
+        let newest = self
+            .recovery
+            .image()
+            .recovery()
+            .newest_finished()
+            .map(PointKey::of);
+        if let Some(key) = newest
+            && read_point(self.store(), key)
+                .await?
+                .1
+                .bundles
+                .contains_key(&bundle)
+        {
+            self.recovery.fresh_point(PointRequest::Full).await?;
+        }
+        Ok(())
+    }
+}

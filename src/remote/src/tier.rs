@@ -1,0 +1,229 @@
+//! The parts of tiered storage that a broker has once: the store, the reader, the uploader and their limits.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::config::keys;
+use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache, FetchError};
+use strandline_tiering::governor::Governor;
+use strandline_tiering::lineage::holder;
+use strandline_tiering::reader::{BatchOutline, RemoteReader, RemoteRecords};
+use strandline_tiering::store::RemoteStore;
+use strandline_tiering::streams::RemoteStreams;
+use strandline_tiering::throttle::Throttle;
+use strandline_tiering::upload::{CopyMemory, Uploader};
+use strandline_types::{
+    EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition,
+};
+use strandline_wire::batch::BatchHeader;
+use tokio_util::sync::CancellationToken;
+
+use crate::status::TierStatus;
+use crate::upload::copy_slots::CopySlots;
+use crate::{compaction, eviction};
+use strandline_node::runtime::background_threads::BackgroundThreads;
+use strandline_node::runtime::clock::monotonic;
+use strandline_node::telemetry::log_limit::LogLimit;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+
+const FETCH_RATE: keys::NumberKey = keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND;
+const COPY_RATE: keys::NumberKey = keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND;
+const COPIERS: keys::NumberKey = keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE;
+
+/// The cold tier of this broker.
+pub struct Tier {
+    pub store: RemoteStore,
+    pub reader: RemoteReader,
+    pub streams: RemoteStreams,
+    pub uploader: Uploader,
+    pub status: TierStatus,
+    pub eviction: eviction::EvictionStatus,
+    pub opened: std::time::Instant,
+    pub threads: BackgroundThreads,
+    pub governor: Arc<Governor>,
+    /// Reads by consumers that failed, and steps of copying and deleting.
+    pub failed_reads: AtomicU64,
+    pub failed_steps: AtomicU64,
+    pub rewrites: compaction::RewriteStats,
+    /// Held while a bundle is written.
+    pub(crate) bundle_turn: tokio::sync::Mutex<()>,
+    read_throttle: Arc<Throttle>,
+    pub(crate) copy_slots: CopySlots,
+    read_lines: Mutex<LogLimit<TopicIdPartition>>,
+    /// A scrub waits for a lost manifest page.
+    pub(crate) page_is_wanted: Notify,
+}
+
+fn outline(bytes: &[u8]) -> Option<BatchOutline> {
+    let header = BatchHeader::decode(bytes).ok()?;
+    Some(BatchOutline {
+        base_offset: header.base_offset,
+        last_offset: header.last_offset(),
+        max_timestamp_ms: header.newest_timestamp(),
+        size: header.size() as u64,
+    })
+}
+
+fn rate(config: &BrokerConfig, key: keys::NumberKey) -> u64 {
+    match config.number_of(key) {
+        i64::MAX => u64::MAX,
+        n => n.max(1) as u64,
+    }
+}
+
+pub fn uploader(store: RemoteStore, config: &BrokerConfig, throttle: Arc<Throttle>) -> Uploader {
+    Uploader {
+        store,
+        store_id: config
+            .get("strandline.remote.copy.store")
+            .filter(|id| !id.is_empty()),
+        throttle,
+        chunk_bytes: config.number_of(keys::STRANDLINE_REMOTE_CHUNK_BYTES) as u32,
+        memory: CopyMemory::new(
+            config
+                .number_of(keys::STRANDLINE_REMOTE_COPY_MEMORY_BYTES)
+                .max(0) as u64,
+        ),
+        stop: CancellationToken::new(),
+    }
+}
+
+impl Tier {
+    pub fn new(
+        store: RemoteStore,
+        config: &BrokerConfig,
+        cache_dir: &std::path::Path,
+        threads: BackgroundThreads,
+        governor: Arc<Governor>,
+    ) -> Result<Self, strandline_tiering::cache::DiskCacheError> {
+        let disk_bytes = config.number_of(keys::STRANDLINE_REMOTE_CACHE_BYTES).max(0) as u64;
+        if disk_bytes == 0 && cache_dir.exists() {
+            // Evicts the chunks of earlier runs. A directory with other files is left as it is.
+            let _ = DiskCache::open(cache_dir, 0);
+        }
+        let cache = CacheConfig {
+            memory_bytes: config
+                .number_of(keys::STRANDLINE_REMOTE_CACHE_MEMORY_BYTES)
+                .max(0) as u64,
+            disk: (disk_bytes > 0).then(|| (cache_dir.to_path_buf(), disk_bytes)),
+        };
+        let reads = Arc::new(Throttle::new(rate(config, FETCH_RATE)));
+        let copies = Arc::new(Throttle::new(rate(config, COPY_RATE)));
+        let cache = ChunkCache::open(
+            store.clone(),
+            cache,
+            reads.clone(),
+            governor.clone(),
+            threads.handle().clone(),
+        )?;
+        let reader = RemoteReader {
+            cache,
+            decode: outline,
+        };
+        Ok(Self {
+            streams: RemoteStreams::new(reader.clone()),
+            reader,
+            uploader: uploader(store.clone(), config, copies),
+            store,
+            status: TierStatus::default(),
+            eviction: eviction::EvictionStatus::default(),
+            opened: std::time::Instant::now(),
+            threads,
+            governor,
+            failed_reads: AtomicU64::new(0),
+            failed_steps: AtomicU64::new(0),
+            rewrites: compaction::RewriteStats::default(),
+            bundle_turn: tokio::sync::Mutex::default(),
+            read_throttle: reads,
+            copy_slots: CopySlots::new(config.number_of(COPIERS)),
+            read_lines: Mutex::default(),
+
+            page_is_wanted: Notify::new(),
+        })
+    }
+
+    /// Runs work on the threads to which the connections to the store belong, until the handle is dropped.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> AbortOnDropHandle<T> {
+        AbortOnDropHandle::new(self.threads.handle().spawn(work))
+    }
+
+    /// Applies the dynamic limits.
+    pub fn follow(&self, config: &BrokerConfig) {
+        self.read_throttle.set_rate(rate(config, FETCH_RATE));
+        self.uploader.throttle.set_rate(rate(config, COPY_RATE));
+        self.copy_slots.resize(config.number_of(COPIERS));
+    }
+
+    /// Whether the prefix that segments are copied to is known to be this cluster's.
+    pub fn is_owned(&self) -> bool {
+        let store = self.store.named(self.uploader.store_id.as_deref());
+        store.is_some_and(RemoteStore::is_owned)
+    }
+
+    /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
+    pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
+        self.failed_reads.fetch_add(1, Ordering::Relaxed);
+        let lines = self.read_lines.lock();
+        let mut lines = lines.unwrap_or_else(PoisonError::into_inner);
+        lines.line(partition, monotonic())
+    }
+
+    pub(crate) fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
+        self.reader.cache.lost_pages()
+    }
+
+    pub(crate) fn count_failed_step(&self) {
+        self.failed_steps.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whole batches from `offset` on; `None` if no readable segment of the log's `lineage` holds it.
+    pub async fn read(
+        &self,
+        image: &ClusterImage,
+        partition: TopicIdPartition,
+        lineage: &[EpochStart],
+        offset: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<RemoteRecords>, FetchError> {
+        let Some(log) = image.remote_log(partition) else {
+            return Ok(None);
+        };
+        self.reader.read_log(log, lineage, offset, max_bytes).await
+    }
+
+    /// The first offset from `offset` on that the cold tier does not answer for.
+    pub fn end_of_answers(
+        image: &ClusterImage,
+        partition: TopicIdPartition,
+        lineage: &[EpochStart],
+        offset: Offset,
+    ) -> Offset {
+        let mut at = offset;
+        if let Some(log) = image.remote_log(partition) {
+            while let Some((_, until)) = holder(log.readable_around(at), at, lineage) {
+                at = until;
+            }
+        }
+        at
+    }
+
+    /// The first batch of a segment that may hold a record at or after a timestamp.
+    pub async fn find_timestamp(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        timestamp_ms: TimestampMs,
+        from: Offset,
+    ) -> Result<Option<Bytes>, FetchError> {
+        self.reader
+            .find_timestamp(segment, timestamp_ms, from)
+            .await
+    }
+}

@@ -1,0 +1,101 @@
+//! Writes the objects of an announced segment: finds its files, and has the uploader check and send them.
+
+use std::sync::Arc;
+
+use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
+use strandline_metadata::config::storage_class;
+use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_replica::partition::Partition;
+use strandline_tiering::upload::SegmentFiles;
+use strandline_tiering::upload::UploadError;
+use strandline_types::RemoteLogSegmentMetadata;
+
+use super::passes::RemoteLogManager;
+use super::sections::{Claimed, Compacted};
+use super::segment_check::BatchCheck;
+use crate::error::RemoteLogError;
+
+impl RemoteLogManager {
+    /// Returns the entry of the finished upload.
+    pub(crate) async fn upload_segment(
+        &self,
+        partition: &Arc<Partition>,
+        started: &RemoteLogSegmentMetadata,
+    ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
+        let (files, check) = self.find_segment(partition, started).await?;
+        let topic = &partition.topic_partition.topic;
+        let uploader = self
+            .tier
+            .uploader
+            .with_storage_class(storage_class(self.node.quorum.image().topic_configs(topic)));
+        Ok(uploader
+            .upload_named(started, &files, check, Some(topic))
+            .await
+            .inspect_err(|error| report_corruption(partition, error))?)
+    }
+
+    /// The files of a sealed local segment, and the check of its batches.
+    pub(crate) async fn find_segment(
+        &self,
+        partition: &Partition,
+        started: &RemoteLogSegmentMetadata,
+    ) -> Result<(SegmentFiles, Box<BatchCheck>), RemoteLogError> {
+        let (base, end) = (started.base_offset, started.end_offset);
+        let found = partition.run(move |owned| {
+            let log = owned.log();
+            let mut sealed = log.sealed_segments().into_iter();
+            let sealed = sealed.find(|s| (s.base_offset, s.end_offset) == (base, end))?;
+            Some((sealed, log.epoch_range(0, end), Arc::new(log.view())))
+        });
+        let found = found.await?;
+        let (sealed, lineage, view) = found.ok_or(RemoteLogError::SegmentGone(base))?;
+        if let Some((_, segment)) = view.segment_for(base) {
+            segment.check_complete()?;
+        }
+        let (config, image) = (partition.config(), self.node.quorum.image());
+        let level = image.feature_level(STRANDLINE_VERSION);
+        drop(image);
+        let aborted = aborted_transactions(&view, started).await?;
+        drop(view);
+        let files = SegmentFiles {
+            log: sealed.log_path.clone(),
+            transaction_index: sealed.transaction_index_path.clone(),
+            aborted_transactions: encode_transaction_index(&aborted),
+            describes_itself: level >= PAGES,
+        };
+        let check = Box::new(BatchCheck::new(Claimed {
+            base_offset: base,
+            end_offset: end,
+            index_interval_bytes: u64::try_from(config.index_interval_bytes).unwrap_or(0),
+            lineage,
+            producers_before: read_snapshot(&sealed.log_path.with_extension("snapshot")),
+            producers_after: read_snapshot(&sealed.producer_snapshot_path),
+            compacted: config.cleanup_policy.compact.then_some(Compacted {
+                topic_id: started.partition.topic_id,
+                aborted,
+            }),
+        }));
+        Ok((files, check))
+    }
+}
+
+/// The aborted transactions with records in a segment. All are decided: a segment is copied below the last stable offset.
+async fn aborted_transactions(
+    view: &Arc<LogView>,
+    segment: &RemoteLogSegmentMetadata,
+) -> Result<Vec<AbortedTransaction>, RemoteLogError> {
+    if !view.has_aborted_transactions() {
+        return Ok(Vec::new());
+    }
+    let (view, range) = (view.clone(), segment.base_offset..segment.end_offset);
+    let reading =
+        tokio::task::spawn_blocking(move || view.aborted_transactions(range.start, range.end));
+    let found = reading.await?;
+    found.map_err(Into::into)
+}
+
+pub(crate) fn report_corruption(partition: &Partition, error: &UploadError) {
+    if let UploadError::Corrupt { path, .. } = error {
+        partition.report_corrupt(path);
+    }
+}

@@ -1,0 +1,324 @@
+//! Passes over the tiered partitions of this broker: which partitions have work due, and the back-off of steps that failed.
+//! Read next: `executor`, which runs the state machine of a partition, and `collecting`.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rand::RngExt;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::keys;
+use strandline_node::Node;
+use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::runtime::stop;
+use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_replica::cleaner::LogCleaner;
+use strandline_replica::partition::Partition;
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::retention::retention_is_due;
+use strandline_tiering::machine::{Step, is_urgent};
+use strandline_types::{MonotonicMs, TopicPartition};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::back_off::BackOff;
+use super::bundling::BundleQueue;
+use super::executor::Inbox;
+use crate::Tier;
+use crate::compaction::Rewriting;
+use crate::garbage::orphans::SWEEP_INTERVAL;
+
+/// Steps that failed, and changes of the metadata, are gathered for this long, so that many make one pass.
+const GATHER: Duration = Duration::from_millis(100);
+/// However long the back-off, one partition tries a step again within this; when it succeeds, so do the others.
+const SCOUT_MS: i64 = 5_000;
+/// At a stop, copies under way have this long to abort what they have begun in the store. Shorter than the
+/// deadline of the task that waits for them, so that a slow store does not fail the stop.
+const STOP_PATIENCE: Duration = stop::TASKS.saturating_sub(Duration::from_secs(1));
+
+/// Runs the cold tier of this broker.
+pub struct RemoteLogManager {
+    pub(crate) node: Arc<Node>,
+    pub(crate) partitions: Arc<PartitionManager>,
+    pub(crate) cleaner: Arc<LogCleaner>,
+    pub(crate) tier: Arc<Tier>,
+    pub(crate) bundles: BundleQueue,
+    pub(crate) rewriting: Rewriting,
+    state: Mutex<State>,
+    wake: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Steps whose last attempt failed.
+    back_off: BackOff<(TopicPartition, Step)>,
+    lines: LogLimit<(TopicPartition, Step)>,
+    /// Of the replicas whose machines are running, by their keys.
+    inboxes: HashMap<u64, Inbox>,
+}
+
+pub(crate) type StepError = String;
+
+/// Which partitions a pass works on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pass {
+    All,
+    /// Partitions with a step that failed and is due again.
+    Failed,
+    /// Leaders for which a change of the metadata has made work urgent.
+    Urgent,
+}
+
+impl RemoteLogManager {
+    pub fn new(
+        node: Arc<Node>,
+        partitions: Arc<PartitionManager>,
+        cleaner: Arc<LogCleaner>,
+        tier: Arc<Tier>,
+    ) -> Self {
+        Self {
+            bundles: BundleQueue::new(&node.config()),
+            rewriting: Rewriting::default(),
+            node,
+            partitions,
+            cleaner,
+            tier,
+            state: Mutex::default(),
+            wake: Arc::new(Notify::new()),
+        }
+    }
+
+    /// Works until `stop`; copies that are under way then are aborted, in the store too.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut last_sweep = tokio::time::Instant::now();
+        // When the set is dropped at the end, it aborts running work.
+        let mut work = JoinSet::new();
+        let manager = self.clone();
+        work.spawn(async move { manager.collect_garbage().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.upload_bundles().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.compact_segments().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.merge_segments().await });
+        let manager = self.clone();
+        work.spawn(async move { manager.evict_segments().await });
+        let mut images = self.node.quorum.subscribe();
+        let mut pass = Pass::All;
+        let mut began = monotonic();
+        let mut all_are_due = Box::pin(retention_is_due(&self.node, &self.partitions, true));
+        loop {
+            if pass != Pass::Urgent {
+                began = monotonic();
+            }
+            let has_requests = self.pass(&mut work, pass);
+            let cleans_up = self.cleans_up(&self.node.quorum.image());
+            if cleans_up && self.tier.is_owned() && last_sweep.elapsed() >= SWEEP_INTERVAL {
+                last_sweep = tokio::time::Instant::now();
+                let manager = self.clone();
+                work.spawn(async move { manager.sweep_orphans().await });
+            }
+            pass = tokio::select! {
+                () = stop.cancelled() => break,
+                () = &mut all_are_due => Pass::All,
+                () = self.tier.page_is_wanted.notified() => Pass::All,
+                () = self.failed_is_due(began) => Pass::Failed,
+                () = has_changed(&mut images) => Pass::Urgent,
+                // A segment that was just sealed may wait for the high watermark.
+                () = tokio::time::sleep(GATHER * 3), if has_requests => Pass::Urgent,
+            };
+            if pass == Pass::All {
+                all_are_due = Box::pin(retention_is_due(&self.node, &self.partitions, true));
+            }
+            while work.try_join_next().is_some() {}
+        }
+        self.tier.uploader.stop.cancel();
+        let _ = tokio::time::timeout(STOP_PATIENCE, async {
+            while !self.lock().inboxes.is_empty() && work.join_next().await.is_some() {}
+        })
+        .await;
+    }
+
+    /// Returns when a step that failed, and was not due yet when the last pass began, may be tried again.
+    async fn failed_is_due(&self, last_pass: MonotonicMs) {
+        loop {
+            let next = self.lock().back_off.next_due(last_pass);
+            let wait = next.map(|at| at.plus_ms(GATHER.as_millis() as i64).ms_since(monotonic()));
+            let due = async {
+                match wait {
+                    Some(ms) => tokio::time::sleep(Duration::from_millis(ms.max(0) as u64)).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = due => return,
+                // There is another one.
+                () = self.wake.notified() => {}
+            }
+        }
+    }
+
+    fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Tells the machines of the partitions which steps are due. Each runs in a task of its own, so that a slow partition
+    /// delays no other. Returns whether an eviction waits for an upload of this broker.
+    fn pass(self: &Arc<Self>, work: &mut JoinSet<()>, pass: Pass) -> bool {
+        let image = self.node.quorum.image();
+        let is_requested = |partition: &Partition| {
+            partition.is_leader() && image.requested_upload(partition.id()).is_some()
+        };
+        let is_urgent = |partition: &Partition| {
+            let view = partition.view();
+            let (start, local_start) = (view.log_start_offset, view.local_log_start_offset);
+            partition.is_leader() && is_urgent(&image, partition.id(), start, local_start)
+        };
+        let is_tiered = |partition: &Partition| {
+            partition.config().remote_storage_enable || image.remote_log(partition.id()).is_some()
+        };
+        let mut partitions = self.partitions.all();
+        partitions.retain(|p| {
+            !p.is_offline()
+                && (pass != Pass::Urgent && is_tiered(p) || is_urgent(p) || is_requested(p))
+        });
+        let has_requests = partitions.iter().any(|p| is_requested(p));
+        if has_requests {
+            self.bundles.hasten(is_requested);
+        }
+        if pass == Pass::All {
+            let known: HashSet<_> = partitions.iter().map(|p| &p.topic_partition).collect();
+            self.bundles.count_leaders(&image, &partitions);
+            self.tier
+                .store
+                .meter
+                .retain_topics(|id| image.topic_by_id(id).is_some());
+            self.tier.status.retain(|tp| known.contains(tp));
+            self.lock().back_off.retain(|(tp, _)| known.contains(tp));
+        }
+        for partition in partitions {
+            let (mut state, now) = (self.lock(), monotonic());
+            let is_due = |step: &Step| {
+                let key = (partition.topic_partition.clone(), *step);
+                match pass {
+                    Pass::All => state.back_off.is_due(&key, now),
+                    Pass::Failed => state.back_off.is_waited_for(&key, now),
+                    Pass::Urgent => {
+                        (matches!(step, Step::DeleteEverything | Step::FinishDeletions)
+                            || *step == Step::Copy && is_requested(&partition))
+                            && state.back_off.is_due(&key, now)
+                    }
+                }
+            };
+            let due: Vec<_> = Step::ALL.into_iter().filter(is_due).collect();
+            if due.is_empty() {
+                continue;
+            }
+            let is_running = state.inboxes.contains_key(&partition.key());
+            let inbox = state.inboxes.entry(partition.key()).or_default();
+            inbox.due.extend(due);
+            if is_running {
+                inbox.wake.notify_one();
+            } else {
+                let (manager, wake) = (self.clone(), inbox.wake.clone());
+                work.spawn(async move { manager.run_machine(&partition, &wake).await });
+            }
+        }
+        has_requests
+    }
+
+    /// Empties a partition's inbox. `None`: neither the inbox nor the machine has work, and the inbox is closed.
+    pub(crate) fn take_due(&self, partition: &Partition, is_idle: bool) -> Option<BTreeSet<Step>> {
+        let mut state = self.lock();
+        let due = std::mem::take(&mut state.inboxes.get_mut(&partition.key())?.due);
+        if is_idle && due.is_empty() {
+            state.inboxes.remove(&partition.key());
+            return None;
+        }
+        Some(due)
+    }
+
+    pub(crate) fn close_inbox(&self, partition: &Partition) {
+        self.lock().inboxes.remove(&partition.key());
+    }
+
+    /// Whether this broker does the work that belongs to no partition: the first live broker does.
+    pub(crate) fn cleans_up(&self, image: &ClusterImage) -> bool {
+        let first = image.live_brokers().next();
+        first.is_some_and(|b| b.id.0 == self.node.id())
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+        // Each change of the state is one call, so a panic elsewhere leaves nothing half done.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn step_ended(
+        &self,
+        partition: &Partition,
+        step: Step,
+        result: Result<(), StepError>,
+    ) {
+        let tp = &partition.topic_partition;
+        let key = (tp.clone(), step);
+        if let Err(error) = result {
+            if let Some(inbox) = self.lock().inboxes.get_mut(&partition.key()) {
+                inbox.due.remove(&step);
+            }
+            return self.note_failure(key, &error);
+        }
+        let mut state = self.lock();
+        if state.back_off.forget(&key) {
+            // The store may be well again: the others need not wait any longer.
+            let same = |key: &(TopicPartition, Step)| key.1 == step;
+            state.back_off.hasten(same, monotonic().plus_ms(1));
+            self.wake();
+        }
+        drop(state);
+        self.tier.status.update(tp, |s| s.step_succeeded(step));
+    }
+
+    /// The shortest and the longest delay, and a factor around 1.
+    pub(crate) fn back_off_bounds(&self) -> ((i64, i64), f64) {
+        let config = self.node.config();
+        let base_ms = config.number_of(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS);
+        let most_ms = config.number_of(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS);
+        ((base_ms, most_ms), rand::rng().random_range(0.8..1.2))
+    }
+
+    fn note_failure(&self, key: (TopicPartition, Step), error: &str) {
+        let (bounds, jitter) = self.back_off_bounds();
+        let now = monotonic();
+        let (delay_ms, unsaid) = {
+            let mut state = self.lock();
+            let mut delay_ms = state.back_off.failed(&key, bounds, jitter, now);
+            let scouted_by = now.plus_ms(SCOUT_MS);
+            let same = |other: &(TopicPartition, Step)| other.1 == key.1;
+            if !state.back_off.is_any_due(same, scouted_by) {
+                state.back_off.hasten(|other| *other == key, scouted_by);
+                delay_ms = delay_ms.min(SCOUT_MS);
+            }
+            (delay_ms, state.lines.line(key.clone(), now))
+        };
+        self.tier.count_failed_step();
+        let (tp, step) = key;
+        if let Some(unsaid) = unsaid {
+            let step = step.name();
+            tracing::warn!(partition = %tp, step, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");
+        }
+        self.tier
+            .status
+            .update(&tp, |s| s.step_failed(step, error, now_ms(), delay_ms));
+        self.wake();
+    }
+}
+
+/// Returns a moment after the metadata have changed. Cancel safe: the change counts as seen only at the return.
+async fn has_changed(images: &mut watch::Receiver<Arc<ClusterImage>>) {
+    if images.clone().changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+    tokio::time::sleep(GATHER).await;
+    images.mark_unchanged();
+}

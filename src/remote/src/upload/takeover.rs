@@ -1,0 +1,217 @@
+//! Executes the decisions of a takeover (`tiering::machine::Takeover`) that wait for the quorum or the store. Until the last one
+//! the broker does not lead the partition: clients and followers ask again. After a crash the next takeover decides anew.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use strandline_log::LogError;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::controller::{RemoteLogCut, TierAction, tier_command};
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::PartitionManager;
+use strandline_replica::partition::{OwnedPartition, Partition};
+use strandline_replica::{RemoteState, RemoteStateError};
+use strandline_tiering::machine::Takeover;
+use strandline_types::{BrokerId, LeaderEpoch, RemoteLogSegmentId};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::error::RemoteLogError;
+use crate::read::state::state_at;
+use crate::{TailRestorer, Tier};
+
+/// Between two attempts; doubled up to the second one.
+const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+
+/// Reconciles the log of each new leader with its remote segments.
+pub struct Reconciler {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    /// `None` on a broker without tiered storage, which may still lead partitions that had it.
+    pub tier: Option<Arc<Tier>>,
+    pub tails: TailRestorer,
+}
+
+/// Takes over the partitions for which the metadata name this broker the leader, until `stop`.
+pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: CancellationToken) {
+    let busy = Arc::new(Mutex::new(HashSet::new()));
+    // When the set is dropped at the end, it aborts running work.
+    let mut work = JoinSet::new();
+    let mut next = 0;
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = reconciler.partitions.wait_until_applied(next) => {}
+        }
+        next = reconciler.partitions.applied_index() + 1;
+        while work.try_join_next().is_some() {}
+        for partition in reconciler.partitions.all() {
+            let key = partition.key();
+            if !partition.is_taking_over() || !busy.lock().is_ok_and(|mut busy| busy.insert(key)) {
+                continue;
+            }
+            let (reconciler, busy) = (reconciler.clone(), busy.clone());
+            work.spawn(async move {
+                take_over(&reconciler, &partition).await;
+                if let Ok(mut busy) = busy.lock() {
+                    busy.remove(&key);
+                }
+            });
+        }
+    }
+}
+
+/// Repairs until the broker leads the partition or need not.
+async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
+    let (mut wait, most) = RETRY;
+    while partition.is_taking_over() && !partition.is_offline() {
+        match step(reconciler, partition).await {
+            Ok(()) => {}
+            Err(error) => {
+                if reconciler
+                    .node
+                    .quorum
+                    .image()
+                    .pending_tail(partition.id())
+                    .is_some()
+                {
+                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
+                } else {
+                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
+                }
+                tokio::time::sleep(wait).await;
+                wait = wait.saturating_mul(2).min(most);
+            }
+        }
+    }
+}
+
+/// Compares once, and does the repair if one is needed.
+async fn step(
+    reconciler: &Arc<Reconciler>,
+    partition: &Arc<Partition>,
+) -> Result<(), RemoteLogError> {
+    let image = reconciler.node.quorum.image();
+    let log = image.remote_state(partition.id()).cloned();
+    let log = log.unwrap_or_default();
+    let Some(named) = image.partition(partition.id()).map(|p| p.leader_epoch) else {
+        return Err(RemoteLogError::Deleted);
+    };
+    let is_tiered = image.is_tiered(partition.id().topic_id);
+    let compared = {
+        let log = log.clone();
+        let compared = partition.run(move |owned| {
+            // An older image may lack segments, and the election that explains a difference.
+            if owned.takeover_epoch() > Some(named) {
+                return Ok(None);
+            }
+            owned.try_takeover(&log, is_tiered)
+        });
+        let compared = compared.await?;
+        compared?
+    };
+    let Some((leader_epoch, decision)) = compared else {
+        return Ok(());
+    };
+    let leader = (BrokerId(reconciler.node.id()), leader_epoch);
+    let name = &partition.topic_partition;
+    match decision {
+        Takeover::Lead { .. } | Takeover::Resign { .. } => {}
+        Takeover::RestoreTail(pending) => {
+            Box::pin(reconciler.restore_tail(partition, leader_epoch, pending)).await?;
+        }
+        Takeover::RepairEpochs(_) => return Err(RemoteLogError::EpochsDiffer),
+        Takeover::AdvanceLogStart(offset) => {
+            commit(
+                reconciler,
+                &image,
+                partition,
+                leader,
+                TierAction::AdvanceLogStart(offset),
+            )
+            .await?;
+            change(partition, leader_epoch, move |owned| owned.begin_at(offset)).await?;
+            tracing::warn!(partition = %name, log_start_offset = offset, "the log start is raised: neither the log nor the remote segments have the records below");
+        }
+        Takeover::Truncate { from, resumes_at } => {
+            let cut = RemoteLogCut {
+                partition: partition.id(),
+                broker_id: leader.0,
+                leader_epoch,
+                from,
+                resumes_at,
+                gap: RemoteLogSegmentId(Uuid::new_v4()),
+                gap_leader_epochs: partition.view().epochs.range(from, resumes_at),
+                event_timestamp_ms: now_ms(),
+            };
+            commit(
+                reconciler,
+                &image,
+                partition,
+                leader,
+                TierAction::Truncate(cut),
+            )
+            .await?;
+            tracing::warn!(partition = %name, from, resumes_at, "the remote segments diverge from the leader's log and are truncated at the divergence");
+        }
+        Takeover::Restart {
+            offset,
+            log_start_offset,
+        } => {
+            let (lineage, producers) = if offset > log_start_offset {
+                let tier = reconciler.tier.as_ref();
+                let tier = tier.ok_or(RemoteStateError::Disabled)?;
+                state_at(tier, &log, offset).await?
+            } else {
+                RemoteState::default()
+            };
+            let ended = partition.view().log_end_offset;
+            let restart = move |owned: &mut OwnedPartition| {
+                owned.change_log(|log| {
+                    log.start_behind_cold_tier(offset, log_start_offset, lineage, producers)
+                })
+            };
+            change(partition, leader_epoch, restart).await?;
+            let manager = reconciler.partitions.clone();
+            let written = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
+            written?;
+            tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
+        }
+    }
+    Ok(())
+}
+
+/// `image` is the one that the decision was made on, so that a later tiering epoch refuses the command.
+async fn commit(
+    reconciler: &Reconciler,
+    image: &ClusterImage,
+    partition: &Partition,
+    leader: (BrokerId, LeaderEpoch),
+    action: TierAction,
+) -> Result<(), RemoteLogError> {
+    if let Some(command) = tier_command(image, partition.id(), leader, action) {
+        let committed = reconciler.node.quorum.submit(command).await;
+        committed?;
+    }
+    Ok(())
+}
+
+/// Changes the log, unless the takeover in this epoch is over.
+async fn change(
+    partition: &Partition,
+    leader_epoch: LeaderEpoch,
+    change: impl FnOnce(&mut OwnedPartition) -> Result<(), LogError> + Send + 'static,
+) -> Result<(), RemoteLogError> {
+    let changed = partition.run(move |owned| {
+        if owned.takeover_epoch() == Some(leader_epoch) {
+            change(owned)
+        } else {
+            Ok(())
+        }
+    });
+    let changed = changed.await?;
+    changed.map_err(Into::into)
+}

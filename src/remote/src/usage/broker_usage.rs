@@ -1,0 +1,114 @@
+//! The disk space, the traffic and the requests of one broker since its start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+
+use minicbor::{Decode, Encode};
+use strandline_metadata::PartitionImage;
+use strandline_node::Node;
+use strandline_replica::partition::PartitionManager;
+use strandline_tiering::cost::Traffic;
+use strandline_tiering::meter::Account;
+use strandline_types::{BrokerId, TopicId};
+
+use crate::Tier;
+
+#[derive(Clone, Encode, Decode)]
+pub struct BrokerUsage {
+    #[n(0)]
+    pub seconds: f64,
+    #[n(1)]
+    pub accounts: BTreeMap<Account, Traffic>,
+    #[n(2)]
+    pub topics: BTreeMap<TopicId, ReplicaUsage>,
+    #[n(3)]
+    pub failed_writes: u64,
+}
+
+#[derive(Clone, Default, Encode, Decode)]
+pub struct ReplicaUsage {
+    #[n(0)]
+    pub local_bytes: u64,
+    /// Of the partitions that the broker leads.
+    #[n(1)]
+    pub unuploaded_bytes: u64,
+    #[n(2)]
+    pub produced_bytes: f64,
+    #[n(3)]
+    pub cross_zone_bytes: f64,
+}
+
+impl BrokerUsage {
+    pub fn measure(node: &Node, partitions: &PartitionManager, tier: &Tier) -> Self {
+        let (image, mut topics) = (node.quorum.image(), BTreeMap::<_, ReplicaUsage>::new());
+        for partition in partitions.all() {
+            let (usage, view) = (
+                topics.entry(partition.id().topic_id).or_default(),
+                partition.view(),
+            );
+            usage.local_bytes += view.local_bytes();
+            if partition.is_leader() {
+                let uploaded = image
+                    .remote_log(partition.id())
+                    .map_or(-1, |log| log.highest_remote_offset());
+                usage.unuploaded_bytes += view
+                    .segments
+                    .iter()
+                    .filter(|segment| segment.base_offset > uploaded)
+                    .map(|segment| segment.bytes())
+                    .sum::<u64>();
+            }
+        }
+        let rack = |id: &BrokerId| image.brokers.get(id)?.rack.as_ref();
+        // A producer does not name its zone, so clients count as spread evenly over those of the brokers.
+        let foreign_share = 1.0
+            - (image
+                .brokers
+                .keys()
+                .filter_map(rack)
+                .collect::<BTreeSet<_>>()
+                .len()
+                .max(1) as f64)
+                .recip();
+        let counters = node
+            .metrics
+            .topics
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        for (topic, counters) in counters
+            .iter()
+            .filter_map(|(name, counters)| Some((image.topic(name)?, counters)))
+        {
+            let far = |state: &Arc<PartitionImage>| {
+                state
+                    .replicas
+                    .iter()
+                    .filter_map(|id| rack(id).zip(rack(&state.leader?)))
+                    .filter(|(follower, leader)| follower != leader)
+                    .count()
+            };
+            let far_followers = topic.partitions.values().map(far).sum::<usize>() as f64
+                * (topic.partitions.len().max(1) as f64).recip();
+            let [produced, fetched, near, far] = [
+                &counters.bytes_in,
+                &counters.bytes_out,
+                &counters.bytes_to_own_rack,
+                &counters.bytes_to_other_racks,
+            ]
+            .map(|bytes| bytes.load(Ordering::Relaxed) as f64);
+            let usage = topics.entry(topic.id).or_default();
+            usage.produced_bytes = produced;
+            usage.cross_zone_bytes = produced * (far_followers + foreign_share)
+                + far
+                + (fetched - near - far).max(0.0) * foreign_share;
+        }
+        Self {
+            seconds: tier.opened.elapsed().as_secs_f64(),
+            accounts: tier.store.meter.accounts(),
+            topics,
+            failed_writes: tier.store.meter.failed_writes(),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Adds up each topic's bytes in the bucket. Reads the manifest pages and the newest restore point, and lists no segments.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use strandline_metadata::ClusterImage;
+use strandline_metadata::recovery::Pins;
+use strandline_tiering::cost::StoredBytes;
+use strandline_tiering::restore_point::{PointKey, read_point, stored_bytes};
+use strandline_types::{
+    ObjectKey, ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
+    TopicId,
+};
+use tokio::time::timeout;
+
+use crate::RecoveryError;
+use crate::Tier;
+
+const PAGES_AT_ONCE: usize = 32;
+/// For all pages, and again for the restore points.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+pub(super) struct Stored {
+    pub topics: BTreeMap<TopicId, StoredBytes>,
+    /// The bytes in the newest restore point.
+    pub tails: BTreeMap<TopicId, u64>,
+    pub other_bytes: u64,
+    pub missing: Vec<String>,
+    /// The uploads and positions that are counted, so that a clone pays only for segments that its source no longer has.
+    counted: HashSet<(RemoteLogSegmentId, u64)>,
+    /// The bytes of each bundle's segments, by topic and by whether only a restore point keeps them.
+    members: BTreeMap<RemoteLogSegmentId, BTreeMap<(TopicId, bool), u64>>,
+}
+
+fn share(bytes: u64, part: u64, whole: u64) -> u64 {
+    (u128::from(bytes) * u128::from(part))
+        .checked_div(whole.into())
+        .unwrap_or(0) as u64
+}
+
+impl Stored {
+    pub async fn measure(tier: &Tier, image: &ClusterImage) -> Self {
+        let mut stored = Self::default();
+        stored.add_segments(tier, image).await;
+        stored.add_bundles(image);
+        if let Err(error) = timeout(STORE_TIMEOUT, stored.add_restore_points(tier, image))
+            .await
+            .unwrap_or(Err(RecoveryError::TimedOut("the store")))
+        {
+            stored.missing.push(format!(
+                "the size of the restore points is unknown: {error}"
+            ));
+        }
+        let deleted = stored
+            .topics
+            .iter()
+            .filter(|(id, _)| image.topic_by_id(**id).is_none());
+        stored.other_bytes += deleted
+            .map(|(_, topic)| topic.remote_bytes() + topic.restore_points)
+            .sum::<u64>();
+        stored
+    }
+
+    async fn add_segments(&mut self, tier: &Tier, image: &ClusterImage) {
+        let (pins, began, mut unread) = (Pins::of(image), Instant::now(), 0);
+        let mut logs: Vec<_> = image
+            .remote_logs()
+            .filter(|(id, _)| image.partition(**id).is_some() || pins.holds_topic(id.topic_id))
+            .collect();
+        logs.sort_by_cached_key(|(id, log)| {
+            (
+                image.partition(**id).is_none(),
+                log.origin().source.map(|source| source.newest_upload),
+            )
+        });
+        let mut entries: Vec<_> = logs
+            .into_iter()
+            .flat_map(|(_, log)| log.segments())
+            .filter(|entry| entry.state != RemoteLogSegmentState::CopySegmentStarted)
+            .collect();
+        entries.sort_by_key(|entry| !entry.is_readable());
+        let pages: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.page().is_some())
+            .map(|entry| async move {
+                timeout(
+                    STORE_TIMEOUT.checked_sub(began.elapsed())?,
+                    tier.reader.cache.page(entry),
+                )
+                .await
+                .ok()?
+                .ok()
+            })
+            .collect();
+        let mut pages = futures::stream::iter(pages).buffered(PAGES_AT_ONCE);
+        for entry in &entries {
+            self.add_entry(image, entry);
+            if entry.page().is_some() {
+                if let Some(page) = pages.next().await.flatten() {
+                    page.left(entry)
+                        .iter()
+                        .for_each(|segment| self.add_entry(image, segment));
+                } else {
+                    self.topics
+                        .entry(entry.partition.topic_id)
+                        .or_default()
+                        .add_log(entry.log_bytes());
+                    unread += 1;
+                }
+            }
+        }
+        self.missing.extend((unread > 0).then(|| format!("{unread} manifest page(s) were not read, so the side objects of their segments are left out")));
+    }
+
+    fn add_entry(&mut self, image: &ClusterImage, entry: &RemoteLogSegmentMetadata) {
+        let (topic_id, is_pinned) = (
+            entry.partition.topic_id,
+            !entry.is_readable() && image.recovery().newest_finished().is_some(),
+        );
+        let writer = entry
+            .extents()
+            .find_map(|(extent, _)| ObjectKey::parse(extent.key.as_ref()?))
+            .map_or(entry.id, |key| key.id);
+        let is_abandoned = entry
+            .extents()
+            .any(|(extent, kind)| kind == ObjectKind::Side && extent.length == 0);
+        let position = entry
+            .extents()
+            .next()
+            .map_or(0, |(extent, _)| extent.offset);
+        if is_abandoned
+            || !self
+                .counted
+                .insert((entry.bundle().unwrap_or(writer), position))
+        {
+            return;
+        }
+        if let Some(bundle) = entry.bundle() {
+            *self
+                .members
+                .entry(bundle)
+                .or_default()
+                .entry((topic_id, is_pinned))
+                .or_default() += entry.stored_bytes();
+            return;
+        }
+
+        let topic = self.topics.entry(topic_id).or_default();
+        for (extent, kind) in entry.extents() {
+            match kind {
+                _ if is_pinned => topic.restore_points += extent.length,
+                ObjectKind::Log => topic.add_log(extent.length),
+                ObjectKind::Side | ObjectKind::Page => topic.indexes += extent.length,
+            }
+        }
+    }
+
+    /// The remaining segments of a bundle pay for its dead bytes too.
+    fn add_bundles(&mut self, image: &ClusterImage) {
+        for bundle in image.bundles() {
+            let members = self.members.remove(&bundle.id).unwrap_or_default();
+            let whole = members.values().sum();
+            self.other_bytes += if whole == 0 { bundle.object_bytes } else { 0 };
+            for ((topic_id, is_pinned), part) in members {
+                let topic = self.topics.entry(topic_id).or_default();
+                *(if is_pinned {
+                    &mut topic.restore_points
+                } else {
+                    &mut topic.bundled
+                }) += share(bundle.object_bytes, part, whole);
+            }
+        }
+    }
+
+    async fn add_restore_points(
+        &mut self,
+        tier: &Tier,
+        image: &ClusterImage,
+    ) -> Result<(), RecoveryError> {
+        let Some(newest) = image.recovery().newest_finished() else {
+            return Ok(());
+        };
+        for (partition, tail) in read_point(&tier.store, PointKey::of(newest)).await?.1.tails {
+            if image.partition(partition).is_some() {
+                *self.tails.entry(partition.topic_id).or_default() += tail.bytes();
+            }
+        }
+        let ((points, bundles), whole) =
+            (stored_bytes(&tier.store).await?, self.tails.values().sum());
+        self.other_bytes += points + if whole == 0 { bundles } else { 0 };
+        for (topic_id, part) in &self.tails {
+            self.topics.entry(*topic_id).or_default().restore_points +=
+                share(bundles, *part, whole);
+        }
+        Ok(())
+    }
+}

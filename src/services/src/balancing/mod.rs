@@ -1,0 +1,45 @@
+//! Decommissions brokers and balances the cluster (ADR 70), and reports the cluster's status. The
+//! planner and the decisions are in `strandline_metadata`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `driver` | the first live broker's loop, which starts moves and finishes the operations |
+//! | `schedule` | decides which moves of a plan start or end now |
+//! | `requests` | an operator starts, cancels or previews an operation |
+//! | `progress` | how far the operations have come, and what they wait for |
+//! | `report` | the sizes and the upload lag that each broker reports |
+//! | `status`, `tier_status` | the whole cluster's status |
+//! | `voters` | whether the quorum can lose a voter |
+
+mod driver;
+mod progress;
+mod report;
+mod requests;
+mod schedule;
+mod status;
+mod tier_status;
+mod voters;
+
+use std::sync::Arc;
+
+use strandline_node::Node;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::PartitionManager;
+
+use strandline_remote::Recovery;
+
+pub use progress::{DecommissionProgress, Operations};
+pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share};
+pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};
+pub use tier_status::ClusterTierStatus;
+
+/// Every broker has one, and serves operators' requests with it.
+pub struct Balancer {
+    pub node: Arc<Node>,
+    pub partitions: Arc<PartitionManager>,
+    pub connections: Arc<BrokerConnections>,
+    /// `None` without tiered storage.
+    pub recovery: Option<Arc<Recovery>>,
+    /// A plan takes a core for up to seconds, so one is made at a time.
+    pub planning: Arc<tokio::sync::Mutex<()>>,
+}

@@ -1,0 +1,274 @@
+//! The status of the whole cluster, from this broker's image and every live broker's report.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::config::{BrokerConfig, topic_value};
+use strandline_metadata::controller::InternalTopic;
+use strandline_metadata::recovery::PointState;
+use strandline_metadata::{BrokerImage, ClusterImage};
+use strandline_quorum::QuorumDescription;
+
+use super::report::Reports;
+use super::{Balancer, Operations, voters};
+use strandline_remote::recovery_warning;
+
+/// The limits of the alerts in `config/prometheus/rules.yml`.
+const MOST_COPY_LAG_MS: i64 = 900_000;
+const MOST_MISSED_RESTORE_POINTS: i64 = 3;
+const LEAST_OVERDUE_MS: i64 = 300_000;
+
+/// The response of `/cluster/status`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    pub cluster_id: Option<String>,
+    pub health: ClusterHealth,
+    /// The reasons for `health`.
+    pub problems: Vec<String>,
+    pub brokers: Vec<BrokerStatus>,
+    /// `None` without a leader that responds.
+    pub quorum: Option<QuorumStatus>,
+    pub partitions: u64,
+    /// Replicas that a reassignment is still adding do not count.
+    pub under_replicated_partitions: u64,
+    pub under_min_isr_partitions: u64,
+    pub offline_partitions: u64,
+    /// Sealed bytes that wait for their upload, and the age of the oldest.
+    pub copy_lag_bytes: u64,
+    pub copy_lag_ms: i64,
+    /// Of the newest complete restore point; `None` if there is none.
+    pub restore_point_age_ms: Option<i64>,
+    pub operations: Operations,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClusterHealth {
+    #[default]
+    Healthy,
+    /// All clients are served, with less redundancy than was asked for.
+    Degraded,
+    /// Some requests of clients fail.
+    Unavailable,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerStatus {
+    pub id: i32,
+    pub rack: Option<String>,
+    /// `up`, `draining`, `stopping` or `down`.
+    pub state: String,
+    pub replicas: u64,
+    pub leaders: u64,
+    /// `None` without a report from the broker.
+    pub local_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumStatus {
+    pub leader: i32,
+    pub epoch: i32,
+    pub voters: Vec<VoterStatus>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterStatus {
+    pub id: i32,
+    pub reachable: bool,
+}
+
+impl Balancer {
+    pub async fn status(&self) -> ClusterStatus {
+        let image = self.node.quorum.image();
+        let (quorum, reports) = tokio::join!(self.node.quorum.describe(), self.reports(&image));
+        let mut status = ClusterStatus {
+            cluster_id: image.cluster_id.clone(),
+            operations: Operations::of(&image, quorum.as_ref()),
+            ..ClusterStatus::default()
+        };
+        status.add_quorum(quorum.as_ref());
+        status.add_brokers(&image, &reports);
+        status.add_partitions(&image, &self.node.config());
+        let state = &image.recovery().state;
+        if state.scrub.faults > 0 {
+            status.note(
+                ClusterHealth::Degraded,
+                format!(
+                    "the scrub has found {} faulty object(s); see `strandline tier scrub --repair`",
+                    state.scrub.faults
+                ),
+            );
+        }
+        if let Some(problem) = recovery_warning(&image).filter(|_| state.superseded_by.is_some()) {
+            status.note(ClusterHealth::Unavailable, problem);
+        }
+        for topic in InternalTopic::ALL {
+            if let Some(problem) = topic.shortfall(&image, &self.node.config()) {
+                status.note(ClusterHealth::Degraded, problem);
+            }
+        }
+        if let Some(recovery) = &self.recovery {
+            let age_ms = recovery.age_ms();
+            let newest = image.recovery().newest(PointState::Complete);
+            status.restore_point_age_ms = newest.map(|_| age_ms);
+            let most_ms = |ms: i64| {
+                ms.saturating_mul(MOST_MISSED_RESTORE_POINTS)
+                    .max(LEAST_OVERDUE_MS)
+            };
+            if recovery
+                .interval_ms()
+                .is_some_and(|ms| age_ms > most_ms(ms))
+            {
+                let problem = format!("no complete restore point for {} s", age_ms / 1000);
+                status.note(ClusterHealth::Degraded, problem);
+            }
+        }
+        status
+    }
+}
+
+impl ClusterStatus {
+    fn note(&mut self, health: ClusterHealth, problem: String) {
+        self.health = self.health.max(health);
+        self.problems.push(problem);
+    }
+
+    fn add_quorum(&mut self, quorum: Option<&QuorumDescription>) {
+        let Some(quorum) = quorum else {
+            let problem = "the metadata quorum has no leader, so this status may be out of date";
+            return self.note(ClusterHealth::Unavailable, problem.to_owned());
+        };
+        let voters = quorum.voters.iter().map(|voter| VoterStatus {
+            id: voter.node_id,
+            reachable: voters::is_reachable(quorum, voter),
+        });
+        let mut voters: Vec<_> = voters.collect();
+        voters.sort_by_key(|voter| voter.id);
+        let unreachable: Vec<_> = voters.iter().filter(|voter| !voter.reachable).collect();
+        let health = if unreachable.len() >= voters.len().div_ceil(2) {
+            ClusterHealth::Unavailable
+        } else {
+            ClusterHealth::Degraded
+        };
+        for voter in unreachable {
+            self.note(health, format!("voter {} is unreachable", voter.id));
+        }
+        self.quorum = Some(QuorumStatus {
+            leader: quorum.leader,
+            epoch: quorum.epoch,
+            voters,
+        });
+    }
+
+    fn add_brokers(&mut self, image: &ClusterImage, reports: &Reports) {
+        let (mut replicas, mut leaders) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+        for (_, state) in image.partitions() {
+            state
+                .replicas
+                .iter()
+                .for_each(|id| *replicas.entry(*id).or_default() += 1);
+            state
+                .leader
+                .iter()
+                .for_each(|id| *leaders.entry(*id).or_default() += 1);
+        }
+        for (id, broker) in &image.brokers {
+            let report = match reports.get(id) {
+                Some(Ok(report)) => Some(report),
+                Some(Err(error)) => {
+                    self.note(
+                        ClusterHealth::Degraded,
+                        format!("broker {id} sent no report: {error}"),
+                    );
+                    None
+                }
+                None => {
+                    self.note(ClusterHealth::Degraded, format!("broker {id} is down"));
+                    None
+                }
+            };
+            if let Some(report) = report {
+                for problem in report.problems.iter().flatten() {
+                    self.note(ClusterHealth::Degraded, format!("broker {id} {problem}"));
+                }
+                self.copy_lag_bytes = self.copy_lag_bytes.saturating_add(report.copy_lag_bytes);
+                self.copy_lag_ms = self.copy_lag_ms.max(report.copy_lag_ms);
+            }
+            let sizes = report.map(|report| report.replicas.iter().map(|(_, bytes)| *bytes));
+            self.brokers.push(BrokerStatus {
+                id: id.0,
+                rack: broker.rack.clone(),
+                state: state_of(image, broker).to_owned(),
+                replicas: replicas.get(id).copied().unwrap_or(0),
+                leaders: leaders.get(id).copied().unwrap_or(0),
+                local_bytes: sizes.map(|sizes| sizes.fold(0, u64::saturating_add)),
+                free_bytes: report.map(|report| report.free_bytes),
+            });
+        }
+        if self.copy_lag_ms > MOST_COPY_LAG_MS {
+            let problem = format!("uploads are {} s behind", self.copy_lag_ms / 1000);
+            self.note(ClusterHealth::Degraded, problem);
+        }
+    }
+
+    fn add_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig) {
+        for topic in image.topics() {
+            let min_isr = topic_value(
+                "min.insync.replicas",
+                image.topic_configs(&topic.name),
+                config,
+            );
+            let min_isr: usize = min_isr
+                .and_then(|text| text.trim().parse().ok())
+                .unwrap_or(1);
+            for state in topic.partitions.values() {
+                let replicas = state.replicas.iter();
+                let settled: Vec<_> = replicas
+                    .filter(|r| !state.adding_replicas.contains(r))
+                    .collect();
+                self.partitions += 1;
+                if state.leader.is_none() {
+                    self.offline_partitions += 1;
+                    continue;
+                }
+                self.under_replicated_partitions += u64::from(state.isr.len() < settled.len());
+                self.under_min_isr_partitions +=
+                    u64::from(state.isr.len() < min_isr.min(settled.len()));
+            }
+        }
+        for (count, health, state) in [
+            (
+                self.offline_partitions,
+                ClusterHealth::Unavailable,
+                "have no leader",
+            ),
+            (
+                self.under_min_isr_partitions,
+                ClusterHealth::Unavailable,
+                "are below min.insync.replicas",
+            ),
+            (
+                self.under_replicated_partitions,
+                ClusterHealth::Degraded,
+                "are under-replicated",
+            ),
+        ] {
+            if count > 0 {
+                self.note(health, format!("{count} partition(s) {state}"));
+            }
+        }
+    }
+}
+
+fn state_of(image: &ClusterImage, broker: &BrokerImage) -> &'static str {
+    if broker.fenced {
+        "down"
+    } else if broker.in_controlled_shutdown {
+        "stopping"
+    } else if image.balancing().is_draining(broker.id) {
+        "draining"
+    } else {
+        "up"
+    }
+}

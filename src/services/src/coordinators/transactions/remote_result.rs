@@ -1,0 +1,73 @@
+//! The result of a transaction that begins in a remote segment.
+//!
+//! A segment is uploaded below the last stable offset, so each of its transactions was decided, and
+//! its side object lists those that were aborted (ADR 55). The others were committed.
+
+use std::sync::Arc;
+
+use strandline_log::decode_transaction_index;
+use strandline_metadata::RemoteLogImage;
+use strandline_node::Node;
+use strandline_replica::RemoteStateError;
+use strandline_tiering::cache::FetchError;
+use strandline_tiering::side::SectionKind;
+use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicIdPartition};
+use strandline_wire::batch::TransactionResult;
+
+use strandline_remote::Tier;
+
+/// The offset behind the last remote segment of a partition; 0 without one.
+pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {
+    let image = node.quorum.image();
+    let log = image.remote_log(partition);
+    log.map_or(0, |log| log.highest_remote_offset().saturating_add(1))
+}
+
+/// The result of the producer's transaction that begins at `first_offset` and is open at the end
+/// of the remote log. `None` if no remote segment can tell.
+///
+/// # Errors
+/// The store has failed, and a later attempt may succeed.
+pub(super) async fn remote_result(
+    tier: &Arc<Tier>,
+    log: &RemoteLogImage,
+    producer_id: i64,
+    first_offset: Offset,
+) -> Result<Option<TransactionResult>, RemoteStateError> {
+    let overlaps = |s: &RemoteLogSegmentMetadata| !s.is_gap() && s.end_offset > first_offset;
+    let entries: Vec<_> = log.readable().filter(|entry| overlaps(entry)).collect();
+    let mut result = None;
+    // Compaction may have removed an aborted transaction before one of the uploads, so both the
+    // first and the last segment of the transaction are read.
+    for (entry, is_last) in [(entries.first(), false), (entries.last(), true)] {
+        let Some(entry) = entry else { continue };
+        let segments = tier.segments_of(entry).await?;
+        let mut segments = segments.into_iter().filter(overlaps);
+        let segment = if is_last {
+            segments.next_back()
+        } else {
+            segments.next()
+        };
+        let Some(segment) = segment else { continue };
+        let (reader, end_offset) = (tier.clone(), segment.end_offset);
+        // Connections to the store belong to the threads that opened them.
+        let reading = async move { reader.reader.cache.side(&segment).await };
+        let side = tier.threads.handle().spawn(reading).await;
+        let side = match side? {
+            Ok(side) => side,
+            Err(error @ FetchError::Store { .. }) => return Err(error.into()),
+            // The side object is lost or corrupt.
+            Err(_) => continue,
+        };
+        let list = side.section(SectionKind::AbortedTransactions);
+        let Some(aborted) = decode_transaction_index(&list.unwrap_or_default()) else {
+            continue;
+        };
+        let mut own = aborted.iter().filter(|t| t.producer_id == producer_id);
+        if own.any(|transaction| transaction.overlaps(first_offset, end_offset)) {
+            return Ok(Some(TransactionResult::Abort));
+        }
+        result = Some(TransactionResult::Commit);
+    }
+    Ok(result)
+}
