@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::protocol::Request;
+use strandline_net::Backoff;
 use strandline_security::ClientSecurity;
 use strandline_wire::{ErrorCode, StrBytes};
 
@@ -123,7 +124,7 @@ impl Cluster {
     /// A channel to the first of the known brokers that answers. `call` names the purpose.
     pub async fn any(&self, call: &str) -> Result<Channel, ClientError> {
         let began = Instant::now();
-        let mut pause = RETRY;
+        let mut backoff = Backoff::new(RETRY, RETRY_MAX);
         let mut last = String::from("no bootstrap address");
         let mut is_told = false;
         if self.lock().nodes.is_empty() {
@@ -138,6 +139,7 @@ impl Cluster {
                     Err(error) => last = error.to_string(),
                 }
             }
+            let pause = backoff.next_pause();
             if began.elapsed() + pause > self.options.api_timeout {
                 return Err(ClientError::Unreachable {
                     call: call.to_owned(),
@@ -151,7 +153,6 @@ impl Cluster {
                 (self.options.on_trouble)(&format!("still trying, for {limit} s: {last}"));
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 
@@ -382,15 +383,15 @@ impl Cluster {
         F: Future<Output = Result<T, ClientError>>,
     {
         let began = Instant::now();
-        let mut pause = RETRY;
+        let mut backoff = Backoff::new(RETRY, RETRY_MAX);
         loop {
+            let pause = backoff.next_pause();
             match attempt().await {
                 Err(error)
                     if error.is_retriable()
                         && began.elapsed() + pause < self.options.api_timeout =>
                 {
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(RETRY_MAX);
                 }
                 done => return done,
             }

@@ -1,9 +1,11 @@
-//! Host names and outgoing TCP connections, for the quorum, the replica fetchers and the tools.
+//! Host names, outgoing TCP connections and the pauses between retries, for the quorum, the replica fetchers and the tools.
 
+mod backoff;
 mod connector;
 mod local_host;
 mod resolver;
 
+pub use backoff::Backoff;
 pub use connector::{Rotation, connect};
 pub use local_host::LocalHost;
 pub use resolver::resolve;

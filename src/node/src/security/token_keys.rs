@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use strandline_net::Backoff;
 use strandline_security::token::TokenKeys;
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -65,16 +66,16 @@ pub async fn read_first_keys(listener: &ListenerSecurity) {
 
 /// Keeps the keys fresh for as long as the broker runs.
 pub async fn follow_keys(listener: &ListenerSecurity) {
-    let mut failures: u32 = 0;
+    // `None` while the last attempt has succeeded.
+    let mut retries = None::<Backoff>;
     loop {
         let Some(settings) = listener.sasl().tokens.clone() else {
             // The mechanism may be enabled later.
             tokio::time::sleep(LOOK).await;
             continue;
         };
-        let wait = if failures > 0 {
-            let (least, most) = settings.retry_backoff;
-            least.saturating_mul(1 << failures.min(16)).min(most)
+        let wait = if let Some(backoff) = &mut retries {
+            backoff.next_pause()
         } else if settings.keys_at.is_file() {
             LOOK
         } else {
@@ -89,12 +90,13 @@ pub async fn follow_keys(listener: &ListenerSecurity) {
             () = missed => {}
         }
         match listener.keys.read(&settings).await {
-            Ok(()) => failures = 0,
+            Ok(()) => retries = None,
             Err(error) => {
-                if failures == 0 {
+                if retries.is_none() {
                     tracing::warn!(listener = %listener.name, %error, "the keys for tokens cannot be reloaded; those that are known stay");
+                    let (first, longest) = settings.retry_backoff;
+                    retries = Some(Backoff::new(first.saturating_mul(2), longest));
                 }
-                failures += 1;
             }
         }
     }
