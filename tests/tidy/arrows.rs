@@ -65,6 +65,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "remote",
         &[
+            "net",
             "types",
             "wire",
             "coordinator",
@@ -80,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "services",
         &[
+            "net",
             "types",
             "wire",
             "coordinator",

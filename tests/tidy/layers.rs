@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "tasks",
             "node",
             "security",
             "limits",

@@ -186,6 +186,12 @@ impl ClusterImage {
         self.brokers.values().filter(|b| !b.fenced)
     }
 
+    /// The broker that does the work of the whole cluster: the first one that is neither fenced nor stopping.
+    pub fn first_active_broker(&self) -> Option<BrokerId> {
+        let mut brokers = self.brokers.values();
+        Some(brokers.find(|broker| broker.is_active())?.id)
+    }
+
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(BrokerImage::is_active)
     }

@@ -3,6 +3,7 @@
 //!
 //! | layer | job |
 //! |---|---|
+//! | [`tasks`] | runs and stops background tasks |
 //! | [`Node`] | identity, live configuration and metadata |
 //! | [`security`] | TLS, SASL, the authorizer, the audit queue |
 //! | [`limits`] | memory budgets, quotas, throttles |
@@ -17,6 +18,7 @@ pub mod limits;
 mod node;
 pub mod runtime;
 pub mod security;
+pub mod tasks;
 pub mod telemetry;
 
 pub use node::Node;

@@ -51,6 +51,11 @@ impl Node {
         self.settings.node_id
     }
 
+    /// Whether this broker does the work of the whole cluster.
+    pub fn is_first_broker(&self) -> bool {
+        self.quorum.image().first_active_broker() == Some(BrokerId(self.id()))
+    }
+
     /// The effective broker configuration, dynamic changes included.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()

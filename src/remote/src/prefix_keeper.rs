@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_net::Backoff;
 use strandline_quorum::Quorum;
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::store::{RemoteStore, StoreError};
@@ -179,7 +180,8 @@ impl PrefixKeeper {
 
     /// Tries again until the broker may use the prefix.
     async fn acquire(&self) {
-        let mut backoff = STORE_PAUSE;
+        let mut backoff = Backoff::new(STORE_PAUSE, MAX_REFUSED_BACKOFF);
+        let mut pause = backoff.next_pause();
         let mut images = self.quorum.subscribe();
         while !self.store.is_owned() {
             // A new generation means that another broker has passed its check, or adopted the prefix.
@@ -188,7 +190,7 @@ impl PrefixKeeper {
                 let advanced = images.wait_for(|image| self.generation(image) != seen);
                 advanced.await.is_ok()
             };
-            let _ = tokio::time::timeout(backoff, advanced).await;
+            let _ = tokio::time::timeout(pause, advanced).await;
             if let Err(error) = self.reopen().await {
                 self.report(&error);
                 let most = if is_refusal(&error) {
@@ -196,7 +198,7 @@ impl PrefixKeeper {
                 } else {
                     MAX_BACKOFF
                 };
-                backoff = backoff.saturating_mul(2).min(most);
+                pause = backoff.next_pause().min(most);
             }
         }
     }
@@ -205,7 +207,8 @@ impl PrefixKeeper {
     async fn keep(&self, mut seen: Arc<ClusterImage>) {
         let id = self.id.as_deref();
         let mut images = self.quorum.subscribe();
-        let (mut renewal, mut backoff) = (Renewal::default(), STORE_PAUSE);
+        let mut renewal = Renewal::default();
+        let mut backoff = Backoff::new(STORE_PAUSE, MAX_BACKOFF);
         let mut probed_at = Instant::now();
         loop {
             let image = images.borrow_and_update().clone();
@@ -217,17 +220,17 @@ impl PrefixKeeper {
                 continue;
             }
             self.note_changes(&mut renewal, &seen, &image);
-            let is_first = image.live_brokers().next().map(|b| b.id.0) == Some(self.node_id);
+            let is_first = image.first_active_broker().map(|id| id.0) == Some(self.node_id);
             seen = image;
             if is_first && renewal.due_after.is_some() {
                 if let Err(error) = confirmed_image(&self.store, id, &self.quorum).await {
                     tracing::warn!(%error, place = self.store.place(), "a new generation was not written to the bucket");
                     renewal.has_failed = true;
-                    sleep(backoff).await;
-                    backoff = backoff.saturating_mul(2).min(MAX_BACKOFF);
+                    sleep(backoff.next_pause()).await;
                     continue;
                 }
-                (renewal, backoff) = (Renewal::default(), STORE_PAUSE);
+                renewal = Renewal::default();
+                backoff.reset();
             }
             if !self.store.copies.is_known() && probed_at.elapsed() >= MAX_BACKOFF {
                 self.store.learn_proof().await;

@@ -12,9 +12,7 @@ use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
-use strandline_tiering::collector::collecting_broker;
 use strandline_tiering::ownership::Purpose;
-use strandline_types::BrokerId;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -59,8 +57,7 @@ impl Recovery {
     }
 
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let work =
-            async { tokio::join!(self.take_points(), self.scrub_in_background(), self.watch()) };
+        let work = async { tokio::join!(self.take_points(), self.watch()) };
         stop.run_until_cancelled(Box::pin(work)).await;
         self.session.lock().await.take();
     }
@@ -102,7 +99,7 @@ impl Recovery {
     /// Whether this broker does the work of the whole cluster.
     pub(crate) fn is_driver(&self) -> bool {
         let image = self.image();
-        collecting_broker(&image, None) == Some(BrokerId(self.node.id()))
+        self.node.is_first_broker()
             && image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
             && image.unplaced_topics().is_none()
             && !image.recovery().is_read_only()

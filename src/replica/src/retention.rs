@@ -8,8 +8,8 @@ use strandline_log::LogError;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::tasks::Task;
 use thiserror::Error;
-use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
 use crate::partition::{Partition, PartitionError};
@@ -24,6 +24,10 @@ enum RetentionError {
     #[error(transparent)]
     Log(#[from] LogError),
 }
+
+#[derive(Debug, Error)]
+#[error("{0} partition(s) keep their expired segments")]
+pub struct RetentionFailed(usize);
 
 /// How often retention is applied: as configured, or, where a topic keeps its records for less, as often as they expire.
 /// So a change of a topic's retention (Kafka's recipe to empty a topic) takes effect within seconds.
@@ -61,16 +65,20 @@ pub async fn retention_is_due(node: &Node, partitions: &PartitionManager, tiered
 }
 
 /// Retention of topics without a cold tier, of producers, and of directories that were set aside.
-pub async fn retention(
-    node: Arc<Node>,
-    partitions: Arc<PartitionManager>,
-    stop: CancellationToken,
-) {
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = retention_is_due(&node, &partitions, false) => {}
-        }
+pub struct LocalRetention(pub Arc<PartitionManager>);
+
+impl Task for LocalRetention {
+    const NAME: &str = "retention";
+    const DELAYS_STOP: bool = true;
+    type Error = RetentionFailed;
+
+    async fn wait(&mut self, node: &Node) {
+        retention_is_due(node, &self.0, false).await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), RetentionFailed> {
+        let partitions = &self.0;
+        let mut failed = 0;
         let (manager, age) = (
             partitions.clone(),
             node.config().number_of(keys::STRANDLINE_STRAY_RETENTION_MS),
@@ -102,8 +110,10 @@ pub async fn retention(
                 && is_here()
             {
                 tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
+                failed += 1;
             }
         }
+        (failed == 0).then_some(()).ok_or(RetentionFailed(failed))
     }
 }
 

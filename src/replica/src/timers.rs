@@ -1,32 +1,27 @@
 //! Periodic checks of disks and partitions, and the writing of checkpoints.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now;
-use tokio_util::sync::CancellationToken;
+use strandline_node::tasks::Task;
+use tokio::task::JoinError;
 
 use super::partition::PartitionManager;
 use crate::partition::Look;
 
-/// How often checkpoints are written.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
-/// How often partitions are looked at for flushes and rolls by time.
-const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+/// Flushes and rolls by time, and shrinks ISRs.
+pub struct Housekeeping(pub Arc<PartitionManager>);
 
-pub async fn housekeeping(
-    node: Arc<Node>,
-    partitions: Arc<PartitionManager>,
-    stop: CancellationToken,
-) {
-    let mut timer = tokio::time::interval(HOUSEKEEPING_INTERVAL);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = timer.tick() => {}
-        }
+impl Task for Housekeeping {
+    const NAME: &str = "housekeeping";
+    const DELAYS_STOP: bool = true;
+    type Error = Infallible;
+
+    async fn run(&mut self, node: &Node) -> Result<(), Infallible> {
         let broker = node.config();
         let max_lag_ms = broker.number_of(keys::REPLICA_LAG_TIME_MAX_MS);
         // After this silence, the controller has let another broker lead.
@@ -39,21 +34,24 @@ pub async fn housekeeping(
             now: now(),
             max_lag_ms,
             cut_off_ms: (silence_ms > session_ms).then_some(session_ms),
-            has_level_3: partitions.log_dirs.has_level_3(),
+            has_level_3: self.0.log_dirs.has_level_3(),
         };
-        partitions.look(look).await;
+        self.0.look(look).await;
+        Ok(())
     }
 }
 
-pub async fn checkpoints(partitions: Arc<PartitionManager>, stop: CancellationToken) {
-    let mut timer = tokio::time::interval(CHECKPOINT_INTERVAL);
-    timer.tick().await;
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = timer.tick() => {}
-        }
-        let manager = partitions.clone();
-        let _ = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
+pub struct Checkpoints(pub Arc<PartitionManager>);
+
+impl Task for Checkpoints {
+    const NAME: &str = "checkpoints";
+    const INTERVAL: Duration = Duration::from_secs(5);
+    /// The stop writes the same files.
+    const DELAYS_STOP: bool = true;
+    type Error = JoinError;
+
+    async fn run(&mut self, _: &Node) -> Result<(), JoinError> {
+        let partitions = self.0.clone();
+        tokio::task::spawn_blocking(move || partitions.write_checkpoints()).await
     }
 }

@@ -92,7 +92,7 @@ struct Times {
     due: MonotonicMs,
 }
 
-/// The broker that deletes a partition's garbage; `None` stands for the deleted topics. Below level 3 the first live broker may
+/// The broker that deletes a partition's garbage; `None` stands for the deleted topics. Below level 3 the first active broker may
 /// run a release that deletes only in the partitions that it leads, so each leader deletes in its own.
 pub fn collecting_broker(
     image: &ClusterImage,
@@ -100,7 +100,7 @@ pub fn collecting_broker(
 ) -> Option<BrokerId> {
     let by_leader = partition.filter(|_| image.feature_level(STRANDLINE_VERSION) < LEVEL_3);
     let leader = by_leader.and_then(|partition| image.partition(partition)?.leader);
-    leader.or_else(|| Some(image.live_brokers().next()?.id))
+    leader.or_else(|| image.first_active_broker())
 }
 
 #[derive(Debug, Default)]

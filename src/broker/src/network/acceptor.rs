@@ -168,7 +168,7 @@ pub async fn accept(
             refuse(Cause::TooMany, reason);
             continue;
         }
-        let span = tracing::debug_span!("connection", listener = %name, peer = %address);
+        let span = tracing::info_span!("connection", listener = %name, peer = %address);
         // A future that another one takes has its place twice, and there are thousands of these.
         let served = Box::pin(connection::serve(
             parts.clone(),

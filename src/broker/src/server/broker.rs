@@ -11,10 +11,10 @@ use strandline_node::Node;
 use strandline_node::config::Settings;
 use strandline_node::runtime::stop::{self, within};
 use strandline_node::security::{DynamicSecurity, node_config};
+use strandline_node::tasks::TaskRunner;
 use strandline_quorum::Quorum;
 use strandline_replica::partition::UntouchedLogDirs;
-use tokio::task::JoinHandle;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::start_error::StartError;
@@ -30,9 +30,7 @@ pub(crate) struct Broker {
     components: Components,
     lifecycle: Arc<Lifecycle>,
     pub addresses: Vec<SocketAddr>,
-    /// Ends the tasks behind the connections, also when the broker is dropped without a shutdown.
-    stop_tasks: DropGuard,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: TaskRunner,
 }
 
 /// The parts of the process that exist before its broker.
@@ -97,22 +95,16 @@ impl Broker {
         };
         let (components, channels) = Components::build(foundation, pages)?;
         components.publisher.publish(quorum.image()).await;
-        let stop = CancellationToken::new();
         let lifecycle = Arc::new(lifecycle);
-        let mut tasks = components.spawn_tasks(
-            channels.isr_requests,
-            channels.marker_effects,
-            &lifecycle,
-            &stop,
-        );
-        tasks.push(tokio::spawn(prefix_keepers.run_until(stop.clone())));
-        let stop_tasks = stop.clone().drop_guard();
+        let mut tasks =
+            components.start_tasks(channels.isr_requests, channels.marker_effects, &lifecycle);
+        tasks.spawn("prefixes", |stop| prefix_keepers.run_until(stop));
         components.socket_server.open(listeners).await;
         let reconfigurer = components.reconfigurer.clone();
         reconfigurer.apply().await;
-        tasks.push(tokio::spawn(
-            reconfigurer.run(channels.reconfigurations, stop),
-        ));
+        tasks.spawn("listeners", |stop| {
+            reconfigurer.run(channels.reconfigurations, stop)
+        });
         let serving = cancel.run_until_cancelled(async {
             lifecycle.wait_until_unfenced().await;
             let unfenced_at = quorum.image().applied_index;
@@ -124,7 +116,6 @@ impl Broker {
             components,
             lifecycle,
             addresses,
-            stop_tasks,
             tasks,
         };
         if is_serving {
@@ -157,8 +148,7 @@ impl Broker {
             )
         };
         within(stop::SERVING, "connections and group coordinators", serving).await;
-        drop(self.stop_tasks);
-        stop::join(self.tasks).await;
+        self.tasks.stop().await;
         within(
             stop::TASKS,
             "replica fetchers",

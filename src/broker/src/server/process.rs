@@ -17,11 +17,11 @@ use strandline_node::runtime::stop::{self, within};
 use strandline_node::security::{
     ControllerGuard, follow_controllers, read_first_keys, security_warnings,
 };
+use strandline_node::tasks::TaskRunner;
 use strandline_quorum::Quorum;
 use strandline_replica::partition::{LogDirs, SetApart, UntouchedLogDirs};
 use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::admin::http::{self, Pages};
@@ -47,9 +47,8 @@ pub struct Server {
     http_address: Option<SocketAddr>,
     /// Where the metadata lies.
     metadata_dir: MetadataPlace,
-    /// Ends what belongs to no broker, also when the server is dropped without a shutdown.
-    stop: DropGuard,
-    tasks: Vec<JoinHandle<()>>,
+    /// The tasks that belong to no broker.
+    tasks: TaskRunner,
 }
 
 impl Server {
@@ -90,21 +89,16 @@ impl Server {
             let mut start = Start {
                 pages: Pages::new(&settings, plan.http),
                 cancel,
-                stop: CancellationToken::new(),
-                tasks: Vec::new(),
+                tasks: TaskRunner::default(),
                 quorum: None,
             };
             if let Some(listener) = http_listener {
                 cancel
                     .run_until_cancelled(read_first_keys(&start.pages.security))
                     .await;
-                let serving = http::serve(
-                    start.pages.clone(),
-                    listener,
-                    settings.file(),
-                    start.stop.clone(),
-                );
-                start.tasks.push(tokio::spawn(serving));
+                start.tasks.spawn("http", |stop| {
+                    http::serve(start.pages.clone(), listener, settings.file(), stop)
+                });
             }
             let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
             // At the end of the start, where they are seen.
@@ -117,12 +111,10 @@ impl Server {
                     broker,
                     http_address,
                     metadata_dir,
-                    stop: start.stop.drop_guard(),
                     tasks: start.tasks,
                 }));
             }
-            start.stop.cancel();
-            stop::join(start.tasks).await;
+            start.tasks.stop().await;
             if let Some(quorum) = start.quorum {
                 within(stop::QUORUM, "the metadata log", quorum.shutdown()).await;
             }
@@ -164,8 +156,7 @@ impl Server {
         if let Some(broker) = self.broker {
             broker.shutdown().await;
         }
-        drop(self.stop);
-        stop::join(self.tasks).await;
+        self.tasks.stop().await;
         within(stop::QUORUM, "the metadata log", self.quorum.shutdown()).await;
     }
 }
@@ -174,8 +165,7 @@ impl Server {
 struct Start<'a> {
     pages: Arc<Pages>,
     cancel: &'a CancellationToken,
-    stop: CancellationToken,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: TaskRunner,
     quorum: Option<Arc<Quorum>>,
 }
 
@@ -220,19 +210,18 @@ impl Start<'_> {
             ..ControllerContext::default()
         });
         self.pages.show_quorum(quorum.clone());
-        let following =
-            follow_controllers(guard, settings.clone(), quorum.clone(), self.stop.clone());
-        self.tasks.push(tokio::spawn(following));
+        self.tasks.spawn("controller-listeners", |stop| {
+            follow_controllers(guard, settings.clone(), quorum.clone(), stop)
+        });
         if settings.roles.controller {
-            let duties = controller::run(quorum.clone(), file, self.stop.clone());
-            self.tasks.push(quorum.threads().spawn(duties));
+            let _threads = quorum.threads().enter();
+            self.tasks.spawn("controller", |stop| {
+                controller::run(quorum.clone(), file, stop)
+            });
         }
         let Some(log_dirs) = log_dirs else {
             let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
-            let noting = self.stop.clone().run_until_cancelled_owned(noting);
-            self.tasks.push(tokio::spawn(async move {
-                noting.await;
-            }));
+            self.tasks.spawn_until_stop("cluster-id", noting);
             return Ok(Some((quorum, None, metadata_dir)));
         };
         let parts = BrokerParts {

@@ -12,10 +12,11 @@ use strandline_node::limits::throttle::Throttle;
 use strandline_node::security::{
     Audit, Authorization, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
 };
+use strandline_node::tasks::TaskRunner;
 use strandline_replica::cleaner::{LogCleaner, clean_logs};
 use strandline_replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
-use strandline_replica::retention::retention;
-use strandline_replica::timers::{checkpoints, housekeeping};
+use strandline_replica::retention::LocalRetention;
+use strandline_replica::timers::{Checkpoints, Housekeeping};
 use strandline_replica::{
     BrokerConnections, FetcherParts, LeadershipCheck, RemoteStates, ReplicaFetchers,
     forward_isr_requests, monitor_log_dirs,
@@ -23,8 +24,6 @@ use strandline_replica::{
 use strandline_security::ClientSecurity;
 use strandline_types::BrokerId;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 
 use super::metadata_publisher::MetadataPublisher;
 use super::start_error::StartError;
@@ -39,17 +38,17 @@ use strandline_api::{RequestHandler, Services};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::{
-    Reconciler, RemoteLogManager, RemoteStateReader, TailRestorer, Tier, keep_cache_out_of_reserve,
-    take_over_partitions,
+    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, Reconciler, RemoteLogManager,
+    RemoteStateReader, TailRestorer, Tier, take_over_partitions,
 };
-use strandline_services::balancing::Balancer;
-use strandline_services::cluster::cordon::keep_cordon_reported;
+use strandline_services::balancing::{BalanceDriver, Balancer};
+use strandline_services::cluster::cordon::CordonReport;
 use strandline_services::cluster::{Lifecycle, TopicCreator};
-use strandline_services::coordinators::share::{ShareService, ShareStates, forget_deleted_topics};
+use strandline_services::coordinators::share::{ShareService, ShareStateCleanup, ShareStates};
 use strandline_services::coordinators::transactions::{
-    Origin, TransactionService, end_hanging_transactions, send_markers,
+    HangingTransactions, Origin, TransactionService, send_markers,
 };
-use strandline_services::coordinators::{Groups, report_full_memory};
+use strandline_services::coordinators::{GroupMemoryWarning, Groups};
 
 /// The results of the steps of a start that may wait.
 pub(super) struct Foundation {
@@ -75,7 +74,6 @@ pub(super) struct Components {
     cleaner: Arc<LogCleaner>,
     recovery: Option<Arc<Recovery>>,
     balancer: Arc<Balancer>,
-    repairer: Arc<SegmentRepairer>,
     pub fetchers: Arc<ReplicaFetchers>,
     pub tier: Option<Arc<Tier>>,
     pub groups: Arc<Groups>,
@@ -176,12 +174,6 @@ impl Components {
             recovery: recovery.clone(),
             planning: Arc::default(),
         });
-        let repairer = Arc::new(SegmentRepairer {
-            node: node.clone(),
-            partitions: partitions.clone(),
-            connections: connections.clone(),
-            tier: tier.clone(),
-        });
         let handler = RequestHandler::new(Services {
             outbox: Outbox::default(),
             balancer: balancer.clone(),
@@ -267,7 +259,6 @@ impl Components {
             cleaner,
             recovery,
             balancer,
-            repairer,
             fetchers,
             tier,
             groups,
@@ -289,74 +280,96 @@ impl Components {
         ))
     }
 
-    /// Starts the tasks behind connections and coordinators.
-    pub fn spawn_tasks(
+    /// The table of the broker's background tasks.
+    pub fn start_tasks(
         &self,
         isr_requests: mpsc::UnboundedReceiver<IsrRequest>,
         marker_effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
         lifecycle: &Arc<Lifecycle>,
-        stop: &CancellationToken,
-    ) -> Vec<JoinHandle<()>> {
-        let (node, partitions) = (|| self.node.clone(), || self.partitions.clone());
-        let (transactions, stop) = (|| self.transactions.clone(), || stop.clone());
-        let (quorum, id, metrics) = (
-            node().quorum.clone(),
-            BrokerId(self.node.id()),
-            node().metrics.clone(),
-        );
+    ) -> TaskRunner {
+        let node = &self.node;
+        let partitions = || self.partitions.clone();
+        let transactions = || self.transactions.clone();
         let reconciler = Arc::new(Reconciler {
-            node: node(),
+            node: node.clone(),
             partitions: partitions(),
             tier: self.tier.clone(),
             tails: TailRestorer::default(),
         });
-        let mut tasks = vec![
-            tokio::spawn(forward_isr_requests(
-                quorum,
+        let repairer = SegmentRepairer {
+            node: node.clone(),
+            partitions: partitions(),
+            connections: self.balancer.connections.clone(),
+            tier: self.tier.clone(),
+        };
+        let mut tasks = TaskRunner::default();
+
+        tasks.spawn("isr-requests", |stop| {
+            let id = BrokerId(node.id());
+            forward_isr_requests(
+                node.quorum.clone(),
                 id,
-                metrics,
+                node.metrics.clone(),
                 isr_requests,
-                stop(),
-            )),
-            tokio::spawn(self.publisher.clone().run(stop())),
-            tokio::spawn(take_over_partitions(reconciler, stop())),
-            tokio::spawn(monitor_log_dirs(node(), partitions(), stop())),
-            tokio::spawn(lifecycle.clone().keep_registered(partitions(), stop())),
-            tokio::spawn(keep_cordon_reported(node(), stop())),
-            tokio::spawn(self.repairer.clone().run(stop())),
-            tokio::spawn(self.balancer.clone().run(stop())),
-            tokio::spawn(write_audit(self.audit_writer.clone(), stop())),
-            tokio::spawn(housekeeping(node(), partitions(), stop())),
-            tokio::spawn(checkpoints(partitions(), stop())),
-            tokio::spawn(retention(node(), partitions(), stop())),
-            tokio::spawn(clean_logs(self.cleaner.clone(), stop())),
-            tokio::spawn(report_full_memory(
-                self.publisher.memory.groups.clone(),
-                stop(),
-            )),
-            tokio::spawn(forget_deleted_topics(
-                self.share.clone(),
-                partitions(),
-                stop(),
-            )),
-            tokio::spawn(end_hanging_transactions(transactions(), stop())),
-            tokio::spawn(send_markers(transactions(), marker_effects, stop())),
-        ];
-        if let Some(tier) = &self.tier {
-            tasks.extend(
-                self.recovery
-                    .clone()
-                    .map(|recovery| tier.threads.handle().spawn(recovery.run(stop()))),
+                stop,
+            )
+        });
+        tasks.spawn("metadata", |stop| self.publisher.clone().run(stop));
+        tasks.spawn("takeovers", |stop| take_over_partitions(reconciler, stop));
+        tasks.spawn("log-dirs", |stop| {
+            monitor_log_dirs(node.clone(), partitions(), stop)
+        });
+        tasks.spawn("registration", |stop| {
+            lifecycle.clone().keep_registered(partitions(), stop)
+        });
+        tasks.spawn("audit", |stop| write_audit(self.audit_writer.clone(), stop));
+        tasks.spawn("log-cleaner", |stop| clean_logs(self.cleaner.clone(), stop));
+        tasks.spawn("markers", |stop| {
+            send_markers(transactions(), marker_effects, stop)
+        });
+
+        tasks.schedule(node, CordonReport);
+        tasks.schedule(node, repairer.into_task());
+        tasks.schedule(node, BalanceDriver::new(self.balancer.clone()));
+        tasks.schedule(node, Housekeeping(partitions()));
+        tasks.schedule(node, Checkpoints(partitions()));
+        tasks.schedule(node, LocalRetention(partitions()));
+        tasks.schedule(
+            node,
+            GroupMemoryWarning::new(self.publisher.memory.groups.clone()),
+        );
+        tasks.schedule(
+            node,
+            ShareStateCleanup {
+                service: self.share.clone(),
+                partitions: partitions(),
+            },
+        );
+        tasks.schedule(node, HangingTransactions::new(transactions()));
+
+        if let Some(recovery) = &self.recovery {
+            let tier = &recovery.tier;
+            tasks.schedule(
+                node,
+                CacheReserve {
+                    partitions: partitions(),
+                    tier: tier.clone(),
+                },
             );
-            let manager =
-                RemoteLogManager::new(node(), partitions(), self.cleaner.clone(), tier.clone());
-            tasks.push(tier.threads.handle().spawn(Arc::new(manager).run(stop())));
-            tasks.push(tokio::spawn(keep_cache_out_of_reserve(
-                node(),
+            // The connections to the store belong to these threads.
+            let _threads = tier.threads.handle().enter();
+            let manager = RemoteLogManager::new(
+                node.clone(),
                 partitions(),
+                self.cleaner.clone(),
                 tier.clone(),
-                stop(),
-            )));
+            );
+            let manager = Arc::new(manager);
+            tasks.spawn("uploads", |stop| manager.clone().run(stop));
+            tasks.spawn("restore-points", |stop| recovery.clone().run(stop));
+            tasks.schedule(node, GarbageCollection::new(manager));
+            tasks.schedule(node, OrphanCount(tier.clone()));
+            tasks.schedule(node, BackgroundScrub::new(recovery.clone()));
         }
         tasks
     }

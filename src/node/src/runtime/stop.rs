@@ -7,7 +7,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -41,17 +40,6 @@ pub async fn within<T>(limit: Duration, step: &str, work: impl Future<Output = T
     done
 }
 
-/// Waits for tasks that are stopping; aborts those that have not ended within [`TASKS`].
-pub async fn join(tasks: Vec<JoinHandle<()>>) {
-    let deadline = Instant::now() + TASKS;
-    for mut task in tasks {
-        if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
-            tracing::error!(limit = ?TASKS, "a task did not stop and is aborted");
-            task.abort();
-        }
-    }
-}
-
 /// How long a request with this time-out waits for its records to be committed.
 pub fn commit_timeout(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
@@ -81,24 +69,6 @@ mod tests {
         assert_eq!(within(LOGS, "logs", async { 7 }).await, Some(7));
         let never = within(LOGS, "logs", std::future::pending::<()>());
         assert_eq!(never.await, None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_task_that_never_ends_is_aborted() {
-        struct Ended(Option<tokio::sync::oneshot::Sender<()>>);
-        impl Drop for Ended {
-            fn drop(&mut self) {
-                let _ = self.0.take().map(|ended| ended.send(()));
-            }
-        }
-        let (sender, ended) = tokio::sync::oneshot::channel();
-        let guard = Ended(Some(sender));
-        let task = tokio::spawn(async move {
-            let _guard = guard;
-            std::future::pending::<()>().await;
-        });
-        join(vec![task]).await;
-        assert_eq!(ended.await, Ok(()));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,8 +1,8 @@
 //! The counters of a broker.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use strandline_wire::produce::TopicKey;
@@ -31,6 +31,16 @@ pub struct Metrics {
     /// Orphans at this broker's last listing of the bucket.
     pub orphan_objects: AtomicU64,
     pub orphan_bytes: AtomicU64,
+    tasks: Mutex<BTreeMap<&'static str, Arc<TaskCounters>>>,
+}
+
+/// The results of one background task.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct TaskCounters {
+    /// 0 before the first success.
+    pub last_success_ms: AtomicI64,
+    pub failures: AtomicU64,
 }
 
 /// Bytes and records of one topic.
@@ -45,6 +55,16 @@ pub struct TopicCounters {
 }
 
 impl Metrics {
+    pub(crate) fn task(&self, name: &'static str) -> Arc<TaskCounters> {
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks.entry(name).or_default().clone()
+    }
+
+    pub fn tasks(&self) -> BTreeMap<&'static str, Arc<TaskCounters>> {
+        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks.clone()
+    }
+
     fn topic(&self, name: &str) -> Arc<TopicCounters> {
         if let Some(counters) = self.topics.read().expect("no holder panics").get(name) {
             return counters.clone();

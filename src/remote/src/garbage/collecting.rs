@@ -1,5 +1,6 @@
 //! Runs the garbage collector (`tiering::collector`) for the garbage that is this broker's to delete.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -7,13 +8,15 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{BundleCommand, Command};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
+use strandline_node::Node;
 use strandline_node::runtime::clock::monotonic;
-use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_node::tasks::Task;
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
     Collector, Garbage, collecting_broker, delete_bundle, delete_entries, purge_topic,
 };
 use strandline_types::{BrokerId, ObjectName, TopicId};
+use thiserror::Error;
 
 use crate::error::RemoteLogError;
 use crate::ownership::confirmed_image;
@@ -29,40 +32,74 @@ const COMMITS: usize = 8;
 /// Bundles are released once in so many intervals, because each deletion writes a generation.
 const BUNDLE_INTERVALS: usize = 10;
 
-impl RemoteLogManager {
-    /// Never returns. Garbage is gathered for an interval, because each batch costs requests of its own.
-    pub(crate) async fn collect_garbage(&self) {
-        let (mut collector, mut lines) = (Collector::default(), LogLimit::default());
-        let node = BrokerId(self.node.id());
-        for interval in (0..BUNDLE_INTERVALS).cycle() {
-            retention_is_due(&self.node, &self.partitions, true).await;
-            if interval == 0
-                && let Err(error) = self.release_bundles().await
-            {
-                tracing::debug!(%error, "no bundle was released");
+/// Garbage is gathered for an interval, because each batch costs requests of its own.
+pub struct GarbageCollection {
+    manager: Arc<RemoteLogManager>,
+    collector: Collector,
+    round: usize,
+}
+
+#[derive(Debug, Error)]
+#[error("released objects are still in the store after {count} failure(s), such as: {first}")]
+pub struct DeletionFailed {
+    count: usize,
+    first: StepError,
+}
+
+impl GarbageCollection {
+    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
+        Self {
+            manager,
+            collector: Collector::default(),
+            round: 0,
+        }
+    }
+}
+
+impl Task for GarbageCollection {
+    const NAME: &str = "garbage-collection";
+    type Error = DeletionFailed;
+
+    async fn wait(&mut self, node: &Node) {
+        retention_is_due(node, &self.manager.partitions, true).await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), DeletionFailed> {
+        let Self {
+            manager,
+            collector,
+            round,
+        } = self;
+        if *round == 0
+            && let Err(error) = manager.release_bundles().await
+        {
+            tracing::debug!(%error, "no bundle was released");
+        }
+        *round = (*round + 1) % BUNDLE_INTERVALS;
+        let mut result = Ok(());
+        loop {
+            let image = node.quorum.image();
+            let is_own =
+                |partition| collecting_broker(&image, partition) == Some(BrokerId(node.id()));
+            let batch = collector.choose(&image, monotonic(), BATCH, is_own);
+            let is_full = batch.len() == BATCH;
+            let errors = manager.collect(collector, &image, batch).await;
+            let count = errors.len();
+            if let Some(first) = errors.into_iter().next() {
+                manager.tier.count_failed_step();
+                result = Err(DeletionFailed { count, first });
             }
-            loop {
-                let image = self.node.quorum.image();
-                let is_own = |partition| collecting_broker(&image, partition) == Some(node);
-                let batch = collector.choose(&image, monotonic(), BATCH, is_own);
-                let is_full = batch.len() == BATCH;
-                let errors = self.collect(&mut collector, &image, batch).await;
-                if let Some(error) = errors.first() {
-                    self.tier.count_failed_step();
-                    if let Some(unsaid) = lines.line((), monotonic()) {
-                        tracing::warn!(%error, failed = errors.len(), unsaid, "released objects are still in the store; the deletion is tried again");
-                    }
-                }
-                if !is_full || errors.len() == BATCH {
-                    break;
-                }
+            if !is_full || count == BATCH {
+                return result;
             }
         }
     }
+}
 
+impl RemoteLogManager {
     async fn release_bundles(&self) -> Result<(), RemoteLogError> {
         let image = self.node.quorum.image();
-        if self.cleans_up(&image) && !image.unneeded_bundles().is_empty() {
+        if self.node.is_first_broker() && !image.unneeded_bundles().is_empty() {
             self.commit(BundleCommand::ReleaseUnneeded.into()).await?;
         }
         Ok(())

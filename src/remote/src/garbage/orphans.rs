@@ -9,6 +9,7 @@ use serde::Serialize;
 use strandline_metadata::config::keys;
 use strandline_metadata::{ClusterImage, SegmentBundle};
 use strandline_node::Node;
+use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::known::KnownObjects;
 use strandline_tiering::orphans::{
     SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
@@ -18,10 +19,7 @@ use thiserror::Error;
 
 use crate::Tier;
 use crate::ownership::{OwnershipError, confirmed_image, recheck};
-use crate::upload::passes::RemoteLogManager;
 
-/// How often orphans are counted.
-pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 /// Above this share of all objects, only [`OrphanRequest::ForceRemove`] removes orphans.
 const SWEEP_MAX_SHARE: f64 = 0.5;
 
@@ -49,33 +47,44 @@ pub enum OrphanError {
         "no orphan is deleted before `strandline tier restore --finish`, or by a read-only cluster"
     )]
     Restoring,
+    #[error("the prefix is not known to belong to this cluster")]
+    NotOwned,
     #[error(transparent)]
     Sweep(#[from] SweepError),
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
 }
 
-impl RemoteLogManager {
-    /// The hourly look at the bucket: verifies its owner and reports orphans. Deletes nothing.
-    pub(crate) async fn sweep_orphans(&self) {
-        let (node, tier) = (&self.node, &self.tier);
+/// The hourly look at the bucket: verifies its owner and reports orphans. Deletes nothing.
+pub struct OrphanCount(pub Arc<Tier>);
+
+impl Task for OrphanCount {
+    const NAME: &str = "orphan-count";
+    const SCOPE: Scope = Scope::FirstBroker;
+    const INTERVAL: Duration = Duration::from_secs(3600);
+    type Error = OrphanError;
+
+    async fn run(&mut self, node: &Node) -> Result<(), OrphanError> {
+        let tier = &self.0;
+        if !tier.is_owned() {
+            return Err(OrphanError::NotOwned);
+        }
         for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
             if let Err(error) = recheck(store, id, &node.quorum, Purpose::Verify).await {
                 tracing::warn!(%error, "the owner of the bucket prefix was not verified");
             }
         }
-        match look_for_orphans(node, tier, OrphanRequest::Report).await {
-            Ok(OrphanReport { sweep, .. }) if sweep.orphans > 0 || sweep.open_uploads > 0 => {
-                tracing::warn!(
-                    orphans = sweep.orphans,
-                    bytes = sweep.orphan_bytes,
-                    open_uploads = sweep.open_uploads,
-                    "the bucket has objects that no metadata name; they stay until `strandline tier orphans --delete`"
-                );
-            }
-            Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "orphans were not counted"),
+        let OrphanReport { sweep, .. } =
+            look_for_orphans(node, tier, OrphanRequest::Report).await?;
+        if sweep.orphans > 0 || sweep.open_uploads > 0 {
+            tracing::warn!(
+                orphans = sweep.orphans,
+                bytes = sweep.orphan_bytes,
+                open_uploads = sweep.open_uploads,
+                "the bucket has objects that no metadata name; they stay until `strandline tier orphans --delete`"
+            );
         }
+        Ok(())
     }
 }
 

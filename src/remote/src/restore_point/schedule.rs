@@ -1,4 +1,4 @@
-//! The loops of recovery. The first live broker takes the restore points, because a controller may
+//! The loops of recovery. The first active broker takes the restore points, because a controller may
 //! have no access to the bucket. The quorum admits only one at a time, whoever takes it.
 
 use std::sync::{Arc, PoisonError};

@@ -14,6 +14,7 @@
 //! | `bundled` | replaces a faulty segment of a segment bundle |
 //! | `side` | rebuilds a side object from its log object |
 
+pub(crate) mod background;
 mod bundled;
 mod copies;
 mod inspection;
@@ -44,17 +45,9 @@ use crate::{Recovery, RecoveryError};
 
 pub use report::{Fault, FaultKind, ScrubReport};
 
-const INTERVAL: keys::NumberKey = keys::STRANDLINE_REMOTE_SCRUB_INTERVAL_MS;
-const RATE: keys::NumberKey = keys::STRANDLINE_REMOTE_SCRUB_BYTES_PER_SECOND;
-
 /// A step ends after so many bytes. Each object adds some, for its request.
 const STEP_BYTES: u64 = 64 << 20;
 const OBJECT_BYTES: u64 = 64 << 10;
-
-/// The first background pass of a cluster begins after the interval, or after this time.
-const FIRST_PASS_MS: i64 = 86_400_000;
-const TICK: Duration = Duration::from_secs(1);
-const RETRY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScrubMode {
@@ -252,51 +245,5 @@ impl Recovery {
             self.commit(RecoveryCommand::NoteScrub(state)).await?;
         }
         Ok(())
-    }
-
-    /// Never returns. The cursor is in the metadata, so a pass survives restarts.
-    pub(crate) async fn scrub_in_background(self: &Arc<Self>) {
-        let (started, mut last_step) = (monotonic(), (monotonic(), 0_u64));
-        loop {
-            tokio::time::sleep(TICK).await;
-            let (config, state) = (
-                self.node.config(),
-                self.image().recovery().state.scrub.clone(),
-            );
-            let interval = config.number_of(INTERVAL);
-            let is_due = state.cursor.is_some()
-                || match state.finished_ms {
-                    Some(at) => now_ms().abs_diff(at) >= interval as u64,
-                    None => monotonic().ms_since(started) >= interval.min(FIRST_PASS_MS),
-                };
-            let allowed = monotonic()
-                .ms_since(last_step.0)
-                .saturating_mul(config.number_of(RATE))
-                / 1000;
-            if interval <= 0
-                || !is_due
-                || (allowed as u64) < last_step.1
-                || !self.is_driver()
-                || !self.tier.store.is_owned()
-            {
-                continue;
-            }
-            let (began, cursor) = (
-                monotonic(),
-                state
-                    .cursor
-                    .filter(|cursor| Cursor::parse(cursor).is_some()),
-            );
-            match self
-                .scrub(ScrubMode::Background, None, cursor.as_deref())
-                .await
-            {
-                Ok(report) => last_step = (began, cost(&report)),
-                Err(error) => {
-                    tracing::warn!(%error, "a step of the background scrub failed and is retried");
-                    tokio::time::sleep(RETRY).await;
-                }
-            }
-        }
     }
 }

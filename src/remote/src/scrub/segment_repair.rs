@@ -5,6 +5,7 @@
 //! fault do not pass the leadership round.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,18 +13,18 @@ use std::time::{Duration, Instant};
 
 use strandline_log::SegmentScan;
 use strandline_metadata::controller::Command;
+use strandline_net::Backoff;
 use strandline_node::Node;
+use strandline_node::tasks::Task;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::{Partition, PartitionManager};
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
 use strandline_wire::batch::split_batches;
-use tokio_util::sync::CancellationToken;
 
 use crate::RecoveryError;
 use crate::Tier;
 use crate::peer::{CALL_TIMEOUT, READ_BYTES, Request, Response, send};
 
-const TICK: Duration = Duration::from_millis(250);
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(60);
 /// The longest run of corrupt batches that is repaired.
@@ -46,24 +47,39 @@ enum CopySource {
 struct PendingRepair {
     /// Halts at the corrupt batch, so a retry does not read the segment again.
     scan: Option<SegmentScan>,
-    failed_at: Option<Instant>,
-    pause: Duration,
+    retry_at: Option<Instant>,
+    backoff: Option<Backoff>,
     /// The epoch in which this broker led during the last attempt.
     led_in: Option<LeaderEpoch>,
 }
 
+/// Runs a [`SegmentRepairer`].
+pub struct SegmentRepair {
+    repairer: SegmentRepairer,
+    pending: BTreeMap<PathBuf, PendingRepair>,
+}
+
+impl Task for SegmentRepair {
+    const NAME: &str = "segment-repair";
+    const INTERVAL: Duration = Duration::from_millis(250);
+    /// Each segment has its own back-off and its own log line.
+    type Error = Infallible;
+
+    async fn run(&mut self, _: &Node) -> Result<(), Infallible> {
+        self.repairer.pass(&mut self.pending).await;
+        Ok(())
+    }
+}
+
 impl SegmentRepairer {
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut pending = BTreeMap::new();
-        while stop
-            .run_until_cancelled(self.pass(&mut pending))
-            .await
-            .is_some()
-        {}
+    pub fn into_task(self) -> SegmentRepair {
+        SegmentRepair {
+            repairer: self,
+            pending: BTreeMap::new(),
+        }
     }
 
     async fn pass(&self, pending: &mut BTreeMap<PathBuf, PendingRepair>) {
-        tokio::time::sleep(TICK).await;
         let corrupt = &self.partitions.log_dirs.health.corrupt;
         for (path, name) in corrupt.all() {
             let repair = pending.entry(path.clone()).or_default();
@@ -74,11 +90,7 @@ impl SegmentRepairer {
                 .map(|partition| partition.leader_epoch());
             // A replica that is elected again resigns at once.
             let is_elected = leads_in.is_some() && leads_in != repair.led_in;
-            if !is_elected
-                && repair
-                    .failed_at
-                    .is_some_and(|at| at.elapsed() < repair.pause)
-            {
+            if !is_elected && repair.retry_at.is_some_and(|at| Instant::now() < at) {
                 continue;
             }
             repair.led_in = leads_in;
@@ -92,11 +104,10 @@ impl SegmentRepairer {
                     .await
             {
                 tracing::error!(partition = %name, path = %path.display(), %error, "a corrupt segment is not repaired yet");
-                repair.failed_at = Some(Instant::now());
-                repair.pause = repair
-                    .pause
-                    .saturating_mul(2)
-                    .clamp(FIRST_RETRY, LAST_RETRY);
+                let backoff = repair
+                    .backoff
+                    .get_or_insert_with(|| Backoff::new(FIRST_RETRY, LAST_RETRY));
+                repair.retry_at = Instant::now().checked_add(backoff.next_pause());
             } else {
                 pending.remove(&path);
                 corrupt.forget(&path);

@@ -105,7 +105,7 @@ impl RemoteLogManager {
         if is_announcement {
             slot = self.tier.copy_slots.take().await;
         }
-        let span = tracing::debug_span!("remote_log", partition = %partition.topic_partition);
+        let span = tracing::info_span!("remote_log", partition = %partition.topic_partition);
         let result = Box::pin(self.act(partition, action).instrument(span)).await;
         // The state machine keeps only the text, for the status.
         let result = result.map_err(|error| error.to_string());
@@ -122,7 +122,7 @@ impl RemoteLogManager {
                 self.commit(*command).await.map(|()| Outcome::Done)
             }
             Action::UploadSegment(started) => {
-                let span = tracing::debug_span!("upload", segment = %started.id, base_offset = started.base_offset);
+                let span = tracing::info_span!("upload", segment = %started.id, base_offset = started.base_offset);
                 let upload = async {
                     let uploaded = Box::pin(self.upload_segment(partition, &started)).await;
                     match &uploaded {

@@ -27,7 +27,6 @@ use super::bundling::BundleQueue;
 use super::executor::Inbox;
 use crate::Tier;
 use crate::compaction::Rewriting;
-use crate::garbage::orphans::SWEEP_INTERVAL;
 
 /// Steps that failed, and changes of the metadata, are gathered for this long, so that many make one pass.
 const GATHER: Duration = Duration::from_millis(100);
@@ -91,11 +90,8 @@ impl RemoteLogManager {
 
     /// Works until `stop`; copies that are under way then are aborted, in the store too.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut last_sweep = tokio::time::Instant::now();
         // When the set is dropped at the end, it aborts running work.
         let mut work = JoinSet::new();
-        let manager = self.clone();
-        work.spawn(async move { manager.collect_garbage().await });
         let manager = self.clone();
         work.spawn(async move { manager.upload_bundles().await });
         let manager = self.clone();
@@ -113,12 +109,6 @@ impl RemoteLogManager {
                 began = monotonic();
             }
             let has_requests = self.pass(&mut work, pass);
-            let cleans_up = self.cleans_up(&self.node.quorum.image());
-            if cleans_up && self.tier.is_owned() && last_sweep.elapsed() >= SWEEP_INTERVAL {
-                last_sweep = tokio::time::Instant::now();
-                let manager = self.clone();
-                work.spawn(async move { manager.sweep_orphans().await });
-            }
             pass = tokio::select! {
                 () = stop.cancelled() => break,
                 () = &mut all_are_due => Pass::All,
@@ -241,12 +231,6 @@ impl RemoteLogManager {
 
     pub(crate) fn close_inbox(&self, partition: &Partition) {
         self.lock().inboxes.remove(&partition.key());
-    }
-
-    /// Whether this broker does the work that belongs to no partition: the first live broker does.
-    pub(crate) fn cleans_up(&self, image: &ClusterImage) -> bool {
-        let first = image.live_brokers().next();
-        first.is_some_and(|b| b.id.0 == self.node.id())
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {

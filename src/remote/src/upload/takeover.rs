@@ -8,6 +8,7 @@ use std::time::Duration;
 use strandline_log::LogError;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{RemoteLogCut, TierAction, tier_command};
+use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::PartitionManager;
@@ -66,7 +67,7 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
 
 /// Repairs until the broker leads the partition or need not.
 async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
-    let (mut wait, most) = RETRY;
+    let mut backoff = Backoff::new(RETRY.0, RETRY.1);
     while partition.is_taking_over() && !partition.is_offline() {
         match step(reconciler, partition).await {
             Ok(()) => {}
@@ -82,8 +83,7 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
                 } else {
                     tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
                 }
-                tokio::time::sleep(wait).await;
-                wait = wait.saturating_mul(2).min(most);
+                tokio::time::sleep(backoff.next_pause()).await;
             }
         }
     }

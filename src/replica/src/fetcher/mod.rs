@@ -127,7 +127,7 @@ impl ReplicaFetchers {
                     refused: RefusedBatches::default(),
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),
                 };
-                let span = tracing::debug_span!("fetcher", %leader);
+                let span = tracing::info_span!("fetcher", %leader);
                 let task = tokio::spawn(fetcher.run(stop.clone()).instrument(span));
                 Running {
                     followed,

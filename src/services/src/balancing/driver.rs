@@ -1,4 +1,4 @@
-//! Carries out the committed decommissions and the balance, on the first live broker. The driver
+//! Carries out the committed decommissions and the balance, on the first active broker. The driver
 //! also adds the replicas that internal topics lack.
 //!
 //! The plan is only in memory. The next driver makes a new one from the image, which has the moves
@@ -13,9 +13,10 @@ use strandline_metadata::config::keys;
 use strandline_metadata::controller::BalancingCommand;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_node::Node;
+use strandline_node::tasks::{Scope, Task};
 use strandline_quorum::VoterChange;
 use strandline_types::BrokerId;
-use tokio_util::sync::CancellationToken;
 
 use super::schedule::{MoveWatch, Premises, take_startable};
 use super::{Balancer, BalancingError, voters};
@@ -26,7 +27,6 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// The least time between two plans on the same premises, also as a multiple of a plan's time.
 const REPLAN_PAUSE: Duration = Duration::from_secs(2);
 const REPLAN_FACTOR: u32 = 5;
-const WARNING_PAUSE: Duration = Duration::from_secs(60);
 const VOTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Plan {
@@ -38,55 +38,53 @@ struct Plan {
     is_incomplete: bool,
 }
 
-struct Driver<'a> {
-    balancer: &'a Balancer,
+pub struct BalanceDriver {
+    balancer: Arc<Balancer>,
     plan: Option<Plan>,
     watch: MoveWatch,
     idle_since: Instant,
+    pause: Duration,
 }
 
-impl Balancer {
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut driver = Driver {
-            balancer: &self,
-            plan: None,
-            watch: MoveWatch::default(),
-            idle_since: Instant::now(),
+impl Task for BalanceDriver {
+    const NAME: &str = "balancing";
+    const SCOPE: Scope = Scope::FirstBroker;
+    const BACKOFF: Option<(Duration, Duration)> = Some((IDLE_PAUSE, IDLE_PAUSE));
+    type Error = BalancingError;
+
+    async fn wait(&mut self, _: &Node) {
+        tokio::time::sleep(self.pause).await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), BalancingError> {
+        let image = node.quorum.image();
+        let result = if image.balancing().is_idle() {
+            self.stand_by();
+            self.balance_automatically(image).await
+        } else {
+            self.idle_since = Instant::now();
+            self.pause = BUSY_PAUSE;
+            self.step(image).await
         };
-        stop.run_until_cancelled(driver.run()).await;
+        let result = result.and(self.replicate_internal_topics().await);
+        result.inspect_err(|_| self.plan = None)
+    }
+
+    fn stand_by(&mut self) {
+        self.plan = None;
+        self.watch = MoveWatch::default();
+        self.pause = IDLE_PAUSE;
     }
 }
 
-impl Driver<'_> {
-    async fn run(&mut self) {
-        let node = &self.balancer.node;
-        let mut warned_at = None::<Instant>;
-        loop {
-            let image = node.quorum.image();
-            let first = image.brokers.values().find(|broker| broker.is_active());
-            let drives = first.is_some_and(|broker| broker.id.0 == node.id());
-            let (result, pause) = if drives && !image.balancing().is_idle() {
-                self.idle_since = Instant::now();
-                (self.step(image).await, BUSY_PAUSE)
-            } else {
-                self.plan = None;
-                self.watch = MoveWatch::default();
-                let automatic = self.balance_automatically(image);
-                (if drives { automatic.await } else { Ok(()) }, IDLE_PAUSE)
-            };
-            let result = if drives {
-                result.and(self.replicate_internal_topics().await)
-            } else {
-                result
-            };
-            if let Err(error) = &result {
-                self.plan = None;
-                if warned_at.is_none_or(|at| at.elapsed() > WARNING_PAUSE) {
-                    warned_at = Some(Instant::now());
-                    tracing::warn!(%error, "a step of a decommission or a balance failed; it is retried");
-                }
-            }
-            tokio::time::sleep(result.map_or(IDLE_PAUSE, |()| pause)).await;
+impl BalanceDriver {
+    pub fn new(balancer: Arc<Balancer>) -> Self {
+        Self {
+            balancer,
+            plan: None,
+            watch: MoveWatch::default(),
+            idle_since: Instant::now(),
+            pause: Duration::ZERO,
         }
     }
 
@@ -135,7 +133,7 @@ impl Driver<'_> {
     }
 
     async fn step(&mut self, image: Arc<ClusterImage>) -> Result<(), BalancingError> {
-        let balancer = self.balancer;
+        let balancer = self.balancer.clone();
         let mut image = self.end_moves(image).await?;
         let plan = self.current_plan(&image).await?;
         let starting = take_startable(&image, &mut plan.pending);

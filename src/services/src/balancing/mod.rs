@@ -3,7 +3,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `driver` | the first live broker's loop, which starts moves and finishes the operations |
+//! | `driver` | the first active broker's task, which starts moves and finishes the operations |
 //! | `schedule` | decides which moves of a plan start or end now |
 //! | `requests` | an operator starts, cancels or previews an operation |
 //! | `progress` | how far the operations have come, and what they wait for |
@@ -28,6 +28,7 @@ use strandline_replica::partition::PartitionManager;
 
 use strandline_remote::Recovery;
 
+pub use driver::BalanceDriver;
 pub use progress::{DecommissionProgress, Operations};
 pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share};
 pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};

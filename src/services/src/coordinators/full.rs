@@ -1,41 +1,40 @@
 //! The log line that says that the memory of groups is full.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_coordinator::GroupMemory;
+use strandline_node::Node;
+use strandline_node::tasks::Task;
 use strandline_types::LogWindow;
-use tokio_util::sync::CancellationToken;
-
-/// Checks the coordinators' memory every second, until `stop`.
-pub async fn report_full_memory(memory: Arc<GroupMemory>, stop: CancellationToken) {
-    let mut fullness = Fullness::default();
-    let pause = || stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1)));
-    while pause().await.is_some() {
-        fullness.look(&memory);
-    }
-}
 
 /// Tells once a minute of requests that found no room.
-struct Fullness {
+pub struct GroupMemoryWarning {
+    memory: Arc<GroupMemory>,
     told: usize,
     window: LogWindow,
 }
 
-impl Default for Fullness {
-    fn default() -> Self {
+impl GroupMemoryWarning {
+    pub fn new(memory: Arc<GroupMemory>) -> Self {
         Self {
+            memory,
             told: 0,
             window: LogWindow::new(1, Duration::from_secs(60)),
         }
     }
 }
 
-impl Fullness {
-    fn look(&mut self, memory: &GroupMemory) {
+impl Task for GroupMemoryWarning {
+    const NAME: &str = "group-memory";
+    type Error = Infallible;
+
+    async fn run(&mut self, _: &Node) -> Result<(), Infallible> {
+        let memory = &self.memory;
         let refused = memory.refused();
         if refused == self.told || self.window.admit(Instant::now()).is_none() {
-            return;
+            return Ok(());
         }
         let (used, limit) = memory.usage();
         tracing::warn!(
@@ -46,5 +45,6 @@ impl Fullness {
              delete groups"
         );
         self.told = refused;
+        Ok(())
     }
 }

@@ -24,7 +24,7 @@ mod task;
 pub mod transactions;
 
 pub use end_offsets::end_offsets;
-pub use full::report_full_memory;
+pub use full::GroupMemoryWarning;
 pub use group_cluster::{GroupCluster, ShareFetchConfig};
 pub use groups::{Groups, partition_for};
 pub use machine::{LoadError, Machine, Token, Turn};

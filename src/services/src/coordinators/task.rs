@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_net::Backoff;
 use strandline_replica::partition::{Acks, Partition};
 use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
@@ -34,7 +35,7 @@ pub(super) struct Task<M: Machine> {
 
 impl<M: Machine> Task<M> {
     pub async fn run(mut self) {
-        let mut back_off = FIRST_BACK_OFF;
+        let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
         while self.is_current() {
             let Ok(loaded) = self.load().await else {
                 return;
@@ -42,7 +43,7 @@ impl<M: Machine> Task<M> {
             match loaded {
                 _ if !self.is_current() => return,
                 Ok(machine) => {
-                    back_off = FIRST_BACK_OFF;
+                    backoff.reset();
                     let (partition, epoch) = (self.partition.clone(), self.leader_epoch);
                     let serving = Serving::new(machine, log_of(partition.clone(), epoch));
                     let leads = || leads_in(&partition, epoch);
@@ -52,12 +53,12 @@ impl<M: Machine> Task<M> {
                 }
                 Err(error) => {
                     let partition = &self.partition.topic_partition;
+                    let back_off = backoff.next_pause();
                     tracing::error!(%partition, %error, ?back_off, "a coordinator's state cannot be loaded; it is read again after a pause");
                     let pause = tokio::time::sleep(back_off);
                     if self.refusing(Duration::ZERO, pause).await.is_err() {
                         return;
                     }
-                    back_off = (back_off * 2).min(LAST_BACK_OFF);
                 }
             }
         }

@@ -17,6 +17,7 @@ mod quorum;
 mod recovery;
 mod requests;
 mod security;
+mod tasks;
 mod tier;
 mod topics;
 
@@ -45,6 +46,7 @@ pub async fn render(broker: &Observed) -> String {
     groups::render_share(&mut page, &broker.share);
     process::render(&mut page);
     quorum::render(&mut page, &broker.node.quorum);
+    tasks::render(&mut page, &broker.node.metrics);
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
         prices::render(&mut page, &broker.node).await;

@@ -8,35 +8,50 @@ use std::time::Duration;
 
 use strandline_coordinator::share::{ShareCoordinator, ShareKey, StateCommand};
 use strandline_metadata::config::keys;
+use strandline_node::Node;
+use strandline_node::tasks::Task;
 use strandline_replica::partition::PartitionManager;
 use strandline_replica::wait_until_current;
-use tokio_util::sync::CancellationToken;
+use strandline_wire::ErrorCode;
+use thiserror::Error;
 
 use super::{ShareService, ShareStates};
 
-/// Checks every `share.coordinator.state.topic.prune.interval.ms`, until `stop`.
-pub async fn forget_deleted_topics(
-    service: Arc<ShareService>,
-    partitions: Arc<PartitionManager>,
-    stop: CancellationToken,
-) {
-    let states = &service.states;
-    let interval_ms = states
-        .node
-        .settings
-        .file()
-        .number_of(keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS);
-    let round = || async {
-        tokio::time::sleep(Duration::from_millis(interval_ms.max(1) as u64)).await;
-        for partition in states.running.partitions() {
-            prune(states, &partitions, partition).await;
-        }
-    };
-    while stop.run_until_cancelled(round()).await.is_some() {}
+pub struct ShareStateCleanup {
+    pub service: Arc<ShareService>,
+    pub partitions: Arc<PartitionManager>,
 }
 
+impl Task for ShareStateCleanup {
+    const NAME: &str = "share-state-cleanup";
+    type Error = CleanupIncomplete;
+
+    async fn wait(&mut self, node: &Node) {
+        let key = keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS;
+        let interval_ms = node.settings.file().number_of(key);
+        tokio::time::sleep(Duration::from_millis(interval_ms.max(1) as u64)).await;
+    }
+
+    async fn run(&mut self, _: &Node) -> Result<(), CleanupIncomplete> {
+        let states = &self.service.states;
+        let mut result = Ok(());
+        for partition in states.running.partitions() {
+            result = result.and(prune(states, &self.partitions, partition).await);
+        }
+        result
+    }
+}
+
+#[derive(Debug, Error)]
+#[error("the share state of a deleted topic is still there: {0:?}")]
+pub struct CleanupIncomplete(ErrorCode);
+
 /// The next round repeats what fails.
-async fn prune(states: &ShareStates, partitions: &PartitionManager, partition: i32) {
+async fn prune(
+    states: &ShareStates,
+    partitions: &PartitionManager,
+    partition: i32,
+) -> Result<(), CleanupIncomplete> {
     let image = states.node.quorum.image();
     let orphans = states
         .running
@@ -48,14 +63,14 @@ async fn prune(states: &ShareStates, partitions: &PartitionManager, partition: i
         });
     let orphans: Vec<ShareKey> = orphans.await.unwrap_or_default();
     if orphans.is_empty() || !wait_until_current(&states.node, partitions).await {
-        return;
+        return Ok(());
     }
     let image = states.node.quorum.image();
     for key in orphans {
-        if image.topic_by_id(key.partition.topic_id).is_none()
-            && states.execute(&key, StateCommand::Delete).await.is_err()
-        {
-            return;
+        if image.topic_by_id(key.partition.topic_id).is_none() {
+            let deleted = states.execute(&key, StateCommand::Delete).await;
+            deleted.map_err(CleanupIncomplete)?;
         }
     }
+    Ok(())
 }

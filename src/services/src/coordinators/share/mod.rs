@@ -26,7 +26,7 @@ use strandline_wire::ErrorCode;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use cleanup::forget_deleted_topics;
+pub use cleanup::ShareStateCleanup;
 pub use leader::LedShare;
 pub use states::ShareStates;
 

@@ -8,6 +8,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::share::{ShareCoordinator, ShareKey, StateCommand, StateResult};
 use strandline_metadata::config::keys;
+use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::Partition;
@@ -73,7 +74,7 @@ impl ShareStates {
     pub async fn execute(&self, key: &ShareKey, command: StateCommand) -> StateResult {
         let mut last = ErrorCode::RequestTimedOut;
         let attempts = async {
-            let mut back_off = FIRST_BACK_OFF;
+            let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
             loop {
                 match self.attempt(key, command.clone()).await {
                     Err(
@@ -85,8 +86,7 @@ impl ShareStates {
                     }
                     result => return result,
                 }
-                tokio::time::sleep(back_off).await;
-                back_off = back_off.saturating_mul(2).min(LAST_BACK_OFF);
+                tokio::time::sleep(backoff.next_pause()).await;
             }
         };
         let result = tokio::time::timeout(self.timeout, attempts).await;

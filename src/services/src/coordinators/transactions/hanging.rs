@@ -16,6 +16,7 @@
 //!
 //! Crash consistency: nothing but the marker is durable. The next leader repeats the check.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,18 +24,18 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use strandline_coordinator::ProducerMarker;
 use strandline_coordinator::transaction::TransactionStatus;
+use strandline_node::Node;
+use strandline_node::tasks::Task;
 use strandline_replica::partition::{OpenTransaction, Partition, Trust};
 use strandline_types::TRANSACTIONS_TOPIC;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult;
-use tokio_util::sync::CancellationToken;
 
 use super::TransactionService;
 use super::marker_writer::write_own_marker;
 use super::remote_result::{remote_end_offset, remote_result};
 use super::status::ask_all_coordinators;
 
-const INTERVAL: Duration = Duration::from_secs(1);
 /// A transaction that was found active is checked again in one of so many rounds.
 const WATCH_ROUNDS: usize = 10;
 /// Transactions in one request to the coordinators.
@@ -58,34 +59,52 @@ impl Suspect {
     }
 }
 
-/// Checks the open transactions of the partitions that this broker leads, until `stop`.
-pub async fn end_hanging_transactions(service: Arc<TransactionService>, stop: CancellationToken) {
-    let rounds = async {
-        let mut epochs = coordinator_epochs(&service);
-        for round in (0..WATCH_ROUNDS).cycle() {
-            tokio::time::sleep(INTERVAL).await;
-            let before = std::mem::replace(&mut epochs, coordinator_epochs(&service));
-            let has_moved = before.iter().zip(&epochs).any(|(old, new)| old != new);
-            let mut suspects = Vec::new();
-            for partition in service.partitions.all() {
-                if !partition.is_leader() {
-                    continue;
-                }
-                if has_moved {
-                    partition.transactions.watch_all();
-                }
-                let is_due = |t: &OpenTransaction| t.trust != Trust::Watched || round == 0;
-                let untrusted = partition.transactions.untrusted().into_iter();
-                let due = untrusted.filter(|t| has_moved || is_due(t));
-                suspects.extend(due.map(|transaction| Suspect {
-                    partition: partition.clone(),
-                    transaction,
-                }));
-            }
-            check(&service, suspects).await;
+pub struct HangingTransactions {
+    service: Arc<TransactionService>,
+    /// The coordinators' leader epochs at the last run.
+    epochs: Vec<i32>,
+    round: usize,
+}
+
+impl HangingTransactions {
+    pub fn new(service: Arc<TransactionService>) -> Self {
+        Self {
+            epochs: coordinator_epochs(&service),
+            service,
+            round: 0,
         }
-    };
-    stop.run_until_cancelled(rounds).await;
+    }
+}
+
+impl Task for HangingTransactions {
+    const NAME: &str = "hanging-transactions";
+    type Error = Infallible;
+
+    async fn run(&mut self, _: &Node) -> Result<(), Infallible> {
+        let service = &self.service;
+        let round = self.round;
+        self.round = (round + 1) % WATCH_ROUNDS;
+        let before = std::mem::replace(&mut self.epochs, coordinator_epochs(service));
+        let has_moved = before.iter().zip(&self.epochs).any(|(old, new)| old != new);
+        let mut suspects = Vec::new();
+        for partition in service.partitions.all() {
+            if !partition.is_leader() {
+                continue;
+            }
+            if has_moved {
+                partition.transactions.watch_all();
+            }
+            let is_due = |t: &OpenTransaction| t.trust != Trust::Watched || round == 0;
+            let untrusted = partition.transactions.untrusted().into_iter();
+            let due = untrusted.filter(|t| has_moved || is_due(t));
+            suspects.extend(due.map(|transaction| Suspect {
+                partition: partition.clone(),
+                transaction,
+            }));
+        }
+        check(service, suspects).await;
+        Ok(())
+    }
 }
 
 fn coordinator_epochs(service: &TransactionService) -> Vec<i32> {

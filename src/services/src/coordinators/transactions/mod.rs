@@ -15,7 +15,7 @@ mod status;
 mod verification;
 
 pub use coordinator::{Origin, TransactionMachine, TransactionService};
-pub use hanging::end_hanging_transactions;
+pub use hanging::HangingTransactions;
 pub use home::home_here;
 pub use marker_sender::send_markers;
 pub use marker_writer::{Destination, write_markers};

@@ -11,6 +11,7 @@ use kafka_protocol::messages::add_partitions_to_txn_request::{
 use strandline_coordinator::Producer;
 use strandline_coordinator::transaction::{ClientVersion, Reply};
 use strandline_metadata::config::keys;
+use strandline_net::Backoff;
 use strandline_types::TopicPartition;
 use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::Instant;
@@ -51,8 +52,9 @@ pub async fn ask(
     let longest = time(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS);
     let most = time(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS);
     let until = Instant::now() + most;
-    let mut pause = FIRST_PAUSE.min(longest);
+    let mut backoff = Backoff::new(FIRST_PAUSE, longest);
     loop {
+        let pause = backoff.next_pause();
         let codes = ask_once(service, question.clone()).await;
         let is_busy = match &codes {
             Err(code) => *code == ErrorCode::ConcurrentTransactions,
@@ -62,7 +64,6 @@ pub async fn ask(
             return codes;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(longest);
     }
 }
 
