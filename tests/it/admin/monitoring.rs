@@ -159,6 +159,23 @@ async fn one_broker_tells_the_lag_of_a_group_wherever_its_partitions_are_led() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_of_the_whole_cluster_runs_on_the_first_active_broker() {
+    let mut cluster = TestCluster::start(3, &[]).await;
+    let has_run = async |cluster: &TestCluster, id: i32, task: &str| {
+        let page = cluster.http_get(id, "/metrics").await;
+        let name = format!("strandline_task_last_success_timestamp_seconds{{task=\"{task}\"}} ");
+        let value = page.lines().find_map(|line| line.strip_prefix(&name));
+        value.is_some_and(|value| value != "0").then_some(())
+    };
+    eventually("broker 1 balances", || has_run(&cluster, 1, "balancing")).await;
+    for id in 1..=3 {
+        eventually("checkpoints", || has_run(&cluster, id, "checkpoints")).await;
+    }
+    cluster.stop(1).await;
+    eventually("broker 2 balances", || has_run(&cluster, 2, "balancing")).await;
+}
+
 /// The sum of the samples of a page that begin so.
 pub(crate) fn sample(page: &str, begins: &str) -> u64 {
     let values = page.lines().filter_map(|line| line.strip_prefix(begins));

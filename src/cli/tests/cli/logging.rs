@@ -38,3 +38,15 @@ fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
         assert!(log.lines().any(has_all), "{parts:?} in\n{log}");
     }
 }
+
+#[test]
+fn a_line_names_its_connection_at_the_default_level() {
+    let mut node = Node::new();
+    node.configure("");
+    node.start();
+    let mut client = std::net::TcpStream::connect(format!("{}:9092", node.host)).unwrap();
+    std::io::Write::write_all(&mut client, &[0xff; 16]).unwrap();
+    eventually("the line about the frame", || {
+        node.log().contains("connection{listener=").then_some(())
+    });
+}
