@@ -27,6 +27,7 @@ mod message;
 mod metadata;
 mod moves;
 mod operations;
+mod peers;
 mod produce;
 mod quorum;
 mod quotas;
@@ -79,7 +80,10 @@ pub struct RequestHandler(Arc<Services>);
 
 impl RequestHandler {
     pub fn new(services: Services) -> Self {
-        Self(Arc::new(services))
+        let services = Arc::new(services);
+        let server = Arc::downgrade(&services);
+        services.connections.server.get_or_init(|| server);
+        Self(services)
     }
 
     pub fn services(&self) -> &Services {

@@ -44,7 +44,7 @@ pub use garbage::orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orp
 pub use layout::PartitionLayout;
 pub use opening::{OpenTierError, open_tier};
 pub use ownership::cluster_of;
-pub use peer::respond_with_batches;
+pub use peer::Request as RecoveryRequest;
 pub use read::cache_reserve::CacheReserve;
 pub use read::state::RemoteStateReader;
 pub use recovery::Recovery;

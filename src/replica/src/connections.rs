@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -15,6 +15,7 @@ use strandline_types::{BrokerId, SharedLogWindow};
 use strandline_wire::ApiKey;
 
 use super::broker_identity::confirm;
+use crate::peer::PeerServer;
 
 /// For each step of a connection's opening. TCP's own retries come ever more rarely.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +31,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Idle connections by broker, each with the time of its last response, the newest last.
 pub struct BrokerConnections {
-    node: Arc<Node>,
+    pub(crate) node: Arc<Node>,
+    /// Serves the requests of this broker to itself.
+    pub server: OnceLock<Weak<dyn PeerServer>>,
     /// The credentials of this broker for others.
     pub security: InterBroker,
     idle: Mutex<HashMap<BrokerId, Vec<(Connection, Instant)>>>,
@@ -42,6 +45,7 @@ impl BrokerConnections {
     pub fn new(node: Arc<Node>, security: Arc<ClientSecurity>) -> Self {
         Self {
             node,
+            server: OnceLock::new(),
             security: InterBroker::new(security),
             idle: Mutex::default(),
             misdirected: SharedLogWindow::new(5, Duration::from_secs(60)),

@@ -14,6 +14,7 @@ mod fetcher;
 mod leadership_check;
 mod log_dir_monitor;
 pub mod partition;
+pub mod peer;
 mod remote_log;
 pub mod retention;
 pub mod timers;

@@ -19,7 +19,7 @@ const SIZE_PREFIX_BYTES: usize = 4;
 pub(super) type Ticket = [u64; 2];
 
 #[derive(Encode, Decode)]
-pub(super) struct Envelope {
+pub(crate) struct Envelope {
     #[n(0)]
     principal: String,
     #[n(1)]

@@ -1,5 +1,4 @@
-//! The console's requests between brokers, as CBOR in a tagged field of an empty
-//! AddPartitionsToTxn (`docs/FORMATS.md`). This version needs `ClusterAction`.
+//! The console's requests between brokers.
 //!
 //! A user's request travels in an envelope, as in KIP-590, and the broker that serves it applies the
 //! user's ACLs and quotas. Only a ticket is sent: the receiver collects the envelope from the
@@ -9,30 +8,24 @@
 mod envelope;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use kafka_protocol::messages as m;
 use minicbor::{Decode, Encode};
 use strandline_node::security::peer::Peer;
+use strandline_replica::peer::PeerRequest;
 use strandline_types::{BrokerId, TopicId};
-use strandline_wire::ApiKey;
 
 pub use self::envelope::Outbox;
 use self::envelope::{Envelope, Ticket};
 use super::{RequestHandler, Services};
 use strandline_remote::PartitionLayout;
 
-const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
-const TAG: i32 = 10_003;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const UNEXPECTED: &str = "unexpected response";
 
 #[derive(Encode, Decode)]
-enum ConsoleRequest {
+pub(crate) enum ConsoleRequest {
     /// Collect an envelope from this broker, and serve it.
     #[n(0)]
     Serve(#[n(0)] BrokerId, #[n(1)] Ticket),
@@ -45,9 +38,8 @@ enum ConsoleRequest {
 }
 
 #[derive(Encode, Decode)]
-enum ConsoleResponse {
-    #[n(0)]
-    Failed(#[n(0)] String),
+pub(crate) enum ConsoleResponse {
+    // Below level 4, variant 0 is an error.
     #[n(1)]
     Served(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(2)]
@@ -77,21 +69,9 @@ impl TopicSize {
     }
 }
 
-fn to_bytes(message: &impl Encode<()>) -> Bytes {
-    minicbor::to_vec(message).unwrap_or_default().into()
-}
-
-/// `None` if `request` is not from a console.
-pub(super) async fn respond(
-    services: &Arc<Services>,
-    request: &m::AddPartitionsToTxnRequest,
-) -> Option<m::AddPartitionsToTxnResponse> {
-    let response = match minicbor::decode(request.unknown_tagged_fields.get(&TAG)?) {
-        Ok(request) => RequestHandler(services.clone()).handle(request).await,
-        Err(error) => Err(error.to_string()),
-    };
-    let response = to_bytes(&response.unwrap_or_else(ConsoleResponse::Failed));
-    Some(m::AddPartitionsToTxnResponse::default().with_unknown_tagged_field(TAG, response))
+impl PeerRequest for ConsoleRequest {
+    const KIND: u16 = 3;
+    type Response = ConsoleResponse;
 }
 
 impl RequestHandler {
@@ -138,36 +118,20 @@ impl RequestHandler {
         }
     }
 
-    /// Boxed, because serving one request sends another.
-    fn call(
+    async fn call(
         &self,
         broker: BrokerId,
         request: ConsoleRequest,
         limit: Duration,
-    ) -> BoxFuture<'_, Result<ConsoleResponse, String>> {
-        let calling = async move {
-            if broker.0 == self.0.node.id() {
-                return self.handle(request).await;
-            }
-            let request = m::AddPartitionsToTxnRequest::default()
-                .with_unknown_tagged_field(TAG, to_bytes(&request));
-            let response = self.0.connections.call(broker, API, &request, limit).await;
-            let response: m::AddPartitionsToTxnResponse = response.map_err(|e| e.to_string())?;
-            let field = response.unknown_tagged_fields.get(&TAG);
-            let field = field.ok_or("the broker runs an older release, or denies ClusterAction")?;
-            minicbor::decode(field).map_err(|e| e.to_string())
-        };
-        let named = move |result| match result {
-            Err(_) => Err(format!("broker {broker}: no response within {limit:?}")),
-            Ok(Err(reason) | Ok(ConsoleResponse::Failed(reason))) => {
-                Err(format!("broker {broker}: {reason}"))
-            }
-            Ok(Ok(response)) => Ok(response),
-        };
-        tokio::time::timeout(limit, calling).map(named).boxed()
+    ) -> Result<ConsoleResponse, String> {
+        let response = self.0.connections.request(broker, &request, limit).await;
+        response.map_err(|error| format!("broker {broker}: {error}"))
     }
 
-    async fn handle(&self, request: ConsoleRequest) -> Result<ConsoleResponse, String> {
+    pub(crate) async fn serve_console(
+        &self,
+        request: ConsoleRequest,
+    ) -> Result<ConsoleResponse, String> {
         let Services {
             node,
             partitions,

@@ -11,12 +11,10 @@ use strandline_types::{OFFSETS_TOPIC, TopicPartition, is_internal_topic};
 use strandline_wire::ErrorCode;
 
 use super::{coordinator, failure, fenced};
-use crate::{Call, forwarding};
-use strandline_remote::respond_with_batches;
+use crate::Call;
+use strandline_replica::peer;
 use strandline_services::coordinators::partition_for;
-use strandline_services::coordinators::transactions::{
-    VerificationRequest, answer, respond_with_statuses,
-};
+use strandline_services::coordinators::transactions::{VerificationRequest, answer};
 
 /// From this version on, brokers ask for their producers, with several transactions in a request.
 const OF_BROKERS: i16 = 4;
@@ -131,23 +129,7 @@ async fn for_brokers(
     call: &Call,
     request: m::AddPartitionsToTxnRequest,
 ) -> m::AddPartitionsToTxnResponse {
-    if let Some(recovery) = &call.services.recovery
-        && let Some(response) = recovery.respond(&request).await
-    {
-        return response;
-    }
-    if let Some(response) =
-        respond_with_batches(&call.services.node, &call.services.partitions, &request).await
-    {
-        return response;
-    }
-    if let Some(response) = forwarding::respond(&call.services, &request).await {
-        return response;
-    }
-    if let Some(response) = call.services.balancer.respond(&request) {
-        return response;
-    }
-    if let Some(response) = respond_with_statuses(&call.services.transactions, &request).await {
+    if let Some(response) = peer::respond(call.services.clone(), &request).await {
         return response;
     }
     let mut results = Vec::with_capacity(request.transactions.len());

@@ -17,8 +17,8 @@ use super::parts::MessagePart;
 use super::tail_bundles::upload_tails;
 use crate::Recovery;
 use crate::peer::Attempt;
-use crate::peer::to_bytes;
 use crate::recovery_error::RecoveryError;
+use strandline_replica::peer::to_bytes;
 
 /// No request pauses appends for longer.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
@@ -126,7 +126,7 @@ impl Recovery {
             let response =
                 uploading.map(
                     |result| match result.unwrap_or_else(|error| Err(error.into())) {
-                        Ok(uploaded) => Ok(to_bytes(&uploaded)),
+                        Ok(uploaded) => Ok(to_bytes(&uploaded).into()),
                         Err(error) => Err(error.to_string()),
                     },
                 );

@@ -7,7 +7,7 @@ use crate::RecoveryError;
 const PART_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Encode, Decode)]
-pub(crate) struct MessagePart {
+pub struct MessagePart {
     #[n(0)]
     position: u64,
     #[cbor(n(1), with = "minicbor::bytes")]

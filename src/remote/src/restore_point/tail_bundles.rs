@@ -35,7 +35,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Default, Encode, Decode)]
-pub(crate) struct Uploaded {
+pub struct Uploaded {
     /// Without those of unavailable partitions.
     #[n(0)]
     pub tails: BTreeMap<TopicIdPartition, Tail>,

@@ -29,9 +29,9 @@ use strandline_types::{BrokerId, TopicIdPartition};
 use super::parts::MessagePart;
 use super::tail_bundles::Uploaded;
 use crate::Recovery;
-use crate::peer::to_bytes;
 use crate::peer::{Attempt, CALL_TIMEOUT, Request, Response};
 use crate::recovery_error::RecoveryError;
+use strandline_replica::peer::to_bytes;
 
 /// The longest pause of each attempt, without the round trips.
 const PAUSES_MS: [u64; 3] = [50, 150, 450];

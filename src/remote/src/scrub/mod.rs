@@ -28,14 +28,12 @@ pub(crate) mod verify;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
-use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::ScrubState;
-use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::runtime::clock::now_ms;
 use strandline_tiering::restore_point::Run;
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};

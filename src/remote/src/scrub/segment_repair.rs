@@ -23,7 +23,7 @@ use strandline_wire::batch::split_batches;
 
 use crate::RecoveryError;
 use crate::Tier;
-use crate::peer::{CALL_TIMEOUT, READ_BYTES, Request, Response, send};
+use crate::peer::{CALL_TIMEOUT, READ_BYTES, Request, Response};
 
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(60);
@@ -174,14 +174,11 @@ impl SegmentRepairer {
             .into_iter()
             .filter(|broker| broker.0 != self.node.id())
         {
-            let response = send(
-                &self.connections,
-                broker,
-                &Request::ReadLog(id, offsets.start),
-                CALL_TIMEOUT,
-            )
-            .await;
-            if !matches!(response, Response::Batches(batches) if lacks(&batches)) {
+            let response = self
+                .connections
+                .request(broker, &Request::ReadLog(id, offsets.start), CALL_TIMEOUT)
+                .await;
+            if !matches!(response, Ok(Response::Batches(batches)) if lacks(&batches)) {
                 return false;
             }
         }
@@ -245,15 +242,12 @@ impl SegmentRepairer {
     ) -> Option<(Vec<u8>, Offset)> {
         let id = partition.id();
         let batches = match source {
-            CopySource::Replica(broker) => match send(
-                &self.connections,
-                broker,
-                &Request::ReadLog(id, offset),
-                CALL_TIMEOUT,
-            )
-            .await
+            CopySource::Replica(broker) => match self
+                .connections
+                .request(broker, &Request::ReadLog(id, offset), CALL_TIMEOUT)
+                .await
             {
-                Response::Batches(batches) => batches,
+                Ok(Response::Batches(batches)) => batches,
                 _ => return None,
             },
             CopySource::Bucket => {

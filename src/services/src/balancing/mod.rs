@@ -30,6 +30,7 @@ use strandline_remote::Recovery;
 
 pub use driver::BalanceDriver;
 pub use progress::{DecommissionProgress, Operations};
+pub use report::ReportRequest;
 pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share};
 pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};
 pub use tier_status::ClusterTierStatus;

@@ -1,30 +1,44 @@
-//! The figures that only each broker knows, as CBOR in a tagged field of an empty
-//! AddPartitionsToTxn (`docs/FORMATS.md`). This version needs `ClusterAction`.
+//! The figures that only each broker knows.
 
 use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::join_all;
-use kafka_protocol::messages as m;
+use futures::future::{Ready, join_all, ready};
 use minicbor::{Decode, Encode};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::balancing::Layout;
+use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_types::{BrokerId, TopicIdPartition};
-use strandline_wire::ApiKey;
 
 use super::Balancer;
 
-const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
-const TAG: i32 = 10_002;
-/// The content of a request that also asks for [`BrokerReport::tier`].
-pub(super) const WITH_TIER: &[u8] = &[1];
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A plan fills at most this percentage of a broker's free space.
 const FILLED_PERCENT: u64 = 80;
 
+#[derive(Encode, Decode)]
+#[cbor(transparent)]
+pub struct ReportRequest {
+    /// Also asks for [`BrokerReport::tier`].
+    #[n(0)]
+    pub(super) with_tier: bool,
+}
+
+impl PeerRequest for ReportRequest {
+    const KIND: u16 = 2;
+    type Response = BrokerReport;
+}
+
+impl ReportRequest {
+    pub fn serve(&self, balancer: &Balancer) -> Ready<Result<BrokerReport, Infallible>> {
+        ready(Ok(balancer.own_report(self)))
+    }
+}
+
 #[derive(Clone, Debug, Default, Encode, Decode)]
-pub(super) struct BrokerReport {
+#[non_exhaustive]
+pub struct BrokerReport {
     /// The local bytes of each replica.
     #[n(0)]
     pub replicas: Vec<(TopicIdPartition, u64)>,
@@ -48,51 +62,26 @@ pub(super) struct BrokerReport {
 }
 
 /// Each live broker's report, or the reason why there is none.
-pub(super) type Reports = BTreeMap<BrokerId, Result<BrokerReport, String>>;
+pub(super) type Reports = BTreeMap<BrokerId, Result<BrokerReport, PeerError>>;
 
 impl Balancer {
-    /// `None` if `request` does not ask for a report.
-    pub fn respond(
-        &self,
-        request: &m::AddPartitionsToTxnRequest,
-    ) -> Option<m::AddPartitionsToTxnResponse> {
-        let detail = request.unknown_tagged_fields.get(&TAG)?;
-        let report = minicbor::to_vec(self.own_report(detail)).unwrap_or_default();
-        Some(m::AddPartitionsToTxnResponse::default().with_unknown_tagged_field(TAG, report.into()))
-    }
-
     pub(super) async fn reports(&self, image: &ClusterImage) -> Reports {
-        self.reports_with(image, &[]).await
+        self.reports_with(image, &ReportRequest { with_tier: false })
+            .await
     }
 
     pub(super) async fn reports_with(
         &self,
         image: &ClusterImage,
-        detail: &'static [u8],
+        request: &ReportRequest,
     ) -> Reports {
         let asking = image.live_brokers().map(|broker| async {
-            let report = tokio::time::timeout(TIMEOUT, self.report_of(broker.id, detail)).await;
-            let late = |_| Err(format!("no response within {TIMEOUT:?}"));
-            (broker.id, report.unwrap_or_else(late))
+            (
+                broker.id,
+                self.connections.request(broker.id, request, TIMEOUT).await,
+            )
         });
         join_all(asking).await.into_iter().collect()
-    }
-
-    async fn report_of(
-        &self,
-        broker: BrokerId,
-        detail: &'static [u8],
-    ) -> Result<BrokerReport, String> {
-        if broker.0 == self.node.id() {
-            return Ok(self.own_report(detail));
-        }
-        let request = m::AddPartitionsToTxnRequest::default()
-            .with_unknown_tagged_field(TAG, Bytes::from_static(detail));
-        let response = self.connections.call(broker, API, &request, TIMEOUT).await;
-        let response: m::AddPartitionsToTxnResponse = response.map_err(|e| e.to_string())?;
-        let report = response.unknown_tagged_fields.get(&TAG);
-        let report = report.ok_or("the broker runs an older release, or denies ClusterAction")?;
-        minicbor::decode(report).map_err(|e| e.to_string())
     }
 
     fn own_problems(&self) -> Vec<String> {
@@ -122,7 +111,7 @@ impl Balancer {
         directories.chain(corrupt).collect()
     }
 
-    fn own_report(&self, detail: &[u8]) -> BrokerReport {
+    fn own_report(&self, request: &ReportRequest) -> BrokerReport {
         let replicas = self.partitions.all().into_iter();
         let log_dirs = self.partitions.log_dirs.usable();
         let free_bytes = log_dirs.map(|(_, dir)| dir.space.available_bytes()).max();
@@ -136,7 +125,7 @@ impl Balancer {
                 .map(|recovery| recovery.tier.eviction.lines()),
             ..BrokerReport::default()
         };
-        if detail == WITH_TIER {
+        if request.with_tier {
             let mut led = self.own_tier_status();
             led.retain(|status| status.leads);
             report.tier = serde_json::to_string(&led).ok();

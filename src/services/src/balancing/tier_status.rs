@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Balancer;
-use super::report::WITH_TIER;
+use super::report::ReportRequest;
 use strandline_remote::status::PartitionTierStatus;
 
 /// The response of `/cluster/tier`.
@@ -40,20 +40,25 @@ impl Balancer {
             self.node.quorum.image()
         });
         let mut rows = self.own_tier_status();
-        for (broker, report) in self.reports_with(&image, WITH_TIER).await {
-            let led = report.and_then(|report| {
-                status.evictions.extend(
-                    report
-                        .evictions
-                        .iter()
-                        .flatten()
-                        .map(|line| format!("broker {broker}, {line}")),
-                );
-                serde_json::from_str::<Vec<_>>(
-                    &report.tier.ok_or("the broker runs an older release")?,
-                )
+        for (broker, report) in self
+            .reports_with(&image, &ReportRequest { with_tier: true })
+            .await
+        {
+            let led = report
                 .map_err(|error| error.to_string())
-            });
+                .and_then(|report| {
+                    status.evictions.extend(
+                        report
+                            .evictions
+                            .iter()
+                            .flatten()
+                            .map(|line| format!("broker {broker}, {line}")),
+                    );
+                    serde_json::from_str::<Vec<_>>(
+                        &report.tier.ok_or("the broker runs an older release")?,
+                    )
+                    .map_err(|error| error.to_string())
+                });
             match led {
                 Ok(led) => rows.extend(led),
                 Err(error) => status

@@ -20,5 +20,5 @@ pub use home::home_here;
 pub use marker_sender::send_markers;
 pub use marker_writer::{Destination, write_markers};
 pub use remote_result::remote_end_offset;
-pub use status::respond_with_statuses;
+pub use status::StatusRequest;
 pub use verification::{VerificationRequest, answer, ask};

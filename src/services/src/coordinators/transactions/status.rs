@@ -2,31 +2,25 @@
 //!
 //! A log does not know transactional ids, so every coordinator is asked. ListTransactions cannot
 //! serve: its response omits, without an error, the coordinators that have moved and the ids that
-//! the caller may not describe. The request is an AddPartitionsToTxn between brokers with a tagged
-//! field, whose response names the coordinators that it covers (`docs/FORMATS.md`). A release that
-//! does not know the field covers none.
+//! the caller may not describe. The response names the coordinators that it covers.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::join_all;
-use kafka_protocol::messages as m;
-use kafka_protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
-};
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
 use strandline_coordinator::Producer;
 use strandline_coordinator::transaction::TransactionStatus;
+use strandline_replica::peer::PeerRequest;
 use strandline_types::{BrokerId, TRANSACTIONS_TOPIC, TopicPartition};
 use strandline_wire::batch::TransactionResult;
-use strandline_wire::{ApiKey, text};
 
 use super::TransactionMachine;
 use super::TransactionService;
 
-const API: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
-/// Far above the tags that Kafka assigns.
-const TAG: i32 = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A status travels as its index.
 const STATUSES: [TransactionStatus; 5] = [
@@ -38,6 +32,32 @@ const STATUSES: [TransactionStatus; 5] = [
 ];
 
 type Open = (Producer, TopicPartition);
+
+/// Each entry has a producer's id and epoch, a topic and a partition.
+#[derive(Encode, Decode)]
+#[cbor(transparent)]
+pub struct StatusRequest(#[n(0)] Vec<(i64, i16, String, i32)>);
+
+impl PeerRequest for StatusRequest {
+    const KIND: u16 = 0;
+    type Response = ByteVec;
+}
+
+impl StatusRequest {
+    pub async fn serve(self, service: &TransactionService) -> Result<ByteVec, Infallible> {
+        let open: Vec<Open> = self
+            .0
+            .into_iter()
+            .map(|(id, epoch, topic, partition)| {
+                (
+                    Producer { id, epoch },
+                    TopicPartition::new(&*topic, partition),
+                )
+            })
+            .collect();
+        Ok(Vec::from(ask_local_coordinators(service, &open).await.encode()).into())
+    }
+}
 
 /// The knowledge of some coordinators.
 #[derive(Debug, PartialEq, Eq)]
@@ -126,26 +146,17 @@ async fn ask_broker(
     broker: BrokerId,
     open: &[Open],
 ) -> Option<Statuses> {
-    if broker.0 == service.node.id() {
-        let local = tokio::time::timeout(TIMEOUT, ask_local_coordinators(service, open));
-        return local.await.ok();
-    }
-    let transactions = open.iter().map(|(producer, partition)| {
-        let topic = AddPartitionsToTxnTopic::default()
-            .with_name(m::TopicName(text(&*partition.topic)))
-            .with_partitions(vec![partition.partition]);
-        AddPartitionsToTxnTransaction::default()
-            .with_producer_id(m::ProducerId(producer.id))
-            .with_producer_epoch(producer.epoch)
-            .with_verify_only(true)
-            .with_topics(vec![topic])
-    });
-    let request = m::AddPartitionsToTxnRequest::default()
-        .with_transactions(transactions.collect())
-        .with_unknown_tagged_field(TAG, Bytes::new());
-    let response = service.connections.call(broker, API, &request, TIMEOUT);
-    let response: m::AddPartitionsToTxnResponse = response.await.ok()?;
-    Statuses::decode(response.unknown_tagged_fields.get(&TAG)?, open.len())
+    let entry = |(producer, at): &Open| {
+        (
+            producer.id,
+            producer.epoch,
+            at.topic.to_string(),
+            at.partition,
+        )
+    };
+    let request = StatusRequest(open.iter().map(entry).collect());
+    let response = service.connections.request(broker, &request, TIMEOUT).await;
+    Statuses::decode(&response.ok()?, open.len())
 }
 
 async fn ask_local_coordinators(service: &TransactionService, open: &[Open]) -> Statuses {
@@ -162,26 +173,6 @@ async fn ask_local_coordinators(service: &TransactionService, open: &[Open]) -> 
         }
     }
     all
-}
-
-/// Responds to a request for statuses; `None` if `request` is an ordinary AddPartitionsToTxn.
-pub async fn respond_with_statuses(
-    service: &TransactionService,
-    request: &m::AddPartitionsToTxnRequest,
-) -> Option<m::AddPartitionsToTxnResponse> {
-    request.unknown_tagged_fields.get(&TAG)?;
-    let open = request.transactions.iter().map(|transaction| {
-        let (id, epoch) = (transaction.producer_id.0, transaction.producer_epoch);
-        let topic = transaction.topics.first()?;
-        let partition = TopicPartition::new(topic.name.as_str(), *topic.partitions.first()?);
-        Some((Producer { id, epoch }, partition))
-    });
-    let response = m::AddPartitionsToTxnResponse::default();
-    let Some(open) = open.collect::<Option<Vec<_>>>() else {
-        return Some(response.with_error_code(strandline_wire::ErrorCode::InvalidRequest.code()));
-    };
-    let statuses = ask_local_coordinators(service, &open).await;
-    Some(response.with_unknown_tagged_field(TAG, statuses.encode()))
 }
 
 #[cfg(test)]

@@ -1,0 +1,39 @@
+//! The table of Strandline's own requests between brokers.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use strandline_remote::RecoveryRequest;
+use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
+use strandline_services::balancing::ReportRequest;
+use strandline_services::coordinators::transactions::StatusRequest;
+
+use crate::forwarding::ConsoleRequest;
+use crate::{RequestHandler, Services};
+
+impl PeerServer for Services {
+    fn serve(self: Arc<Self>, kind: u16, body: &[u8]) -> BoxFuture<'_, Result<Vec<u8>, PeerError>> {
+        Box::pin(async move {
+            let handler = RequestHandler(self.clone());
+            let recovery = self.recovery.as_ref();
+            match kind {
+                StatusRequest::KIND => {
+                    serve(body, |r: StatusRequest| r.serve(&self.transactions)).await
+                }
+                RecoveryRequest::KIND => {
+                    serve(body, |r: RecoveryRequest| {
+                        r.serve(&self.node, &self.partitions, recovery)
+                    })
+                    .await
+                }
+                ReportRequest::KIND => {
+                    serve(body, |r: ReportRequest| r.serve(&self.balancer)).await
+                }
+                ConsoleRequest::KIND => {
+                    serve(body, |r: ConsoleRequest| handler.serve_console(r)).await
+                }
+                _ => Err(PeerError::Unsupported),
+            }
+        })
+    }
+}
