@@ -44,6 +44,8 @@ impl Rule for Tasks<'_> {
                 }
                 name
             }
+            // `TaskRunner` takes a name first, and joins its tasks.
+            Expr::MethodCall(call) if matches!(call.args.first(), Some(Expr::Lit(_))) => return,
             Expr::MethodCall(call) if call.method.to_string().starts_with("spawn") => {
                 format!(
                     "{}.{}",
