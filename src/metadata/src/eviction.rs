@@ -144,7 +144,7 @@ pub(crate) fn check_disabling(
     };
     Err(Refusal::InvalidConfig(format!(
         "Disabling remote storage would delete records within the local retention: {} partition(s) have evicted records \
-         from full disks, such as {}-{} below offset {}. To keep them, set `remote.log.copy.disable=true` instead. To delete \
+         from full disks or have restored them only in the bucket, such as {}-{} below offset {}. To keep them, set `remote.log.copy.disable=true` instead. To delete \
          them, add `local.retention.bytes=0` to this change.",
         affected.count() + 1,
         topic.name,

@@ -33,6 +33,8 @@ pub enum RemoteLogError {
     Corrupt(RemoteLogSegmentId, String),
     #[error("eviction needs strandline.version 4, and a prefix that is known to be this cluster's")]
     NoEviction,
+    #[error("the controller has not recorded that the earlier records are only in the bucket")]
+    EvictionNotCommitted,
     /// The error of a bundle, for each of its partitions.
     #[error(transparent)]
     Bundle(std::sync::Arc<Self>),

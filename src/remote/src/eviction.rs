@@ -32,7 +32,7 @@ const IDLE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(10);
 const CONCURRENT_CHECKS: usize = 32;
 /// The partitions of one commit.
-const MAX_REQUESTS: usize = 1000;
+pub(crate) const MAX_REQUESTS: usize = 1000;
 
 #[derive(Debug, Default)]
 pub struct EvictionStatus {
@@ -55,13 +55,11 @@ impl EvictionStatus {
             .collect()
     }
 
-    /// The space that the disk cache must leave free.
-    pub(crate) fn headroom_bytes(&self) -> u64 {
+    /// The space that the disk cache must leave free on the file system of a log directory.
+    pub(crate) fn headroom_bytes(&self, directory: usize) -> u64 {
         self.lock()
-            .values()
-            .map(|status| status.headroom_bytes)
-            .max()
-            .unwrap_or(0)
+            .get(&directory)
+            .map_or(0, |status| status.headroom_bytes)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, DirectoryStatus>> {

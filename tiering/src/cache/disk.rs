@@ -162,11 +162,16 @@ impl DiskCache {
     /// chunks until that space is free. Blocks; call it whenever the directories are measured.
     pub fn respect_reserve<'a>(
         &self,
-        mut directories: impl Iterator<Item = &'a Path>,
+        directories: impl Iterator<Item = &'a Path>,
         reserved_bytes: u64,
     ) {
-        let is_shared = directories.any(|other| share_file_system(&self.directory, other));
-        let reserved_bytes = if is_shared { reserved_bytes } else { 0 };
+        self.respect_reserves(directories.map(|directory| (directory, reserved_bytes)));
+    }
+
+    /// As [`Self::respect_reserve`], with a reserve for each directory.
+    pub fn respect_reserves<'a>(&self, reserves: impl Iterator<Item = (&'a Path, u64)>) {
+        let shared = reserves.filter(|(other, _)| share_file_system(&self.directory, other));
+        let reserved_bytes = shared.map(|(_, bytes)| bytes).max().unwrap_or(0);
         self.reserved_bytes.store(reserved_bytes, Ordering::Release);
         self.make_room(0);
     }
@@ -448,7 +453,7 @@ mod tests {
         insert(&cache, 31, &body);
         assert_eq!(size_of(disk.path()), 11_000);
         // The reserve of another file system does not count.
-        cache.respect_reserve([Path::new("/dev/null")].into_iter(), 5000);
+        cache.respect_reserves([(Path::new("/dev/null"), 5000), (disk.path(), 0)].into_iter());
         insert(&cache, 31, &body);
         assert_eq!(cache.get(key(31), crc).await.unwrap(), body);
     }

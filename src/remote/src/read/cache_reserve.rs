@@ -1,6 +1,5 @@
 //! Shrinks the disk cache when the logs on its file system need the space.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,14 +25,24 @@ impl Task for CacheReserve {
     async fn run(&mut self, node: &Node) -> Result<(), JoinError> {
         let Self { partitions, tier } = self;
         let cache = tier.reader.cache.clone();
-        let reserved_bytes =
-            reserve_bytes(&node.config()).saturating_add(tier.eviction.headroom_bytes());
+        let reserved_bytes = reserve_bytes(&node.config());
         let usable = partitions.log_dirs.usable();
-        let mut directories: Vec<_> = usable.map(|(_, dir)| dir.path.clone()).collect();
-        directories.push(node.settings.metadata_dir.clone());
+        let mut reserves: Vec<_> = usable
+            .map(|(index, dir)| {
+                (
+                    dir.path.clone(),
+                    reserved_bytes.saturating_add(tier.eviction.headroom_bytes(index)),
+                )
+            })
+            .collect();
+        reserves.push((node.settings.metadata_dir.clone(), reserved_bytes));
         let shrinking = tokio::task::spawn_blocking(move || {
             if let Some(disk) = cache.disk() {
-                disk.respect_reserve(directories.iter().map(PathBuf::as_path), reserved_bytes);
+                disk.respect_reserves(
+                    reserves
+                        .iter()
+                        .map(|(path, bytes)| (path.as_path(), *bytes)),
+                );
             }
         });
         shrinking.await

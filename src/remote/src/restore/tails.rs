@@ -11,15 +11,18 @@ use std::time::Duration;
 
 use strandline_log::AppendError;
 use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::PendingTail;
+use strandline_metadata::{CommandExtension, ControllerCommand, Eviction};
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionError};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::restore_point::{PointKey, RestorePoint, Tail, read_point, read_run};
-use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+use strandline_types::{BrokerId, LeaderEpoch, Offset, RemoteLogSegmentMetadata, TopicIdPartition};
 use tokio::sync::Semaphore;
 
 use crate::Tier;
 use crate::error::RemoteLogError;
+use crate::eviction::MAX_REQUESTS;
 use crate::read::state::state_at;
 use crate::upload::takeover::Reconciler;
 
@@ -36,6 +39,8 @@ pub struct TailRestorer {
     downloads: Semaphore,
     /// Flushed tails. One command commits all that have gathered during the command before.
     flushed: Mutex<Vec<(TopicIdPartition, LeaderEpoch)>>,
+    /// Gathered in the same way.
+    evictions: Mutex<Vec<Eviction>>,
     committing: tokio::sync::Mutex<()>,
 }
 
@@ -45,6 +50,7 @@ impl Default for TailRestorer {
             point: tokio::sync::Mutex::default(),
             downloads: Semaphore::new(PARTITIONS),
             flushed: Mutex::default(),
+            evictions: Mutex::default(),
             committing: tokio::sync::Mutex::default(),
         }
     }
@@ -150,6 +156,7 @@ impl Reconciler {
             tail.log_start_offset,
             tail.epochs.clone(),
         );
+        self.commit_remote_only(partition.id(), start).await?;
         let remote = self.node.quorum.image().remote_log(partition.id()).cloned();
         let (_, producers) = match remote
             .filter(|log| start > log_start && log.segment_for(start.saturating_sub(1)).is_some())
@@ -163,6 +170,54 @@ impl Reconciler {
                 .map_err(AppendError::Log)?)
         })
         .await
+    }
+
+    /// A log that begins at `offset` lacks records which its local retention may keep. These count
+    /// as evicted, so that a disabling of tiered storage does not drop them unasked.
+    pub(crate) async fn commit_remote_only(
+        &self,
+        partition: TopicIdPartition,
+        offset: Offset,
+    ) -> Result<(), RemoteLogError> {
+        let quorum = &self.node.quorum;
+        let image = quorum.image();
+        let entries = image
+            .remote_log(partition)
+            .into_iter()
+            .flat_map(|log| log.readable());
+        let newest_record_ms = entries
+            .filter(|entry| entry.base_offset < offset)
+            .map(RemoteLogSegmentMetadata::newest_record_ms)
+            .max();
+        let Some((mut request, newest_record_ms)) = image
+            .eviction(partition)
+            .filter(|_| image.feature_level(STRANDLINE_VERSION) >= LEVEL_4)
+            .zip(newest_record_ms)
+        else {
+            return Ok(());
+        };
+        request.end_offset = offset;
+        request.newest_record_ms = newest_record_ms;
+        let gathered = || {
+            self.tails
+                .evictions
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        gathered().push(request);
+        let _turn = self.tails.committing.lock().await;
+        let all = std::mem::take(&mut *gathered());
+        for part in all.chunks(MAX_REQUESTS) {
+            let command = CommandExtension::Evict(part.to_vec());
+            quorum
+                .submit_command(ControllerCommand::Extension(command))
+                .await?;
+        }
+        let state = quorum.image().eviction(partition);
+        let is_committed = state.is_none_or(|state| state.covers(&request));
+        is_committed
+            .then_some(())
+            .ok_or(RemoteLogError::EvictionNotCommitted)
     }
 
     /// A tail that another partition's command failed to commit is still pending, and comes here again.

@@ -168,6 +168,9 @@ async fn step(
             } else {
                 RemoteState::default()
             };
+            reconciler
+                .commit_remote_only(partition.id(), offset)
+                .await?;
             let ended = partition.view().log_end_offset;
             let restart = move |owned: &mut OwnedPartition| {
                 owned.change_log(|log| {
