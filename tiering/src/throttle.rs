@@ -17,6 +17,8 @@ const BURST: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Throttle {
     state: Mutex<State>,
+    /// Requests wait here in order, so that one that is dropped has cost nothing.
+    queue: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -34,6 +36,7 @@ impl Throttle {
                 bytes_per_second,
                 paid_until: Instant::now(),
             }),
+            queue: tokio::sync::Mutex::default(),
         }
     }
 
@@ -50,24 +53,28 @@ impl Throttle {
             .bytes_per_second = bytes_per_second;
     }
 
-    /// Waits until `bytes` may pass.
+    /// Waits until `bytes` may pass. Cancel safe.
     pub async fn acquire(&self, bytes: u64) {
-        let wait = self.reserve(bytes);
-        if !wait.is_zero() {
-            tokio::time::sleep(wait).await;
+        if self.rate() == u64::MAX {
+            return;
+        }
+        let _first = self.queue.lock().await;
+        while let Err(paid_until) = self.try_reserve(bytes) {
+            tokio::time::sleep_until(paid_until).await;
         }
     }
 
-    fn reserve(&self, bytes: u64) -> Duration {
+    /// Fails with the time at which the earlier requests are paid for.
+    fn try_reserve(&self, bytes: u64) -> Result<(), Instant> {
         let mut state = self.state.lock().expect("no holder panics");
-        if state.bytes_per_second == u64::MAX {
-            return Duration::ZERO;
-        }
         let now = Instant::now();
+        if state.paid_until > now {
+            return Err(state.paid_until);
+        }
         let cost = cost_of(bytes, state.bytes_per_second);
         let from = state.paid_until.max(now.checked_sub(BURST).unwrap_or(now));
         state.paid_until = from.checked_add(cost).unwrap_or(from);
-        from.saturating_duration_since(now)
+        Ok(())
     }
 }
 
@@ -95,6 +102,17 @@ mod tests {
         throttle.set_rate(u64::MAX);
         throttle.acquire(1 << 40).await;
         assert!(start.elapsed().as_millis() <= 2002);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_stops_waiting_delays_no_other() {
+        let throttle = Throttle::new(1000);
+        let start = Instant::now();
+        let many = futures::future::join_all((0..100).map(|_| throttle.acquire(1000)));
+        let waited = tokio::time::timeout(Duration::from_millis(500), many).await;
+        assert!(waited.is_err());
+        throttle.acquire(1).await;
+        assert_eq!(start.elapsed().as_secs(), 1);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,14 +1,15 @@
 //! One GET for several ranges of an object. The request is hedged when it is slow, and continued when its
 //! response breaks off. The bytes are not checked here.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use futures::TryStreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, TryStreamExt};
 use object_store::{GetOptions, ObjectStore};
 use strandline_types::ObjectName;
 use tokio::sync::oneshot;
@@ -36,7 +37,7 @@ struct Download<'a> {
 }
 
 impl Inner {
-    /// `wanted` is ascending and disjoint.
+    /// `wanted` is ascending and disjoint. Ends as soon as nobody waits for the rest.
     pub(super) async fn download(&self, object: &ObjectName, wanted: Vec<WantedRange>) {
         let Some(range) = wanted
             .first()
@@ -45,8 +46,16 @@ impl Inner {
         else {
             return;
         };
-        self.throttle.acquire(range.end - range.start).await;
-        let _permit = self.gets.acquire().await;
+        let mut wanted = VecDeque::from(wanted);
+        let admitted = async {
+            self.throttle.acquire(range.end - range.start).await;
+            self.gets.acquire().await
+        };
+        let _permit = tokio::select! {
+            biased;
+            () = abandoned(&mut wanted) => return,
+            permit = admitted => permit,
+        };
         let hedge_delay = self.hedges().delay();
         let mut download = Download {
             cache: self,
@@ -57,10 +66,17 @@ impl Inner {
             hedge_delay,
         };
         let mut failure = None;
-        for (range, sender) in wanted.into_iter().filter(|(_, sender)| !sender.is_closed()) {
+        while let Some((range, mut sender)) = wanted.pop_front() {
+            if sender.is_closed() {
+                continue;
+            }
             let read = match failure {
                 Some(error) => Err(error),
-                None => download.read(range).await,
+                None => tokio::select! {
+                    biased;
+                    read = download.read(range) => read,
+                    () = sender.closed().then(|()| abandoned(&mut wanted)) => return,
+                },
             };
             let Some(read) = read.transpose() else {
                 self.stats.damaged.fetch_add(1, Ordering::Relaxed);
@@ -73,6 +89,12 @@ impl Inner {
 
     fn hedges(&self) -> MutexGuard<'_, HedgeBudget> {
         self.hedges.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn abandoned(wanted: &mut VecDeque<WantedRange>) {
+    for (_, sender) in wanted {
+        sender.closed().await;
     }
 }
 

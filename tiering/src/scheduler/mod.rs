@@ -120,6 +120,7 @@ struct Candidate {
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     budget_bytes: u64,
+    max_share_bytes: u64,
     held_bytes: u64,
     readers: BTreeMap<ReaderId, Reader>,
     streams: BTreeMap<StreamId, Stream>,
@@ -132,8 +133,13 @@ impl Scheduler {
     pub fn new(budget_bytes: u64) -> Self {
         Self {
             budget_bytes,
+            max_share_bytes: u64::MAX,
             ..Self::default()
         }
+    }
+
+    pub fn limit_shares(&mut self, max_bytes: u64) {
+        self.max_share_bytes = max_bytes;
     }
 
     pub fn held_bytes(&self) -> u64 {
@@ -297,8 +303,8 @@ impl Scheduler {
             .filter(|reader| reader.held_bytes > 0 || !reader.queue.is_empty());
         self.budget_bytes
             .checked_div(3 * active.count().max(1) as u64 + 1)
-            .unwrap_or(0)
-            * 3
+            .map_or(0, |third| third * 3)
+            .min(self.max_share_bytes)
     }
 
     fn candidates(&mut self, now_ms: u64) -> Vec<Candidate> {

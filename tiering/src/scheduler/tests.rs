@@ -178,7 +178,7 @@ fn the_partitions_of_a_reader_advance_together() {
             min_turn_bytes: MIB,
             last_step: u64::MAX,
         }],
-        500,
+        1500,
     );
     let delivered = || outcome.partitions.iter().map(|one| one.delivered_bytes);
     let least = delivered().min().unwrap();
@@ -230,4 +230,12 @@ fn a_new_reader_gets_its_share_and_paused_streams_leave_the_spare_memory_usable(
             held
         );
     }
+}
+
+#[test]
+fn a_limited_share_holds_for_all_partitions_of_a_reader_together() {
+    let mut scheduler = Scheduler::new(BUDGET);
+    scheduler.limit_shares(2 * MIB);
+    let streams: Vec<_> = (0..200).map(|number| scheduler.open(number % 2)).collect();
+    assert_eq!(keep_asking(&mut scheduler, &streams, 0), [2, 2]);
 }

@@ -199,7 +199,8 @@ impl RemoteStreams {
     fn schedule(&self, state: &mut State, mut joined: Option<Arc<Requests>>) {
         let cache = &self.reader.cache;
         let now_ms = self.now_ms();
-
+        // Under a quota, other readers wait for every byte that is read ahead.
+        state.scheduler.limit_shares(cache.quota_bytes_per_second());
         while let Some(decision) = state.scheduler.decide(now_ms) {
             let (id, free_bytes) = match decision {
                 Decision::Grant { stream, bytes } => (stream, bytes),
@@ -248,7 +249,7 @@ impl RemoteStreams {
         let reader = self.reader.clone();
         let log = stream.log.clone();
         let lineage = stream.lineage.clone();
-        self.reader.cache.start(async move {
+        let loading = async move {
             let segment = reader.holder(&log, offset, &lineage).await.ok()??.segment;
             // The index of a small bundled segment shares its GET with the records.
             if segment.is_gap() || ChunkRange::whole(&segment).is_some() {
@@ -256,7 +257,10 @@ impl RemoteStreams {
             }
             let index = Requests::new(&reader.cache).index(&segment);
             index.await.ok()
-        });
+        };
+        self.reader
+            .cache
+            .start(stream.closed.clone().run_until_cancelled_owned(loading));
     }
 
     fn now_ms(&self) -> u64 {
@@ -426,12 +430,10 @@ impl RemoteFetch {
             } else {
                 0
             },
-            // Under a quota, other readers wait for every byte that is read ahead.
             ahead_bytes: stream
                 .delivered_bytes
                 .saturating_mul(AHEAD_GROWTH)
-                .min(MAX_AHEAD_BYTES)
-                .min(self.streams.reader.cache.quota_bytes_per_second()),
+                .min(MAX_AHEAD_BYTES),
         };
         state.scheduler.ask(id, demand, stream.asked_ms);
     }
