@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use strandline_client::{ClientOptions, Cluster, ShareConsumer};
 use strandline_tests::{Fault, S3Server, TestBroker, eventually};
+use strandline_wire::special_timestamp::EARLIEST_LOCAL;
 
 use crate::coordinators::share_groups::{EARLIEST_FIRST, configure, poll};
-use crate::recovery::filled;
-use crate::{TIERED, offloaded};
+use crate::recovery::{filled, wait_for_offset};
+use crate::{TIERED, offloaded, produce};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_share_fetch_delivers_local_records_while_the_store_hangs() {
@@ -47,6 +48,36 @@ async fn a_share_fetch_delivers_local_records_while_the_store_hangs() {
             .await
             .contains("strandline_remote_failed_reads_total 0")
     );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_share_group_of_many_partitions_loses_no_download() {
+    let mut broker =
+        TestBroker::start_tiered(&[("strandline.remote.cache.memory.bytes", "0")]).await;
+    let topics: Vec<_> = (0..30).map(|number| format!("t{number}")).collect();
+    let configs = [
+        TIERED[0],
+        ("segment.ms", "1000"),
+        ("local.retention.bytes", "0"),
+    ];
+    for topic in &topics {
+        filled(&broker, topic, &configs, 0).await;
+        produce(&mut broker.client().await, topic, 60, 10_000).await;
+    }
+    for topic in &topics {
+        wait_for_offset(&broker, topic, EARLIEST_LOCAL, 60).await;
+    }
+    configure(&broker.address(), &[EARLIEST_FIRST]).await;
+    let cluster = Cluster::new(&broker.address(), ClientOptions::default());
+    let mut member = ShareConsumer::new(cluster, "g", "member".to_owned(), &topics);
+    for _ in 0..30 {
+        assert!(!poll(&mut member, 10).await.is_empty());
+        // The time that the member needs for its records.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    let page = broker.http_get("/metrics").await;
+    assert!(page.contains("strandline_remote_read_ahead_revocations_total 0"));
     broker.stop().await;
 }
 

@@ -25,7 +25,7 @@ use strandline_wire::share::{FetchedPartition, RECORD_LIMIT, ShareFetchRequest};
 use tokio::time::Instant;
 
 use super::acknowledge::readable;
-use super::reading::{ReadRequest, read};
+use super::reading::{REMOTE_BYTES, ReadRequest, read, remote_records};
 use crate::Call;
 use crate::by_timestamp::find_timestamp;
 use crate::fetch::{RemoteReads, reader_id};
@@ -167,7 +167,8 @@ impl Delivery<'_> {
         let (mut all, mut kept) = (Look::Wait, Vec::new());
         for mut source in std::mem::take(sources) {
             if self.records_left <= 0 || self.bytes_left == 0 {
-                break;
+                self.keep_read_ahead(&source);
+                continue;
             }
             let looked = match self.look(&source).await {
                 Err(LedShare::LOADING) => Ok(Look::Wait),
@@ -189,6 +190,26 @@ impl Delivery<'_> {
         }
         *sources = kept;
         all
+    }
+
+    /// Without a read, the scheduler would take the partition for paused, and drop its remote records.
+    fn keep_read_ahead(&mut self, Source { partition, led }: &Source) {
+        let view = partition.view();
+        let delivery = &self.config.delivery;
+        if view.local_log_start_offset > view.log_start_offset
+            && let Ok(Some(from)) = led.change(delivery, |share| share.next_fetch_offset(delivery))
+            && (view.log_start_offset..view.local_log_start_offset).contains(&from)
+        {
+            let reader = reader_id(&self.member.group);
+            drop(remote_records(
+                self.call,
+                partition,
+                from,
+                REMOTE_BYTES,
+                reader,
+                &mut self.remote,
+            ));
+        }
     }
 
     async fn look(&mut self, Source { partition, led }: &Source) -> Result<Look, ErrorCode> {

@@ -11,6 +11,7 @@ use strandline_coordinator::share::{BatchSpan, ReadBatches};
 use strandline_log::{AbortedTransaction, LogError, LogView, ReadError, decode_transaction_index};
 use strandline_node::limits::memory::Held;
 use strandline_replica::partition::{Partition, read_batches};
+use strandline_tiering::reader::RemoteRecords;
 use strandline_tiering::streams::RemoteStreams;
 use strandline_types::{FileRange, Offset, Piece};
 use strandline_wire::ErrorCode;
@@ -21,7 +22,7 @@ use crate::fetch::RemoteReads;
 use strandline_remote::Tier;
 
 /// The size of a remote read. The number of records in it is not known beforehand.
-const REMOTE_BYTES: usize = 1 << 20;
+pub(super) const REMOTE_BYTES: usize = 1 << 20;
 /// With smaller batches, a copy of the records costs less than a read of each header.
 const MIN_BYTES_PER_HEADER: usize = 4 << 10;
 /// The first records of a response wait this long for memory before the fetch looks again.
@@ -171,6 +172,26 @@ fn cached_batches(
     Some((Piece::File(range), headers))
 }
 
+pub(super) fn remote_records(
+    call: &Call,
+    partition: &Partition,
+    offset: Offset,
+    max_bytes: usize,
+    reader: u64,
+    remote: &mut RemoteReads,
+) -> Poll<Result<Option<RemoteRecords>, ErrorCode>> {
+    let node = &call.services.node;
+    let begin = |streams: &RemoteStreams| streams.fetch(reader, &node.stopping);
+    remote.read(
+        call,
+        &node.quorum.image(),
+        partition,
+        offset,
+        max_bytes,
+        begin,
+    )
+}
+
 async fn read_remote(
     call: &Call,
     partition: &Partition,
@@ -180,16 +201,14 @@ async fn read_remote(
 ) -> Poll<Result<Option<Read>, ErrorCode>> {
     let image = call.services.node.quorum.image();
     let start = request.offsets.start;
-    let begin = |streams: &RemoteStreams| {
-        streams.fetch(request.remote_reader, &call.services.node.stopping)
-    };
-    let Some(records) = ready!(remote.read(
+    let max_bytes = request.max_bytes.min(REMOTE_BYTES);
+    let Some(records) = ready!(remote_records(
         call,
-        &image,
         partition,
         start,
-        request.max_bytes.min(REMOTE_BYTES),
-        begin
+        max_bytes,
+        request.remote_reader,
+        remote
     ))?
     else {
         // Remote storage may end in offsets that no replica has, as after compaction. Any other
