@@ -27,6 +27,9 @@ use crate::error::RemoteLogError;
 const WAIT_PARTS: i64 = 12;
 const WAIT_INTERVALS: i64 = 10;
 const MAX_WAIT_MS: i64 = 300_000;
+/// Bundles are uploaded one at a time, so for a disk that fills up they take only the segments
+/// whose requests cost more than their bytes.
+const URGENT_LIMIT_BYTES: u64 = 1 << 20;
 
 struct Waiting {
     partition: Arc<Partition>,
@@ -69,10 +72,14 @@ impl BundleQueue {
     }
 
     pub fn rules(&self, image: &ClusterImage, partition: &Partition) -> BundleRules {
+        Self::rules_within(image, partition, self.limit_bytes)
+    }
+
+    fn rules_within(image: &ClusterImage, partition: &Partition, limit_bytes: u64) -> BundleRules {
         BundleRules::new(
             &partition.config(),
             storage_class(image.topic_configs(&partition.topic_partition.topic)),
-            self.limit_bytes,
+            limit_bytes,
         )
     }
 
@@ -82,7 +89,11 @@ impl BundleQueue {
         image: &ClusterImage,
         partition: &Partition,
     ) -> Option<BundleRules> {
-        Some(self.rules(image, partition)).filter(|rules| {
+        let limit_bytes = match image.requested_upload(partition.id()) {
+            Some(_) => self.limit_bytes.min(URGENT_LIMIT_BYTES),
+            None => self.limit_bytes,
+        };
+        Some(Self::rules_within(image, partition, limit_bytes)).filter(|rules| {
             self.led
                 .lock()
                 .is_ok_and(|led| led.get(&rules.group) >= Some(&self.min_partitions))

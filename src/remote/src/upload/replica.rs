@@ -135,14 +135,10 @@ impl RemoteLogManager {
         Some(Observation {
             is_being_cleaned,
             is_being_rewritten: self.rewriting.contains(partition),
-            // Bundles are uploaded one at a time, which is too slow for a disk that fills up.
-            bundling: (partition.is_leader()
-                && seen.image.requested_upload(seen.partition).is_none())
-            .then(|| {
-                self.bundles
-                    .rules_for_uploads(&self.node.quorum.image(), partition)
-            })
-            .flatten(),
+            bundling: partition
+                .is_leader()
+                .then(|| self.bundles.rules_for_uploads(&seen.image, partition))
+                .flatten(),
             ..seen
         })
     }
