@@ -1,9 +1,15 @@
 //! Eviction from filling disks. With a limit of 0 %, every disk is too full.
 
+use crate::server::restore::run;
 use strandline_tests::{SharedTier, TestBroker, TestCluster, eventually};
 use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
-use crate::recovery::{filled, offset_of, values_of, wait_for_offset};
+use crate::recovery::{
+    ON_REQUEST, filled, finish, listed, lose, offset_of, post, take_point, values_of,
+    wait_for_offset,
+};
 use crate::{TIERED, produce, read_all, run_tool};
 
 const DISABLE: &str =
@@ -114,4 +120,71 @@ async fn a_segment_stays_while_its_object_is_missing_or_known_to_be_corrupt() {
         assert_eq!(values_of(&broker, "t").await, written);
         broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disabling_drops_no_record_that_a_restore_or_a_clone_has_left_in_the_bucket() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    let written = filled(&broker, "t", &TIERED[..2], 500).await;
+    wait_for_offset(&broker, "t", LATEST_TIERED, 449).await;
+    take_point(&broker.http_address()).await;
+    lose(&mut broker).await;
+    run(&broker.settings(), |_| {}).await.unwrap();
+    broker.resume().await;
+    finish(&broker).await;
+    post(&broker, "/tier/clone?topic=t&to=copy").await;
+    for topic in ["t", "copy"] {
+        assert_eq!(values_of(&broker, topic).await, written);
+        let disable = DISABLE.replace("--topic t", &format!("--topic {topic}"));
+        assert!(!run_tool(&broker.address(), "kafka-configs", &disable).await);
+        let lossy = format!("{disable},local.retention.bytes=0");
+        assert!(run_tool(&broker.address(), "kafka-configs", &lossy).await);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_early_uploads_share_objects() {
+    let mut broker = TestBroker::start_tiered(&[]).await;
+    let topics: Vec<_> = (0..10).map(|number| format!("t{number}")).collect();
+    let mut written = Vec::new();
+    for topic in &topics {
+        written.push(filled(&broker, topic, &TIERED[..1], 2000).await);
+    }
+    evict_on(&broker.address(), 1).await;
+    for (topic, written) in topics.iter().zip(written) {
+        wait_for_offset(&broker, topic, EARLIEST_LOCAL, 2000).await;
+        assert_eq!(values_of(&broker, topic).await, written);
+    }
+    assert!(!listed(&broker, "segments/shared").is_empty());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_does_not_read_keeps_no_evicted_segment_on_the_disk() {
+    let mut broker = TestBroker::start_tiered(&[]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &TIERED[..1]).await.unwrap();
+    produce(&mut client, "t", 3000, 10_000).await;
+    // A Fetch of version 4 for all of the partition.
+    let all = i32::MAX.to_be_bytes();
+    let request = [
+        &b"\0\x01\0\x04\0\0\0\x01\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0\0\0"[..],
+        &all,
+        b"\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0\0",
+        &all,
+    ]
+    .concat();
+    let mut frozen = TcpStream::connect(broker.address()).await.unwrap();
+    frozen.write_u32(request.len() as u32).await.unwrap();
+    frozen.write_all(&request).await.unwrap();
+    assert!(frozen.read_u32().await.unwrap() > 20_000_000);
+    evict_on(&broker.address(), 1).await;
+    wait_for_offset(&broker, "t", EARLIEST_LOCAL, 3000).await;
+    eventually("the connection is closed", || async {
+        let page = broker.http_get("/metrics").await;
+        page.contains("cause=\"slow-reader\"} 1").then_some(())
+    })
+    .await;
+    broker.stop().await;
 }

@@ -1,16 +1,20 @@
 //! Answers onto a socket, in the order of their requests.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::os::unix::fs::MetadataExt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Buf;
 use futures::FutureExt;
 use strandline_node::telemetry::disconnects::Cause;
+use strandline_remote::Tier;
 use strandline_security::WriteHalf;
 use strandline_tiering::governor::{Governor, Way};
 use strandline_types::Piece;
@@ -110,6 +114,11 @@ async fn write_frame(
     frame: ResponseFrame,
     governor: Option<&Governor>,
 ) -> Result<(), End> {
+    let files = frame.parts.iter().filter_map(|part| match part {
+        Piece::File(range) => shared.tier.as_ref().map(|_| range.file.clone()),
+        Piece::Bytes(_) => None,
+    });
+    let files: Vec<_> = files.collect();
     let mut parts = VecDeque::from(frame.parts);
     if let Some(governor) = governor {
         governor.pass(Way::ToReader, TURN_BYTES).await;
@@ -118,10 +127,19 @@ async fn write_frame(
         while parts.front().is_some_and(Piece::is_empty) {
             parts.pop_front();
         }
-        let is_turn_over = match parts.front_mut() {
-            None => return flush(shared, writer).await,
-            Some(Piece::File(range)) => send_range(shared, writer, range).await?,
-            Some(Piece::Bytes(_)) => write_bytes(shared, writer, &mut parts).await?,
+        if parts.is_empty() {
+            return flush(shared, writer).await;
+        }
+        let turn = async {
+            match parts.front_mut() {
+                Some(Piece::File(range)) => send_range(shared, writer, range).await,
+                _ => write_bytes(shared, writer, &mut parts).await,
+            }
+        };
+        let is_turn_over = tokio::select! {
+            biased;
+            written = turn => written?,
+            end = holds_evicted(shared, &files), if !files.is_empty() => return Err(end),
         };
         match governor {
             Some(governor) if is_turn_over => governor.pass(Way::ToReader, TURN_BYTES).await,
@@ -129,6 +147,18 @@ async fn write_frame(
             _ => (),
         }
     }
+}
+
+/// Returns once a stalled response keeps a deleted segment on the disk of a broker that evicts.
+async fn holds_evicted(shared: &ConnectionParts, files: &[Arc<File>]) -> End {
+    tokio::time::sleep(CONTENDED).await;
+    let evicts = |tier: &Arc<Tier>| tier.eviction.evicted_bytes.load(Ordering::Relaxed) > 0;
+    let is_deleted = |file: &Arc<File>| file.metadata().is_ok_and(|file| file.nlink() == 0);
+    while !(shared.tier.as_ref().is_some_and(evicts) && files.iter().any(is_deleted)) {
+        tokio::time::sleep(LOOK).await;
+    }
+    let reason = "the client does not read a response that keeps an evicted segment on the disk";
+    close(Cause::SlowReader, None, reason)
 }
 
 /// Writes the bytes at the front, up to the first part of a file. Returns whether others get their turn.
