@@ -70,13 +70,14 @@ impl Inner {
             if sender.is_closed() {
                 continue;
             }
-            let read = match failure {
-                Some(error) => Err(error),
-                None => tokio::select! {
-                    biased;
-                    read = download.read(range) => read,
-                    () = sender.closed().then(|()| abandoned(&mut wanted)) => return,
-                },
+            if let Some(error) = &failure {
+                drop(sender.send(Err(FetchError::clone(error))));
+                continue;
+            }
+            let read = tokio::select! {
+                biased;
+                read = download.read(range) => read,
+                () = sender.closed().then(|()| abandoned(&mut wanted)) => return,
             };
             let Some(read) = read.transpose() else {
                 self.stats.damaged.fetch_add(1, Ordering::Relaxed);
