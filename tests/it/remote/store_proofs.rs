@@ -88,8 +88,11 @@ async fn a_denied_delete_stops_neither_copying_nor_local_retention() {
         (s3.count("DELETE", "cold") > 0).then_some(())
     })
     .await;
-    // All that follows is produced while deletes fail.
-    produce(&mut client, "t", 1000, 200).await;
+    // All that follows is produced while deletes fail, in steps that retention cannot overtake.
+    for end_offset in (1100..=2000).step_by(100) {
+        produce(&mut client, "t", 100, 200).await;
+        crate::recovery::wait_for_offset(&broker, "t", LATEST_TIERED, end_offset - 100).await;
+    }
     let client = tokio::sync::Mutex::new(client);
     eventually("what came later is copied and leaves the disk", || async {
         let mut client = client.lock().await;
