@@ -3,6 +3,7 @@
 //! As in Kafka, what passes is paid for afterwards, and a request waits for what passed before it: a rate below one request a
 //! second is slow, not dead. One request costs at most [`MAX_COST`], so at the lowest rate one passes each ten seconds.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ const BURST: Duration = Duration::from_secs(1);
 pub struct Throttle {
     state: Mutex<State>,
     /// Requests wait here in order, so that one that is dropped has cost nothing.
-    queue: tokio::sync::Mutex<()>,
+    queue: AssertUnwindSafe<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -36,7 +37,7 @@ impl Throttle {
                 bytes_per_second,
                 paid_until: Instant::now(),
             }),
-            queue: tokio::sync::Mutex::default(),
+            queue: AssertUnwindSafe::default(),
         }
     }
 

@@ -89,16 +89,7 @@ impl TaskRunner {
     /// Aborts the tasks that have not ended within [`stop::TASKS`].
     pub async fn stop(mut self) {
         self.stop.cancel();
-        let deadline = tokio::time::Instant::now() + stop::TASKS;
-        for (task, handle) in &mut self.tasks {
-            if tokio::time::timeout_at(deadline, &mut *handle)
-                .await
-                .is_err()
-            {
-                tracing::error!(task, limit = ?stop::TASKS, "a task did not stop and is aborted");
-                handle.abort();
-            }
-        }
+        stop::join_named(std::mem::take(&mut self.tasks)).await;
     }
 }
 
@@ -108,7 +99,8 @@ impl Drop for TaskRunner {
     }
 }
 
-async fn repeat<T: Task>(mut task: T, node: &Node, stop: &CancellationToken) {
+/// Runs a task without a runner, until `stop`.
+pub async fn repeat<T: Task>(mut task: T, node: &Node, stop: &CancellationToken) {
     let counters = node.metrics.task(T::NAME);
     let mut backoff = T::BACKOFF.map(|(first, longest)| Backoff::new(first, longest));
     let mut warnings = LogWindow::new(1, WARNING_INTERVAL);

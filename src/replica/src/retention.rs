@@ -8,8 +8,9 @@ use strandline_log::LogError;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
-use strandline_node::tasks::Task;
+use strandline_node::tasks::{Task, repeat};
 use thiserror::Error;
+use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
 use crate::partition::{Partition, PartitionError};
@@ -115,6 +116,15 @@ impl Task for LocalRetention {
         }
         (failed == 0).then_some(()).ok_or(RetentionFailed(failed))
     }
+}
+
+#[deprecated(note = "schedule `LocalRetention`")]
+pub async fn retention(
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    stop: CancellationToken,
+) {
+    repeat(LocalRetention(partitions), &node, &stop).await;
 }
 
 /// Seals the active segment if all its records have expired, so that it can be deleted.

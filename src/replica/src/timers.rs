@@ -7,8 +7,9 @@ use std::time::Duration;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now;
-use strandline_node::tasks::Task;
+use strandline_node::tasks::{Task, repeat};
 use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
 use crate::partition::Look;
@@ -53,5 +54,23 @@ impl Task for Checkpoints {
     async fn run(&mut self, _: &Node) -> Result<(), JoinError> {
         let partitions = self.0.clone();
         tokio::task::spawn_blocking(move || partitions.write_checkpoints()).await
+    }
+}
+
+#[deprecated(note = "schedule `Housekeeping`")]
+pub async fn housekeeping(
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    stop: CancellationToken,
+) {
+    repeat(Housekeeping(partitions), &node, &stop).await;
+}
+
+#[deprecated(note = "schedule `Checkpoints`")]
+pub async fn checkpoints(partitions: Arc<PartitionManager>, stop: CancellationToken) {
+    let pause = || stop.run_until_cancelled(tokio::time::sleep(Checkpoints::INTERVAL));
+    while pause().await.is_some() {
+        let partitions = partitions.clone();
+        let _ = tokio::task::spawn_blocking(move || partitions.write_checkpoints()).await;
     }
 }

@@ -7,6 +7,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -38,6 +39,24 @@ pub async fn within<T>(limit: Duration, step: &str, work: impl Future<Output = T
         tracing::error!(step, ?limit, "a shutdown step timed out");
     }
     done
+}
+
+/// Waits for tasks that are stopping; aborts those that have not ended within [`TASKS`].
+pub async fn join(tasks: Vec<JoinHandle<()>>) {
+    join_named(tasks.into_iter().map(|task| ("", task)).collect()).await;
+}
+
+pub(crate) async fn join_named(tasks: Vec<(&str, JoinHandle<()>)>) {
+    let deadline = Instant::now() + TASKS;
+    for (task, mut handle) in tasks {
+        if tokio::time::timeout_at(deadline, &mut handle)
+            .await
+            .is_err()
+        {
+            tracing::error!(task, limit = ?TASKS, "a task did not stop and is aborted");
+            handle.abort();
+        }
+    }
 }
 
 /// How long a request with this time-out waits for its records to be committed.
