@@ -1,25 +1,22 @@
-//! A connection that carries several requests at once. Kafka answers in the order of the requests, so one queue of waiting
-//! callers is enough.
+//! A [`Connection`] that several callers share. Kafka responds in the order of the requests, so one
+//! queue of waiting callers is enough.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
-use kafka_protocol::protocol::{Message, Request, VersionRange};
+use kafka_protocol::protocol::{Request, VersionRange};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
 use strandline_wire::{ApiId, ApiKey, ErrorCode, StrBytes};
-use tokio::io::AsyncWriteExt;
+use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::ClientError;
-use crate::framing::{LIST_OFFSETS, decode_response, encode_request, read_frame};
-use crate::opening;
+use crate::framing::{Codec, LIST_OFFSETS, read_frame, write_frame};
+use crate::{ClientError, Connection};
 
 /// Requests that wait to be written.
 const QUEUE: usize = 64;
@@ -34,12 +31,6 @@ struct Outgoing {
     answer: Option<oneshot::Sender<Bytes>>,
 }
 
-/// The answer to come, and the number that it carries.
-struct Expected {
-    correlation_id: i32,
-    answered: oneshot::Receiver<Bytes>,
-}
-
 fn key_of<R: Request>() -> ApiId {
     ApiId::from_code(R::KEY).expect("a request's own key is known")
 }
@@ -51,17 +42,12 @@ pub struct Channel {
 }
 
 struct Inner {
-    address: String,
-    client_id: StrBytes,
+    codec: Codec,
     outgoing: mpsc::Sender<Outgoing>,
-    /// How many have been sent: their correlation ids.
-    requests: AtomicI32,
     versions: HashMap<i16, VersionRange>,
     /// Levels of the cluster's finalized features when the connection began.
     features: HashMap<String, i16>,
     closed: CancellationToken,
-    /// From then on another channel takes over.
-    replace_at: Option<Instant>,
 }
 
 impl Drop for Inner {
@@ -77,24 +63,14 @@ impl Channel {
         client_id: &str,
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
-        let opened = opening::open(address, security, CONNECT_TIMEOUT).await?;
-        let (read, write) = opened.stream.into_split();
-        let (outgoing, queue) = mpsc::channel(QUEUE);
-        let closed = CancellationToken::new();
-        let waiting = Waiting::default();
-        tokio::spawn(write_all(write, queue, waiting.clone(), closed.clone()));
-        tokio::spawn(read_all(read, waiting, closed.clone()));
-        let mut inner = Inner {
-            address: address.to_owned(),
-            client_id: StrBytes::from_string(client_id.to_owned()),
-            outgoing,
-            requests: AtomicI32::new(0),
-            versions: HashMap::new(),
-            features: HashMap::new(),
-            closed,
-            replace_at: opened.replace_at,
-        };
-        let answer = inner.ask_versions().await?;
+        let mut connection = Connection::open_within(address, security, CONNECT_TIMEOUT).await?;
+        connection.codec.client_id = StrBytes::from_string(client_id.to_owned());
+        let answer = tokio::time::timeout(CONNECT_TIMEOUT, ask_versions(&mut connection)).await;
+        let answer = match answer {
+            Err(_) => Err(connection.codec.failed(io::ErrorKind::TimedOut)),
+            Ok(Err(ClientError::Io { .. })) => Err(connection.codec.closed()),
+            Ok(answer) => answer,
+        }?;
         let ranges = answer.api_keys.iter().map(|api| {
             let range = VersionRange {
                 min: api.min_version,
@@ -102,11 +78,24 @@ impl Channel {
             };
             (api.api_key, range)
         });
-        inner.versions = ranges.collect();
         let features = answer.finalized_features.iter();
-        inner.features = features
-            .map(|feature| (feature.name.to_string(), feature.max_version_level))
-            .collect();
+        let features = features.map(|each| (each.name.to_string(), each.max_version_level));
+        let (outgoing, queue) = mpsc::channel(QUEUE);
+        let closed = CancellationToken::new();
+        let waiting = Waiting::default();
+        let writing = write_all(connection.writer, queue, waiting.clone(), closed.clone());
+        #[expect(clippy::disallowed_methods, reason = "end at `closed`")]
+        {
+            tokio::spawn(writing);
+            tokio::spawn(read_all(connection.reader, waiting, closed.clone()));
+        }
+        let inner = Inner {
+            codec: connection.codec,
+            outgoing,
+            versions: ranges.collect(),
+            features: features.collect(),
+            closed,
+        };
         Ok(Self {
             inner: Arc::new(inner),
         })
@@ -114,8 +103,7 @@ impl Channel {
 
     /// Whether another channel must take over: this one has ended, or its login is about to.
     pub fn is_closed(&self) -> bool {
-        let is_old = self.inner.replace_at.is_some_and(|at| at <= Instant::now());
-        is_old || self.inner.closed.is_cancelled()
+        self.inner.codec.is_old() || self.inner.closed.is_cancelled()
     }
 
     /// The versions of every API that the broker knows, by key.
@@ -172,16 +160,21 @@ impl Channel {
         request: &R,
         version: i16,
     ) -> Result<impl Future<Output = Result<R::Response, ClientError>> + use<R>, ClientError> {
-        let expected = self.inner.send(request, version).await?;
+        let (frame, sent) = self.inner.codec.encode(key_of::<R>(), version, request)?;
+        let (answer, answered) = oneshot::channel();
+        self.send(frame, Some(answer)).await?;
         let inner = self.inner.clone();
-        Ok(async move { inner.receive::<R>(version, expected).await })
+        Ok(async move {
+            let body = answered.await.map_err(|_| inner.codec.closed())?;
+            inner.codec.decode(sent, body)
+        })
     }
 
     /// The error of a request that was not answered in time.
     pub fn late<R: Request>(&self, limit: Duration) -> ClientError {
         let api = std::any::type_name::<R>().rsplit("::").next();
         ClientError::TimedOut {
-            address: self.inner.address.clone(),
+            address: self.inner.codec.address.clone(),
             api: api.unwrap_or("?").to_owned(),
             waited: limit,
         }
@@ -193,91 +186,32 @@ impl Channel {
         request: &R,
         version: i16,
     ) -> Result<(), ClientError> {
-        let (frame, _) = self.inner.frame(request, version)?;
-        let sent = self.inner.outgoing.send(Outgoing {
-            frame,
-            answer: None,
-        });
-        sent.await.map_err(|_| self.inner.ended())
+        let (frame, _) = self.inner.codec.encode(key_of::<R>(), version, request)?;
+        self.send(frame, None).await
+    }
+
+    async fn send(
+        &self,
+        frame: Bytes,
+        answer: Option<oneshot::Sender<Bytes>>,
+    ) -> Result<(), ClientError> {
+        let sent = self.inner.outgoing.send(Outgoing { frame, answer }).await;
+        sent.map_err(|_| self.inner.codec.closed())
     }
 }
 
-impl Inner {
-    fn ended(&self) -> ClientError {
-        ClientError::Closed {
-            address: self.address.clone(),
-        }
+async fn ask_versions(connection: &mut Connection) -> Result<m::ApiVersionsResponse, ClientError> {
+    let request = m::ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("strandline"))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+    let key = ApiKey::ApiVersions;
+    let mut answer: m::ApiVersionsResponse = connection.call(key, 3, &request).await?;
+    if answer.error_code == ErrorCode::UnsupportedVersion.code() {
+        let request = m::ApiVersionsRequest::default();
+        answer = connection.call(key, 0, &request).await?;
     }
-
-    fn bad_answer(&self, reason: &dyn std::fmt::Display) -> ClientError {
-        ClientError::Decode {
-            address: self.address.clone(),
-            reason: reason.to_string(),
-        }
-    }
-
-    /// The frame of a request, and the number that its answer carries.
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(Bytes, i32), ClientError> {
-        let id = self.requests.fetch_add(1, Ordering::Relaxed);
-        let frame = encode_request(key_of::<R>(), version, id, self.client_id.clone(), request);
-        frame.map(|f| (f, id)).map_err(|e| self.bad_answer(&e))
-    }
-
-    async fn send<R: Request>(&self, request: &R, version: i16) -> Result<Expected, ClientError> {
-        let (frame, correlation_id) = self.frame(request, version)?;
-        let (answer, answered) = oneshot::channel();
-        let outgoing = Outgoing {
-            frame,
-            answer: Some(answer),
-        };
-        let sent = self.outgoing.send(outgoing).await;
-        sent.map_err(|_| self.ended())?;
-        Ok(Expected {
-            correlation_id,
-            answered,
-        })
-    }
-
-    async fn receive<R: Request>(
-        &self,
-        version: i16,
-        expected: Expected,
-    ) -> Result<R::Response, ClientError> {
-        let body = expected.answered.await.map_err(|_| self.ended())?;
-        decode_response(key_of::<R>(), version, expected.correlation_id, body)
-            .map_err(|e| self.bad_answer(&e))
-    }
-
-    async fn call<R: Request>(
-        &self,
-        request: &R,
-        version: i16,
-    ) -> Result<R::Response, ClientError> {
-        let expected = self.send(request, version).await?;
-        self.receive::<R>(version, expected).await
-    }
-
-    async fn ask_versions(&self) -> Result<m::ApiVersionsResponse, ClientError> {
-        let request = m::ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("strandline"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let newest = m::ApiVersionsRequest::VERSIONS.max.min(3);
-        let asking = async {
-            let answer = self.call(&request, newest).await?;
-            if answer.error_code == ErrorCode::UnsupportedVersion.code() {
-                return self.call(&m::ApiVersionsRequest::default(), 0).await;
-            }
-            Ok(answer)
-        };
-        let answer = tokio::time::timeout(CONNECT_TIMEOUT, asking)
-            .await
-            .map_err(|_| ClientError::Io {
-                address: self.address.clone(),
-                source: io::ErrorKind::TimedOut.into(),
-            })??;
-        crate::error::check("ApiVersions", answer.error_code, None)?;
-        Ok(answer)
-    }
+    crate::error::check("ApiVersions", answer.error_code, None)?;
+    Ok(answer)
 }
 
 async fn write_all(
@@ -295,18 +229,14 @@ async fn write_all(
         if let Some(answer) = next.answer {
             waiting.lock().expect("no holder panics").push_back(answer);
         }
-        let writing = async {
-            stream.write_all(&next.frame).await?;
-            stream.flush().await
-        };
-        if writing.await.is_err() {
+        if write_frame(&mut stream, &next.frame).await.is_err() {
             closed.cancel();
             return;
         }
     }
 }
 
-async fn read_all(mut stream: ReadHalf, waiting: Waiting, closed: CancellationToken) {
+async fn read_all(mut stream: BufReader<ReadHalf>, waiting: Waiting, closed: CancellationToken) {
     loop {
         let frame = tokio::select! {
             () = closed.cancelled() => break,

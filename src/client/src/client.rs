@@ -147,7 +147,7 @@ impl Client {
             .iter()
             .flat_map(|t| &t.partition_responses)
             .next();
-        let answer = answer.ok_or_else(|| self.connection.bad_answer("no partition in it"))?;
+        let answer = answer.ok_or_else(|| self.connection.codec.malformed("no partition in it"))?;
         check(topic, answer.error_code, answer.error_message.as_ref())?;
         Ok(answer.base_offset)
     }
@@ -176,7 +176,7 @@ impl Client {
             .call(ApiKey::ListOffsets, LIST_OFFSETS, &request)
             .await?;
         let answer = response.topics.iter().flat_map(|t| &t.partitions).next();
-        let answer = answer.ok_or_else(|| self.connection.bad_answer("no partition in it"))?;
+        let answer = answer.ok_or_else(|| self.connection.codec.malformed("no partition in it"))?;
         check(topic, answer.error_code, None)?;
         Ok(answer.offset)
     }
@@ -198,8 +198,8 @@ impl Client {
             let bytes = self
                 .fetch_bytes(topic, partition, next, max_bytes, left)
                 .await?;
-            let (records, end) =
-                records_from(&bytes, next).map_err(|reason| self.connection.bad_answer(&reason))?;
+            let (records, end) = records_from(&bytes, next)
+                .map_err(|reason| self.connection.codec.malformed(&reason))?;
             if !records.is_empty() || end <= next {
                 return Ok(records);
             }
@@ -240,7 +240,7 @@ impl Client {
             .into_iter()
             .flat_map(|t| t.partitions)
             .next();
-        let answer = answer.ok_or_else(|| self.connection.bad_answer("no partition in it"))?;
+        let answer = answer.ok_or_else(|| self.connection.codec.malformed("no partition in it"))?;
         check(topic, answer.error_code, None)?;
         Ok(answer.records.unwrap_or_default())
     }

@@ -8,12 +8,11 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
-use strandline_wire::{ApiId, ApiKey, StrBytes};
-use tokio::io::{AsyncWriteExt, BufReader};
-use tokio::time::Instant;
+use strandline_wire::{ApiId, ApiKey};
+use tokio::io::BufReader;
 
 use crate::ClientError;
-use crate::framing::{decode_response, encode_request, read_frame};
+use crate::framing::{Codec, read_frame, write_frame};
 use crate::opening;
 
 /// Leaves time for a token endpoint.
@@ -21,11 +20,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Connection {
     /// Buffered, so that a small response takes one system call.
-    reader: BufReader<ReadHalf>,
-    writer: WriteHalf,
-    address: String,
-    correlation_id: i32,
-    replace_at: Option<Instant>,
+    pub(crate) reader: BufReader<ReadHalf>,
+    pub(crate) writer: WriteHalf,
+    pub(crate) codec: Codec,
 }
 
 impl Connection {
@@ -48,31 +45,22 @@ impl Connection {
         security: &ClientSecurity,
         limit: Duration,
     ) -> Result<Self, ClientError> {
-        let opened = opening::open(address, security, limit).await?;
-        let (reader, writer) = opened.stream.into_split();
+        let (stream, codec) = opening::open(address, security, limit).await?;
+        let (reader, writer) = stream.into_split();
         Ok(Self {
             reader: BufReader::new(reader),
             writer,
-            address: address.to_owned(),
-            correlation_id: 0,
-            replace_at: opened.replace_at,
+            codec,
         })
     }
 
     /// Whether the login is about to end, so that another connection must take over.
     pub fn is_old(&self) -> bool {
-        self.replace_at.is_some_and(|at| at <= Instant::now())
+        self.codec.is_old()
     }
 
     pub fn address(&self) -> &str {
-        &self.address
-    }
-
-    pub(crate) fn bad_answer(&self, reason: &str) -> ClientError {
-        ClientError::Decode {
-            address: self.address.clone(),
-            reason: reason.to_owned(),
-        }
+        &self.codec.address
     }
 
     /// Sends a request and reads its answer.
@@ -115,34 +103,12 @@ impl Connection {
         request: &impl Encodable,
         hurry: impl Future<Output = ()>,
     ) -> Result<T, ClientError> {
-        self.correlation_id += 1;
-        let id = self.correlation_id;
-        let frame = self.frame(key, version, request)?;
-        self.correlation_id += 1;
-        let behind = self.frame(
-            ApiKey::ApiVersions.into(),
-            0,
-            &ApiVersionsRequest::default(),
-        )?;
-        let body = self
-            .exchange(&frame, &behind, hurry)
-            .await
-            .map_err(|source| ClientError::Io {
-                address: self.address.clone(),
-                source,
-            })?;
-        decode_response(key, version, id, body).map_err(|e| self.bad_answer(&e))
-    }
-
-    fn frame(
-        &self,
-        key: ApiId,
-        version: i16,
-        request: &impl Encodable,
-    ) -> Result<Bytes, ClientError> {
-        let client_id = StrBytes::from_static_str("strandline");
-        encode_request(key, version, self.correlation_id, client_id, request)
-            .map_err(|e| self.bad_answer(&e))
+        let (frame, sent) = self.codec.encode(key, version, request)?;
+        let nudge = ApiVersionsRequest::default();
+        let (behind, _) = self.codec.encode(ApiKey::ApiVersions.into(), 0, &nudge)?;
+        let body = self.exchange(&frame, &behind, hurry).await;
+        let body = body.map_err(|source| self.codec.failed(source))?;
+        self.codec.decode(sent, body)
     }
 
     async fn exchange(
@@ -151,17 +117,13 @@ impl Connection {
         behind: &[u8],
         hurry: impl Future<Output = ()>,
     ) -> io::Result<Bytes> {
-        self.writer.write_all(frame).await?;
-        self.writer.flush().await?;
+        write_frame(&mut self.writer, frame).await?;
         let answer = {
             let mut answer = pin!(read_frame(&mut self.reader));
             tokio::select! {
                 biased;
                 answer = &mut answer => return answer,
-                () = hurry => {
-                    self.writer.write_all(behind).await?;
-                    self.writer.flush().await?;
-                }
+                () = hurry => write_frame(&mut self.writer, behind).await?,
             }
             answer.await?
         };

@@ -1,13 +1,19 @@
-//! A request as a frame, and a frame as a response: the same for a connection of either kind.
+//! The one exchange of frames under [`Connection`](crate::Connection), [`Channel`](crate::Channel)
+//! and SASL: correlation ids, headers, and the errors that name the broker.
 
+use std::fmt::Display;
 use std::io;
+use std::sync::atomic::{AtomicI32, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_wire::api::codec_version;
 use strandline_wire::{ApiId, ApiKey, StrBytes};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::Instant;
+
+use crate::ClientError;
 
 /// Largest answer that is read.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -24,47 +30,112 @@ fn layout(key: ApiId, version: i16) -> i16 {
     }
 }
 
-/// The whole frame, its length in front.
-pub(crate) fn encode_request(
-    key: ApiId,
-    version: i16,
-    correlation_id: i32,
-    client_id: StrBytes,
-    request: &impl Encodable,
-) -> Result<Bytes, String> {
-    let header = RequestHeader::default()
-        .with_request_api_key(key.code())
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(client_id));
-    let mut frame = BytesMut::new();
-    frame.put_i32(0);
-    header
-        .encode(&mut frame, key.request_header_version(version))
-        .and_then(|()| request.encode(&mut frame, layout(key, version)))
-        .map_err(|e| format!("the request cannot be encoded: {e}"))?;
-    let length = frame.len() as i32 - 4;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(frame.freeze())
+/// Encodes the requests of one connection, and decodes their responses.
+pub(crate) struct Codec {
+    pub address: String,
+    pub client_id: StrBytes,
+    /// From then on the session is too old (KIP-368), and another connection must take over.
+    pub replace_at: Option<Instant>,
+    next_id: AtomicI32,
 }
 
-/// The response in a frame without its length, which must belong to this request.
-pub(crate) fn decode_response<T: Decodable>(
+/// A request whose response is still to come.
+#[derive(Clone, Copy)]
+pub(crate) struct InFlight {
     key: ApiId,
     version: i16,
     correlation_id: i32,
-    mut body: Bytes,
-) -> Result<T, String> {
-    let header = ResponseHeader::decode(&mut body, key.response_header_version(version))
-        .map_err(|e| e.to_string())?;
-    if header.correlation_id != correlation_id {
-        return Err("it belongs to another request".into());
+}
+
+impl Codec {
+    pub fn new(address: &str) -> Self {
+        Self {
+            address: address.to_owned(),
+            client_id: StrBytes::from_static_str("strandline"),
+            replace_at: None,
+            next_id: AtomicI32::new(0),
+        }
     }
-    let response = T::decode(&mut body, layout(key, version)).map_err(|e| e.to_string())?;
-    if body.has_remaining() {
-        return Err("bytes are left over".into());
+
+    /// The frame has its length in front.
+    pub fn encode(
+        &self,
+        key: ApiId,
+        version: i16,
+        request: &impl Encodable,
+    ) -> Result<(Bytes, InFlight), ClientError> {
+        let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let header = RequestHeader::default()
+            .with_request_api_key(key.code())
+            .with_request_api_version(version)
+            .with_correlation_id(correlation_id)
+            .with_client_id(Some(self.client_id.clone()));
+        let mut frame = BytesMut::new();
+        frame.put_i32(0);
+        header
+            .encode(&mut frame, key.request_header_version(version))
+            .and_then(|()| request.encode(&mut frame, layout(key, version)))
+            .map_err(|e| self.malformed(format!("the request cannot be encoded: {e}")))?;
+        let length = frame.len() as i32 - 4;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let sent = InFlight {
+            key,
+            version,
+            correlation_id,
+        };
+        Ok((frame.freeze(), sent))
     }
-    Ok(response)
+
+    /// `body` is a frame without its length.
+    pub fn decode<T: Decodable>(&self, sent: InFlight, mut body: Bytes) -> Result<T, ClientError> {
+        let header_version = sent.key.response_header_version(sent.version);
+        let header = ResponseHeader::decode(&mut body, header_version);
+        if header.map_err(|e| self.malformed(e))?.correlation_id != sent.correlation_id {
+            return Err(self.malformed("it belongs to another request"));
+        }
+        let response = T::decode(&mut body, layout(sent.key, sent.version));
+        let response = response.map_err(|e| self.malformed(e))?;
+        if body.has_remaining() {
+            return Err(self.malformed("bytes are left over"));
+        }
+        Ok(response)
+    }
+
+    pub fn is_old(&self) -> bool {
+        self.replace_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    pub fn malformed(&self, reason: impl Display) -> ClientError {
+        ClientError::Decode {
+            address: self.address.clone(),
+            reason: reason.to_string(),
+        }
+    }
+
+    pub fn failed(&self, source: impl Into<io::Error>) -> ClientError {
+        ClientError::Io {
+            address: self.address.clone(),
+            source: source.into(),
+        }
+    }
+
+    pub fn closed(&self) -> ClientError {
+        let address = self.address.clone();
+        ClientError::Closed { address }
+    }
+
+    pub fn rejected(&self, reason: String) -> ClientError {
+        let address = self.address.clone();
+        ClientError::Authentication { address, reason }
+    }
+}
+
+pub(crate) async fn write_frame(
+    stream: &mut (impl AsyncWrite + Unpin),
+    frame: &[u8],
+) -> io::Result<()> {
+    stream.write_all(frame).await?;
+    stream.flush().await
 }
 
 pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {

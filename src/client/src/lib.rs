@@ -1,8 +1,8 @@
 //! A Kafka client on `wire`.
 //!
-//! [`Connection`] and [`Client`] are one request at a time to one broker: replica fetchers and tests use them. [`Cluster`]
-//! knows the brokers and has a [`Channel`] to each; on it stand the [`Producer`] and the [`Consumer`], and with them
-//! Kafka's tools.
+//! A [`Connection`] sends one request at a time to one broker; replica fetchers and [`Client`] use it.
+//! A [`Channel`] shares a connection between callers. [`Cluster`] has a channel to each broker, for
+//! the [`Producer`], the [`Consumer`] and Kafka's tools.
 
 mod aborted;
 mod channel;

@@ -220,6 +220,7 @@ impl Membership {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "aborted on drop")]
     fn start_heartbeats(&mut self) {
         let interval = self.times.heartbeat_interval;
         let cluster = self.cluster.clone();

@@ -3,31 +3,21 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_security::sasl::client::ClientExchange;
 use strandline_security::{ClientSecurity, Stream};
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::ClientError;
-use crate::framing::{decode_response, encode_request, read_frame};
+use crate::framing::{Codec, read_frame, write_frame};
 
 /// Versions of SaslHandshake and SaslAuthenticate: every broker since Kafka 2.2 has them.
 const SASL: i16 = 1;
 /// A connection is replaced before its login ends, by this part of the login's time.
 const SPARE: u32 = 7;
-
-/// A connection on which requests can be sent.
-pub(crate) struct Opened {
-    pub stream: Stream,
-    /// From then on the login is too old (KIP-368), and another connection is to take over.
-    pub replace_at: Option<Instant>,
-}
 
 /// Connects to `host:port` and authenticates. TCP has `limit` for each address, and TLS and SASL
 /// have it once more. The look-up of the name has its own deadline.
@@ -35,37 +25,26 @@ pub(crate) async fn open(
     address: &str,
     security: &ClientSecurity,
     limit: Duration,
-) -> Result<Opened, ClientError> {
-    let failed = |source| ClientError::Io {
-        address: address.to_owned(),
-        source,
-    };
+) -> Result<(Stream, Codec), ClientError> {
+    let mut codec = Codec::new(address);
     let stream = strandline_net::connect(address, limit).await;
-    // Boxed: the future holds a whole HTTP client for tokens.
-    let securing = secure(stream.map_err(failed)?, address, security).boxed();
-    let secured = tokio::time::timeout(limit, securing).await;
-    secured.map_err(|_| failed(io::ErrorKind::TimedOut.into()))?
-}
-
-async fn secure(
-    stream: TcpStream,
-    address: &str,
-    security: &ClientSecurity,
-) -> Result<Opened, ClientError> {
+    let stream = stream.map_err(|source| codec.failed(source))?;
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let stream = security.secure(stream, host).await;
-    let stream = stream.map_err(|source| {
-        // Another attempt would end the same.
-        let is_tls = source.kind() == io::ErrorKind::InvalidData;
-        if is_tls {
-            refused(address, format!("TLS: {source}"))
-        } else {
-            let address = address.to_owned();
-            ClientError::Io { address, source }
+    let securing = async {
+        match security.secure(stream, host).await {
+            Ok(stream) => authenticate(stream, address, security).await,
+            // Another attempt would end the same.
+            Err(source) if source.kind() == io::ErrorKind::InvalidData => {
+                Err(codec.rejected(format!("TLS: {source}")))
+            }
+            Err(source) => Err(codec.failed(source)),
         }
-    })?;
-    let (stream, replace_at) = authenticate(stream, address, security).await?;
-    Ok(Opened { stream, replace_at })
+    };
+    // Boxed: the future holds a whole HTTP client for tokens.
+    let secured = tokio::time::timeout(limit, securing.boxed()).await;
+    let (stream, replace_at) = secured.map_err(|_| codec.failed(io::ErrorKind::TimedOut))??;
+    codec.replace_at = replace_at;
+    Ok((stream, codec))
 }
 
 /// Runs SASL on a connection, where the protocol has it. Also returns the time at which another
@@ -75,35 +54,24 @@ pub async fn authenticate(
     address: &str,
     security: &ClientSecurity,
 ) -> Result<(Stream, Option<Instant>), ClientError> {
-    let mut login = Login {
-        address,
-        stream,
-        correlation_id: 0,
-    };
+    let codec = Codec::new(address);
+    let mut login = Login { codec, stream };
     let lifetime = login.log_in(security).await?;
     let replace_at = lifetime
         .and_then(|lifetime| Instant::now().checked_add(lifetime.saturating_sub(lifetime / SPARE)));
     Ok((login.stream, replace_at))
 }
 
-fn refused(address: &str, reason: String) -> ClientError {
-    ClientError::Authentication {
-        address: address.to_owned(),
-        reason,
-    }
-}
-
-struct Login<'a> {
-    address: &'a str,
+struct Login {
+    codec: Codec,
     stream: Stream,
-    correlation_id: i32,
 }
 
-impl Login<'_> {
+impl Login {
     /// Proves who this client is, where the protocol asks for it; gives the time that the login counts for, if it ends.
     async fn log_in(&mut self, security: &ClientSecurity) -> Result<Option<Duration>, ClientError> {
         let login = security.login().await;
-        let login = login.map_err(|reason| refused(self.address, format!("no token: {reason}")))?;
+        let login = login.map_err(|reason| self.codec.rejected(format!("no token: {reason}")))?;
         let Some((mechanism, login)) = login else {
             return Ok(None);
         };
@@ -121,7 +89,7 @@ impl Login<'_> {
                 mechanism.name(),
                 enabled.join(", ")
             );
-            return Err(refused(self.address, reason));
+            return Err(self.codec.rejected(reason));
         }
         let nonce = format!("{:032x}", rand::random::<u128>());
         let (mut exchange, mut message) = ClientExchange::begin(mechanism, login, nonce);
@@ -134,10 +102,10 @@ impl Login<'_> {
                 let code = code.unwrap_or(ErrorCode::UnknownServerError);
                 let reason = answer.error_message.map(|message| message.to_string());
                 let reason = reason.unwrap_or_else(|| code.message().to_owned());
-                return Err(refused(self.address, reason));
+                return Err(self.codec.rejected(reason));
             }
             let next = exchange.answer(&answer.auth_bytes);
-            if let Some(next) = next.map_err(|error| refused(self.address, error.to_string()))? {
+            if let Some(next) = next.map_err(|error| self.codec.rejected(error.to_string()))? {
                 message = next;
             } else {
                 let lifetime = u64::try_from(answer.session_lifetime_ms).ok();
@@ -151,25 +119,11 @@ impl Login<'_> {
         key: ApiKey,
         request: &impl Encodable,
     ) -> Result<T, ClientError> {
-        self.correlation_id += 1;
-        let client_id = StrBytes::from_static_str("strandline");
-        let unreadable = |reason: String| ClientError::Decode {
-            address: self.address.to_owned(),
-            reason,
-        };
-        let frame = encode_request(key.into(), SASL, self.correlation_id, client_id, request);
-        let frame = frame.map_err(unreadable)?;
-        let answer = exchange(&mut self.stream, &frame).await;
-        let answer = answer.map_err(|source| ClientError::Io {
-            address: self.address.to_owned(),
-            source,
-        })?;
-        decode_response(key.into(), SASL, self.correlation_id, answer).map_err(unreadable)
+        let Self { codec, stream } = self;
+        let (frame, sent) = codec.encode(key.into(), SASL, request)?;
+        let written = write_frame(stream, &frame).await;
+        written.map_err(|source| codec.failed(source))?;
+        let body = read_frame(stream).await;
+        codec.decode(sent, body.map_err(|source| codec.failed(source))?)
     }
-}
-
-async fn exchange(stream: &mut Stream, frame: &[u8]) -> io::Result<Bytes> {
-    stream.write_all(frame).await?;
-    stream.flush().await?;
-    read_frame(stream).await
 }

@@ -83,6 +83,7 @@ impl Producer {
             settled: Notify::new(),
             on_delivery: Box::new(on_delivery),
         });
+        #[expect(clippy::disallowed_methods, reason = "`close` joins it")]
         let sender = tokio::spawn(sender::send_all(shared.clone()));
         Self { shared, sender }
     }

@@ -43,6 +43,7 @@ pub(super) async fn send_all(shared: Arc<Shared>) {
         for request in requests {
             let lane = lanes.entry(request.leader).or_insert_with(|| {
                 // The queue never holds more than the batches in flight.
+                #[expect(clippy::disallowed_methods, reason = "within buffer.memory")]
                 let (lane, queue) = mpsc::unbounded_channel();
                 running.spawn(send_in_order(shared.clone(), queue));
                 lane
