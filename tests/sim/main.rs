@@ -10,7 +10,6 @@ mod directories_belong_to_their_topics;
 mod mutants_are_caught;
 mod no_bytes_make_a_decoder_panic;
 mod no_offset_is_given_to_two_records;
-mod nothing_leaves_the_local_log_before_it_is_in_the_bucket;
 mod producers_are_recognised;
 mod replicas_agree_below_the_high_watermark;
 mod restore_points_and_clones_stay_readable;

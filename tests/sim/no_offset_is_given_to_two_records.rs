@@ -2,22 +2,17 @@
 //! tier requires, or the tier ends where the two histories diverge. No offset that the tier holds is assigned again,
 //! and the records that clients read over both tiers are one log.
 
-use crate::seeds;
-use crate::tiered::{Defect, Scenario, run_seeds};
+use crate::tiered::{Defect, Scenario, expect, run_seeds};
 
 #[test]
 fn no_offset_is_given_to_two_records() {
-    let all = run_seeds(seeds(), |seed| Scenario::of(seed, false));
-    let all = all.unwrap_or_else(|error| panic!("{error}"));
-    println!("{} seeds: {all:?}", seeds());
-    assert!(
-        all.copies > seeds() && all.behind_tier > seeds() / 20,
-        "{all:?}"
-    );
-    assert!(
-        all.truncated > seeds() / 200 && all.retained > seeds() / 20,
-        "{all:?}"
-    );
+    let situations = [
+        ("copies", 1),
+        ("behind tier", 20),
+        ("retained", 20),
+        ("truncated", 200),
+    ];
+    expect(1, |seed| Scenario::of(seed, false), &situations);
 }
 
 #[test]

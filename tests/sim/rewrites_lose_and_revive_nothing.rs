@@ -1,26 +1,20 @@
-//! Remote compaction, bundles, merges and clones in any order. The planners, the controller and the collector are
-//! production code. A rewrite may be dropped or overtaken at any step, and uploads overlap as those of several leaders do.
+//! Several partitions share bundles, are merged, compacted and cloned, while leaders change. Every
+//! topic keeps its table, and the bucket ends without dead records.
 
-mod rewriting;
-mod world;
+use crate::tiered::{Scenario, expect};
 
 #[test]
-fn every_topic_keeps_its_table_and_the_bucket_ends_without_dead_records() {
-    let mut counts = std::collections::BTreeMap::<_, u64>::new();
-    for seed in 0..crate::seeds() / 3 {
-        let reached = crate::catch(seed, || world::World::new(seed).run()).unwrap();
-        reached
-            .into_iter()
-            .for_each(|situation| *counts.entry(situation).or_default() += 1);
-    }
-    for situation in [
-        "compacted",
-        "merged",
-        "rejected",
-        "several passes",
-        "cloned",
-        "bundle deleted",
-    ] {
-        assert!(counts.contains_key(situation), "{counts:?}");
-    }
+fn rewrites_lose_and_revive_nothing() {
+    let situations = [
+        ("shared bundles", 5),
+        ("merged", 2),
+        ("compacted", 2),
+        ("bundle deleted", 1),
+        ("clone rewritten", 5),
+        ("bundled segment compacted", 50),
+        ("page expanded", 100),
+        ("several passes", 100),
+        ("rejected", 5),
+    ];
+    expect(10, |seed| Scenario::mixed(seed, true), &situations);
 }

@@ -3,25 +3,16 @@
 
 use strandline_replication::must_begin_again;
 
-use crate::seeds;
-use crate::tiered::{Defect, Level, Scenario, run, run_seeds};
+use crate::tiered::{Defect, Level, Scenario, expect, run};
 
 #[test]
 fn tiering_deletes_only_what_was_released() {
-    let all = run_seeds(seeds(), |seed| Scenario::of(seed, true));
-    let all = all.unwrap_or_else(|error| panic!("{error}"));
-    println!("{} seeds: {all:?}", seeds());
-    let often = [all.copies, all.collected, all.late];
-    let sometimes = [
-        all.pages,
-        all.retained,
-        all.disabled,
-        all.raised_at_takeover,
-    ];
-    assert!(often.iter().all(|count| *count > seeds()), "{all:?}");
-    assert!(
-        sometimes.iter().all(|count| *count > seeds() / 50),
-        "{all:?}"
+    let often = ["copies", "collected", "late"].map(|name| (name, 1));
+    let sometimes = ["pages", "retained", "disabled", "raised at takeover"].map(|name| (name, 50));
+    expect(
+        1,
+        |seed| Scenario::of(seed, true),
+        &[&often[..], &sometimes].concat(),
     );
 }
 

@@ -1,28 +1,67 @@
-//! The objects of the partition, and reads of them.
+//! The segments and manifest pages in the bucket, and reads of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use strandline_log::LeaderEpochs;
 use strandline_metadata::RemoteLogImage;
 use strandline_tiering::lineage::{holder, lineage_of};
 use strandline_tiering::manifest::ManifestPage;
-use strandline_types::{EpochStart, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use strandline_types::{
+    EpochStart, ObjectKind, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId,
+};
 
 use super::Record;
 
+/// The log object with its side object, a segment in a bundle, or a page.
 #[derive(Clone, Debug)]
-pub enum Object {
-    /// The log object and the side object.
-    Segment {
-        entry: Box<RemoteLogSegmentMetadata>,
-        records: Vec<Record>,
-        lineage: LeaderEpochs,
-    },
-    Page(Arc<ManifestPage>),
+pub struct Object {
+    /// As its writer has described it.
+    pub entry: RemoteLogSegmentMetadata,
+    pub name: ObjectName,
+    pub bundle: Option<RemoteLogSegmentId>,
+    pub records: Vec<Record>,
+    pub lineage: LeaderEpochs,
+    pub page: Option<Arc<ManifestPage>>,
 }
 
-/// The answer to a read of an offset.
+impl Object {
+    pub fn segment(
+        entry: &RemoteLogSegmentMetadata,
+        records: Vec<Record>,
+        lineage: LeaderEpochs,
+    ) -> Self {
+        let (extent, kind) = entry.extents().next().unwrap();
+        Self {
+            name: entry.object_of(extent, kind),
+            bundle: entry.bundle(),
+            entry: entry.clone(),
+            records,
+            lineage,
+            page: None,
+        }
+    }
+
+    pub fn page(entry: &RemoteLogSegmentMetadata, page: Arc<ManifestPage>) -> Self {
+        let key = entry.key(ObjectKind::Page);
+        Self {
+            name: ObjectName { store: None, key },
+            page: Some(page),
+            ..Self::segment(entry, Vec::new(), LeaderEpochs::default())
+        }
+    }
+}
+
+/// The id that a segment has in its source and in all clones.
+pub fn place(id: RemoteLogSegmentId, topic: TopicId) -> RemoteLogSegmentId {
+    id.in_clone(topic, TopicId(uuid::Uuid::nil()))
+}
+
+pub fn place_of(entry: &RemoteLogSegmentMetadata) -> RemoteLogSegmentId {
+    place(entry.id, entry.partition.topic_id)
+}
+
+/// The result of a read of an offset.
 pub enum Found {
     Record(Record),
     /// A committed entry says that no replica has the record.
@@ -30,23 +69,54 @@ pub enum Found {
     Nothing,
 }
 
+impl Found {
+    pub fn record(self) -> Option<Record> {
+        match self {
+            Self::Record(record) => Some(record),
+            Self::Gap | Self::Nothing => None,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Bucket {
     pub objects: BTreeMap<RemoteLogSegmentId, Object>,
+    /// Pages that only the oracle can still read.
+    pub lost: HashSet<RemoteLogSegmentId>,
 }
 
 impl Bucket {
-    pub fn page(&self, id: RemoteLogSegmentId) -> Option<&Arc<ManifestPage>> {
-        match self.objects.get(&id)? {
-            Object::Page(page) => Some(page),
-            Object::Segment { .. } => None,
+    pub fn put(&mut self, objects: impl IntoIterator<Item = Object>) {
+        let placed = objects.into_iter().map(|new| (place_of(&new.entry), new));
+        self.objects.extend(placed);
+    }
+
+    pub fn get(&self, entry: &RemoteLogSegmentMetadata) -> Option<&Object> {
+        self.objects.get(&place_of(entry))
+    }
+
+    pub fn page(&self, entry: &RemoteLogSegmentMetadata) -> Option<Arc<ManifestPage>> {
+        let object = self.get(entry)?;
+        let page = object.page.clone()?;
+        if object.entry.partition == entry.partition {
+            return Some(page);
+        }
+        Some(Arc::new((*page).clone().seen_by(entry.partition.topic_id)))
+    }
+
+    /// The entry itself, or the segments of its page.
+    pub fn segments_of(
+        &self,
+        entry: &RemoteLogSegmentMetadata,
+    ) -> Option<Vec<RemoteLogSegmentMetadata>> {
+        match entry.page() {
+            Some(_) => Some(self.page(entry)?.named_by(entry)),
+            None => Some(vec![entry.clone()]),
         }
     }
 
     pub fn record(&self, segment: &RemoteLogSegmentMetadata, offset: i64) -> Option<Record> {
-        let Object::Segment { records, .. } = self.objects.get(&segment.id)? else {
-            return None;
-        };
+        let records = &self.get(segment)?.records;
         records
             .get((offset - segment.base_offset) as usize)
             .copied()
@@ -58,16 +128,16 @@ impl Bucket {
         lineage: &[EpochStart],
         offset: i64,
     ) -> Found {
-        let entry = log.and_then(|log| holder(log.readable_around(offset), offset, lineage));
-        let segment = match entry {
+        let record = match log.and_then(|log| holder(log.readable_around(offset), offset, lineage))
+        {
             Some((entry, _)) if entry.is_gap() => return Found::Gap,
             Some((entry, _)) if entry.page().is_some() => {
-                let page = self.page(entry.id);
-                page.and_then(|page| page.holder(entry, offset, lineage))
+                let page = self.get(entry).and_then(|object| object.page.as_ref());
+                let held = page.and_then(|page| page.holder(entry, offset, lineage));
+                held.and_then(|(segment, _)| self.record(segment, offset))
             }
-            other => other,
+            held => held.and_then(|(segment, _)| self.record(segment, offset)),
         };
-        let record = segment.and_then(|(segment, _)| self.record(segment, offset));
         record.map_or(Found::Nothing, Found::Record)
     }
 
@@ -77,17 +147,11 @@ impl Bucket {
         if entry.is_gap() {
             return Some(LeaderEpochs::from_entries(lineage_of(log.readable())));
         }
-        let segments = match entry.page() {
-            Some(_) => self.page(entry.id)?.named_by(entry),
-            None => vec![entry.clone()],
-        };
+        let segments = self.segments_of(entry)?;
         let segment = segments
             .iter()
             .rfind(|s| (s.base_offset..s.end_offset).contains(&(offset - 1)))?;
-        let Object::Segment { lineage, .. } = self.objects.get(&segment.id)? else {
-            return None;
-        };
-        let mut lineage = lineage.clone();
+        let mut lineage = self.get(segment)?.lineage.clone();
         lineage.truncate_from_end(segment.end_offset);
         Some(lineage)
     }

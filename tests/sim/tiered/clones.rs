@@ -1,176 +1,97 @@
-//! Clones of the partition and of each other. They have metadata only: each is created, expires
-//! records and is deleted, while the source goes on.
+//! Clones of the partitions and of each other. A clone restores its tail, and is then a partition like
+//! any other, while its source goes on or is deleted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use rand::RngExt;
-use rand::seq::IteratorRandom;
-use strandline_metadata::ClusterImage;
-use strandline_metadata::controller::{
-    Command, NewTopic, RecoveryCommand, TierAction, tier_command,
-};
-use strandline_metadata::recovery::Pins;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use strandline_log::LeaderEpochs;
+use strandline_metadata::controller::{Command, RecoveryCommand};
+use strandline_metadata::recovery::PendingTail;
 use strandline_tiering::restore_point::clone_of;
-use strandline_types::{ObjectKey, ObjectKind, ObjectName, TopicId, TopicIdPartition};
-use uuid::Uuid;
+use strandline_types::{LeaderEpoch, TopicIdPartition};
 
-use super::bucket::{Bucket, Object};
-use super::cluster::{Cluster, PARTITION};
-
-fn partition_of(topic_id: TopicId) -> TopicIdPartition {
-    TopicIdPartition {
-        topic_id,
-        ..PARTITION
-    }
-}
+use super::cluster::{Cluster, Partition, broker_id};
+use super::oracle::History;
 
 impl Cluster {
     pub fn step_clones(&mut self) {
-        let any = self.points.clones.keys().copied().choose(&mut self.random);
-        match (self.random.random_range(0..5), any) {
-            (0, Some(id)) => self.delete_clone(id),
-            (1 | 2, Some(id)) => self.expire_in_clone(partition_of(id)),
-            _ => self.create_clone(),
+        let live = self.live();
+        if live.len() > 3 && self.random.random_range(4..8) <= live.len() {
+            let at = *live.choose(&mut self.random).unwrap();
+            self.submit(Command::DeleteTopic(self.id(at).topic_id))
+                .unwrap();
+        } else {
+            self.create_clone();
         }
     }
 
     fn create_clone(&mut self) {
-        let Some(mut stored) = self
-            .points
-            .objects
-            .values()
-            .choose(&mut self.random)
-            .cloned()
-        else {
+        let Some(stored) = self.points.objects.values().choose(&mut self.random) else {
             return;
         };
-        let source = stored
-            .image
-            .topics()
-            .choose(&mut self.random)
-            .unwrap()
-            .clone();
-        let id = TopicId(Uuid::from_u128(self.random.random()));
-        let topic = NewTopic {
-            name: id.to_string(),
-            id,
-            partitions: 1,
-            replication_factor: 3,
-            assignments: BTreeMap::new(),
-            configs: self.topic_configs(true),
-        };
-        let clone = clone_of(
-            &stored.point,
-            &stored.image,
-            &source,
-            topic,
-            &BTreeSet::new(),
-        );
-        if self
-            .submit(RecoveryCommand::CreateClone(clone).into())
-            .is_ok()
-        {
-            let state = self.image.partition(partition_of(id)).unwrap();
-            self.submit(
-                RecoveryCommand::TailsRestored(
-                    state.leader.unwrap(),
-                    vec![(partition_of(id), state.leader_epoch)],
-                )
-                .into(),
-            )
-            .unwrap();
-            // The records of a clone's clone are not known here, and only their objects are checked.
-            stored.served.retain(|_, _| source.id == PARTITION.topic_id);
-            self.points.clones.insert(id, stored);
-            self.counts.clones += 1;
-        }
-    }
-
-    fn expire_in_clone(&mut self, partition: TopicIdPartition) {
-        let state = self.image.partition(partition).unwrap().clone();
-        let first = self
-            .image
-            .remote_log(partition)
-            .and_then(|log| log.readable().next());
-        let Some((leader, below)) = state.leader.zip(first.map(|entry| entry.end_offset)) else {
-            return;
-        };
-        for action in [
-            TierAction::AdvanceLogStart(below),
-            TierAction::Release {
-                below,
-                event_timestamp_ms: self.now,
+        let topic = stored.image.topics().choose(&mut self.random).unwrap();
+        let is_source = |partition: &Partition| partition.id.topic_id == topic.id;
+        let number = stored.partitions.iter().position(is_source).unwrap();
+        let source = &stored.partitions[number];
+        let mut partition = Partition {
+            id: self.next_id(),
+            is_clone: true,
+            // The records of an unavailable partition are not known.
+            history: if stored.served.contains_key(&number) {
+                source
+                    .history
+                    .clone()
+                    .until(stored.point.tails[&source.id].end_offset)
+            } else {
+                History::new(false)
             },
-        ] {
-            self.submit(
-                tier_command(&self.image, partition, (leader, state.leader_epoch), action).unwrap(),
-            )
-            .unwrap();
+            ..*source
+        };
+        partition.rules.copy_disabled = false;
+        let new = self.new_topic(&partition);
+        let clone = clone_of(&stored.point, &stored.image, topic, new, &BTreeSet::new());
+        if self.submit(RecoveryCommand::CreateClone(clone)).is_ok() {
+            self.partitions.push(partition);
+            self.add_replicas(self.replicas[number * 3].disk.record_bytes);
+            self.count("clones", true);
         }
     }
 
-    fn delete_clone(&mut self, id: TopicId) {
-        self.points.clones.remove(&id);
-        self.submit(Command::DeleteTopic(id)).unwrap();
+    pub fn restore_tail(&mut self, at: usize, epoch: LeaderEpoch, pending: &PendingTail) {
+        // A broker whose metadata are behind may find the restore point expired.
+        if self.store_is_down || self.image.pending_tail(self.id(at)).is_none() {
+            return;
+        }
+        let source = TopicIdPartition {
+            topic_id: pending.topic_id,
+            partition: 0,
+        };
+        let tail = &self.points.objects[&pending.point].point.tails[&source];
+        let disk = &mut self.replicas[at].disk;
+        let epochs = || LeaderEpochs::from_entries(tail.epochs.clone());
+        disk.begin_behind_tier(tail.start_offset, tail.log_start_offset, epochs());
+        for offset in tail.start_offset..pending.end_offset {
+            let record = self.points.tail_record(tail, offset);
+            disk.append(record.expect("the tail has its bundles"), self.now);
+        }
+        disk.flush();
+        disk.high_watermark = disk.end();
+        let restored = vec![(self.id(at), epoch)];
+        let _ = self.submit(RecoveryCommand::TailsRestored(broker_id(at), restored));
+        self.hear(at);
     }
 
-    pub fn check_clones(&self) -> Result<(), String> {
-        for (id, stored) in &self.points.clones {
-            let log = self.image.remote_state(partition_of(*id)).unwrap();
-            for entry in log.readable().filter(|entry| !entry.is_gap()) {
-                let entry = entry.borrowed_by(PARTITION.topic_id);
-                let lost = || format!("clone {id} has lost records of {entry:?}");
-                let segments = if entry.page().is_some() {
-                    self.bucket
-                        .page(entry.id)
-                        .ok_or_else(lost)?
-                        .named_by(&entry)
-                } else {
-                    vec![entry.clone()]
-                };
-                for segment in segments {
-                    let record = self
-                        .bucket
-                        .record(&segment, segment.last_offset())
-                        .ok_or_else(lost)?;
-                    if stored
-                        .served
-                        .get(&segment.last_offset())
-                        .is_some_and(|id| *id != record.id)
-                    {
-                        return Err(lost());
-                    }
-                }
+    /// Deletes one clone after the other; the others must keep their records.
+    pub fn end_clones(&mut self) -> Result<(), String> {
+        for at in self.live() {
+            if self.partitions[at / 3].is_clone {
+                self.submit(Command::DeleteTopic(self.id(at).topic_id))?;
+                (0..3).for_each(|at| self.hear(at));
+                (0..40).for_each(|round| self.collect(round % 3));
+                self.check()?;
             }
         }
         Ok(())
-    }
-
-    pub fn end_clones(&mut self) -> Result<(), String> {
-        while let Some(id) = self.points.clones.keys().next().copied() {
-            (0..3).for_each(|at| self.hear(at));
-            (0..40).for_each(|round| self.collect(round % 3));
-            self.check_clones()?;
-            self.delete_clone(id);
-        }
-        Ok(())
-    }
-}
-
-impl Bucket {
-    /// Empties the prefix of a deleted topic, and deletes the objects that it has left elsewhere.
-    pub fn purge(&mut self, image: &ClusterImage, topic: TopicId) {
-        let (pins, left) = (Pins::of(image), image.left_by(topic));
-        self.objects.retain(|id, object| {
-            let key = match object {
-                Object::Segment { entry, .. } => entry.key(ObjectKind::Log),
-                Object::Page(page) => page.segments()[0].key(ObjectKind::Page),
-            };
-            let is_own = topic == PARTITION.topic_id
-                || left
-                    .iter()
-                    .any(|name| ObjectKey::parse(&name.key).unwrap().id == *id);
-            !is_own || pins.holds_object(topic, &ObjectName { store: None, key })
-        });
     }
 }

@@ -6,13 +6,11 @@ use strandline_tiering::machine::Sealed;
 use strandline_tiering::planner::LocalSegment;
 use strandline_types::LeaderEpoch;
 
-use super::Record;
-
-/// Large enough that a few segments are worth a manifest page.
-pub const RECORD_BYTES: u64 = 2 << 30;
+use super::{Kind, Record};
 
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
+    pub record_bytes: u64,
     pub log_start: i64,
     /// Offset of the first record here.
     pub start: i64,
@@ -30,8 +28,9 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn new() -> Self {
+    pub fn new(record_bytes: u64) -> Self {
         Self {
+            record_bytes,
             bases: vec![0],
             ..Self::default()
         }
@@ -50,6 +49,10 @@ impl Disk {
         self.appended_ms.push(now);
         self.epochs.assign(LeaderEpoch(record.epoch), self.end());
         self.records.push(record);
+    }
+
+    pub fn flush(&mut self) {
+        self.flushed = self.end();
     }
 
     pub fn roll(&mut self) {
@@ -149,7 +152,11 @@ impl Disk {
         let last = borders[borders.len() - 1];
         let mut seen = [false; 256];
         let cleaned = (first - self.start) as usize..(last - self.start) as usize;
-        for record in self.records[cleaned].iter_mut().rev() {
+        for record in self.records[cleaned]
+            .iter_mut()
+            .rev()
+            .filter(|record| record.kind != Kind::Marker)
+        {
             record.is_removed |= std::mem::replace(&mut seen[usize::from(record.key)], true);
         }
         if second < last {
@@ -159,7 +166,7 @@ impl Disk {
     }
 
     pub fn active_bytes(&self) -> u64 {
-        (self.end() - self.bases[self.bases.len() - 1]) as u64 * RECORD_BYTES
+        (self.end() - self.bases[self.bases.len() - 1]) as u64 * self.record_bytes
     }
 
     pub fn local_log(&self) -> LocalLog<'_> {
@@ -179,7 +186,7 @@ impl Disk {
                 segment: LocalSegment {
                     base_offset: pair[0],
                     end_offset: pair[1],
-                    bytes: (pair[1] - pair[0]) as u64 * RECORD_BYTES,
+                    bytes: (pair[1] - pair[0]) as u64 * self.record_bytes,
                     newest_record_ms: 0,
                 },
                 max_timestamp_ms: 0,

@@ -1,12 +1,11 @@
-//! Executes the effects of the state machine, the takeover and the garbage collector on the simulated disks and bucket.
+//! Executes the effects of the state machine and of the takeover on the simulated disks and bucket.
 
-use std::collections::HashSet;
 use std::convert::Infallible;
 
 use rand::RngExt;
 use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::{Command, RemoteLogCut, TierAction, tier_command};
-use strandline_tiering::collector::{Garbage, LINGER_MS};
+use strandline_tiering::collector::LINGER_MS;
 use strandline_tiering::lineage::first_held_offset;
 use strandline_tiering::machine::{
     Action, Effect, Event, LocalReplica, LogChange, Observation, Outcome, Role, Takeover, Task,
@@ -15,14 +14,14 @@ use strandline_tiering::machine::{
 use strandline_tiering::planner::CleaningProgress;
 use strandline_tiering::reconciliation::Election;
 use strandline_types::{
-    Contents, EpochStart, Extent, LeaderEpoch, MonotonicMs, ObjectKey, ObjectKind,
-    RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
+    Contents, EpochStart, Extent, LeaderEpoch, ObjectKind, RemoteLogSegmentId,
+    RemoteLogSegmentMetadata, RemoteLogSegmentState,
 };
 use uuid::Uuid;
 
 use super::Defect;
 use super::bucket::Object;
-use super::cluster::{Cluster, PARTITION};
+use super::cluster::{Cluster, Replica, broker_id};
 
 /// An action that has not run, or whose result has not reached the machine.
 #[derive(Debug)]
@@ -35,33 +34,33 @@ pub enum Pending {
 pub enum Late {
     Commit(Box<Command>),
     /// With the time at which the upload began.
-    Put(RemoteLogSegmentId, Object, i64),
+    Put(Vec<Object>, i64),
 }
 
 impl Cluster {
     fn replica_epoch(&self, at: usize) -> LeaderEpoch {
-        let node = &self.nodes[at];
-        let heard = node
-            .image
-            .partition(PARTITION)
-            .map(|state| state.leader_epoch);
-        node.process.leads.or(heard).unwrap_or(LeaderEpoch(-1))
+        let heard = self.brokers[at % 3].image.partition(self.id(at));
+        let heard = heard.map(|state| state.leader_epoch);
+        self.replicas[at].leads.or(heard).unwrap_or(LeaderEpoch(-1))
+    }
+
+    /// Whether the replica's metadata name it the leader.
+    pub fn is_named(&self, at: usize) -> bool {
+        let heard = self.brokers[at % 3].image.partition(self.id(at));
+        heard.is_some_and(|state| state.leader == Some(broker_id(at)))
     }
 
     fn observe(&self, at: usize) -> Observation {
-        let (node, disk) = (&self.nodes[at], &self.nodes[at].disk);
-        let named = node
-            .image
-            .partition(PARTITION)
-            .and_then(|state| state.leader);
+        let replica = &self.replicas[at];
+        let disk = &replica.disk;
         Observation {
-            image: node.image.clone(),
-            partition: PARTITION,
-            broker_id: node.id,
+            image: self.brokers[at % 3].image.clone(),
+            partition: self.id(at),
+            broker_id: broker_id(at),
             replica: LocalReplica {
-                role: match node.process.leads {
+                role: match replica.leads {
                     Some(_) => Role::Leader,
-                    None if named == Some(node.id) => Role::TakingOver,
+                    None if self.is_named(at) => Role::TakingOver,
                     None => Role::Follower,
                 },
                 leader_epoch: self.replica_epoch(at),
@@ -75,45 +74,44 @@ impl Cluster {
                 active_base_offset: disk.bases[disk.bases.len() - 1],
                 active_bytes: disk.active_bytes(),
             },
-            rules: self.rules,
+            rules: self.partitions[at / 3].rules,
             owns_prefix: true,
             store_id: None,
-            is_being_rewritten: false,
-            bundling: None,
-            is_being_cleaned: node.process.is_cleaning,
-            cleaning: self.scenario.is_compacted.then_some(CleaningProgress {
-                cleaned_offset: disk.cleaned_offset,
-                disk_is_nearly_full: false,
-            }),
-            lost_pages: HashSet::new(),
+            is_being_rewritten: self.brokers[at % 3].jobs.rewrites(at),
+            bundling: self.scenario.is_mixed.then(|| self.bundle_rules(at)),
+            is_being_cleaned: replica.is_cleaning,
+            cleaning: self.partitions[at / 3]
+                .compacted_since
+                .map(|_| CleaningProgress {
+                    cleaned_offset: disk.cleaned_offset,
+                    disk_is_nearly_full: false,
+                }),
+            lost_pages: self.bucket.lost.clone(),
         }
     }
 
     pub fn deliver(&mut self, at: usize, event: Event) {
-        if !self.nodes[at].up {
+        if !self.brokers[at % 3].up {
             return;
         }
         let seen = self.observe(at);
         self.note_retention(at);
-        for effect in self.nodes[at]
-            .process
-            .machine
-            .handle(event, &seen, self.now)
-        {
+        for effect in self.replicas[at].machine.handle(event, &seen, self.now) {
             match effect {
                 Effect::Run(task, action) => {
                     let pending = Pending::Action(task, action, self.now);
-                    self.nodes[at].process.pending.push(pending);
+                    self.replicas[at].pending.push(pending);
                 }
-                Effect::SegmentCopied => self.counts.copies += 1,
-                Effect::Ended(..) | Effect::PageRebuilt(_) => {}
+                Effect::SegmentCopied => self.count("copies", true),
+                Effect::PageRebuilt(_) => self.count("rebuilt", true),
+                Effect::Ended(..) => {}
             }
         }
     }
 
     /// Runs one of a node's actions, in any order, or hands over a result.
     pub fn work(&mut self, at: usize) {
-        let pending = &mut self.nodes[at].process.pending;
+        let pending = &mut self.replicas[at].pending;
         if pending.is_empty() {
             return;
         }
@@ -125,17 +123,20 @@ impl Cluster {
                 self.leave_behind(at, chosen);
                 Event::Done(task, Err("timed out".into()))
             }
+            Pending::Action(task, Action::AddToBundle(requests), _) => {
+                return self.brokers[at % 3].jobs.waiting.push((at, task, requests));
+            }
             Pending::Action(task, action, _) => Event::Done(task, self.execute(at, action)),
         };
         if self.random.random_range(0..4) == 0 {
-            self.nodes[at].process.pending.push(Pending::Result(event));
+            self.replicas[at].pending.push(Pending::Result(event));
         } else {
             self.deliver(at, event);
         }
     }
 
     /// Every request has a deadline, which the collector's patience exceeds.
-    fn has_timed_out(&self, began: i64) -> bool {
+    pub fn has_timed_out(&self, began: i64) -> bool {
         self.now - began > LINGER_MS / 2
     }
 
@@ -148,9 +149,11 @@ impl Cluster {
             Action::Commit(command) | Action::Announce(command) => Some(Late::Commit(command)),
             Action::UploadSegment(entry) => {
                 let object = self.segment_object(at, &entry);
-                object.map(|object| Late::Put(entry.id, object, began))
+                object.map(|object| Late::Put(vec![object], began))
             }
-            Action::UploadPage(entry, page) => Some(Late::Put(entry.id, Object::Page(page), began)),
+            Action::UploadPage(entry, page) => {
+                Some(Late::Put(vec![Object::page(&entry, page)], began))
+            }
             _ => None,
         };
         self.late
@@ -161,14 +164,14 @@ impl Cluster {
         if self.late.is_empty() {
             return;
         }
-        self.counts.late += 1;
+        self.count("late", true);
         match self
             .late
             .swap_remove(self.random.random_range(0..self.late.len()))
         {
             Late::Commit(command) => drop(self.submit(*command)),
-            Late::Put(_, _, began) if self.has_timed_out(began) => {}
-            Late::Put(id, object, _) => drop(self.bucket.objects.insert(id, object)),
+            Late::Put(_, began) if self.has_timed_out(began) => {}
+            Late::Put(objects, _) => self.bucket.put(objects),
         }
     }
 
@@ -178,7 +181,7 @@ impl Cluster {
             && entry.state == RemoteLogSegmentState::DeleteSegmentStarted
             && let Some(oldest) = self
                 .image
-                .remote_log(PARTITION)
+                .remote_log(self.id(at))
                 .and_then(|log| log.readable().next())
         {
             *entry = RemoteLogSegmentMetadata {
@@ -191,16 +194,13 @@ impl Cluster {
         Ok(())
     }
 
-    fn segment_object(&self, at: usize, entry: &RemoteLogSegmentMetadata) -> Option<Object> {
-        let disk = &self.nodes[at].disk;
+    pub fn segment_object(&self, at: usize, entry: &RemoteLogSegmentMetadata) -> Option<Object> {
+        let disk = &self.replicas[at].disk;
         let offsets = [entry.base_offset, entry.end_offset];
         disk.bases.windows(2).find(|pair| **pair == offsets)?;
         let records = (entry.base_offset..entry.end_offset).filter_map(|offset| disk.get(offset));
-        Some(Object::Segment {
-            entry: Box::new(entry.clone()),
-            records: records.collect(),
-            lineage: LeaderEpochs::from_entries(disk.epochs.range(0, entry.end_offset)),
-        })
+        let lineage = LeaderEpochs::from_entries(disk.epochs.range(0, entry.end_offset));
+        Some(Object::segment(entry, records.collect(), lineage))
     }
 
     fn execute(&mut self, at: usize, action: Action) -> Result<Outcome, String> {
@@ -212,17 +212,15 @@ impl Cluster {
             Action::ChangeLog(..) => {}
             _ if self.store_is_down => return Err("the store is down".into()),
             Action::UploadSegment(mut entry) => {
-                let object = self
-                    .segment_object(at, &entry)
-                    .ok_or("the segment is gone")?;
-                self.check_upload(at, &entry);
-                self.bucket.objects.insert(entry.id, object);
                 entry.state = RemoteLogSegmentState::CopySegmentFinished;
                 entry.contents = Contents::own((entry.log_bytes(), 1), (1, 1));
+                let object = self.segment_object(at, &entry);
+                self.bucket.put([object.ok_or("the segment is gone")?]);
+                self.check_upload(at, &entry);
                 return Ok(Outcome::Uploaded(entry));
             }
             Action::UploadPage(mut entry, page) => {
-                self.bucket.objects.insert(entry.id, Object::Page(page));
+                self.bucket.put([Object::page(&entry, page)]);
                 let key = Some(entry.key(ObjectKind::Page));
                 if let Contents::Page(summary) = &mut entry.contents {
                     summary.extent = Extent {
@@ -230,25 +228,28 @@ impl Cluster {
                         ..Extent::own(1, 1)
                     };
                 }
-                self.counts.pages += 1;
+                self.count("pages", true);
                 return Ok(Outcome::Uploaded(entry));
             }
             Action::ReadPage(entry) => {
-                let page = self.bucket.page(entry.id).cloned();
+                let page = self
+                    .bucket
+                    .page(&entry)
+                    .filter(|_| !self.bucket.lost.contains(&entry.id));
                 return Ok(page.map_or(Outcome::PageLost, Outcome::Page));
             }
-            Action::AddToBundle(_) => unreachable!("the partition is alone"),
-            Action::RebuildPage(entry) => panic!("no page is lost: {entry:?}"),
+            Action::AddToBundle(_) => unreachable!("`work` has queued it"),
+            Action::RebuildPage(entry) => return self.rebuild_page(at, &entry).map(Outcome::Page),
         }
         Ok(Outcome::Done)
     }
 
     fn change_log(&mut self, at: usize, change: LogChange) {
-        let disk = &mut self.nodes[at].disk;
+        let disk = &mut self.replicas[at].disk;
         match change {
             LogChange::AdvanceLogStart(to) => {
                 disk.advance_log_start(to);
-                self.counts.retained += 1;
+                self.count("retained", true);
             }
             LogChange::DeleteLocalSegments { below } => {
                 disk.delete_below(below.min(disk.high_watermark));
@@ -259,27 +260,23 @@ impl Cluster {
         }
     }
 
-    /// One decision of a takeover, if the node's metadata name it the leader.
+    /// One decision of a takeover, if the broker's metadata name it the leader.
     pub fn take_over(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        let image = node.image.clone();
-        let state = image.partition(PARTITION);
-        let Some(state) = state.filter(|state| node.up && state.leader == Some(node.id)) else {
-            node.process.leads = None;
-            return;
-        };
-        let leader_epoch = state.leader_epoch;
-        if node
-            .process
-            .leads
-            .take_if(|epoch| *epoch != leader_epoch)
-            .is_none()
-            && node.process.leads.is_some()
-        {
+        if !self.brokers[at % 3].up || !self.is_named(at) {
+            self.replicas[at].leads = None;
             return;
         }
-        let (leader, disk) = ((node.id, leader_epoch), &mut node.disk);
-        let remote = image.remote_state(PARTITION).cloned().unwrap_or_default();
+        let partition = self.id(at);
+        let image = self.brokers[at % 3].image.clone();
+        let state = image.partition(partition).unwrap();
+        let leader_epoch = state.leader_epoch;
+        let leader = (broker_id(at), leader_epoch);
+        let Replica { disk, leads, .. } = &mut self.replicas[at];
+        *leads = leads.filter(|epoch| *epoch == leader_epoch);
+        if leads.is_some() {
+            return;
+        }
+        let remote = image.remote_state(partition).cloned().unwrap_or_default();
         let election = Election {
             is_recovering: state.leader_recovering,
             unclean_epoch: remote.unclean_election(),
@@ -295,7 +292,7 @@ impl Cluster {
             });
             Ok::<_, Infallible>(batch)
         };
-        let is_tiered = image.is_tiered(PARTITION.topic_id);
+        let is_tiered = image.is_tiered(partition.topic_id);
         let Ok(mut decision) = take_over(
             &remote,
             &disk.local_log(),
@@ -319,23 +316,23 @@ impl Cluster {
                 disk.high_watermark = disk.high_watermark.max(log_start_offset);
                 disk.advance_log_start(log_start_offset);
                 disk.epochs.assign(leader_epoch, disk.end());
-                node.process.leads = Some(leader_epoch);
+                *leads = Some(leader_epoch);
             }
             Takeover::RepairEpochs(epochs) => disk.epochs = LeaderEpochs::from_entries(epochs),
             Takeover::AdvanceLogStart(offset) => {
                 let command = tier_command(
                     &image,
-                    PARTITION,
+                    partition,
                     leader,
                     TierAction::AdvanceLogStart(offset),
                 );
                 self.note_retention(at);
-                self.counts.raised_at_takeover += 1;
+                self.count("raised at takeover", true);
                 if let Some(command) = command {
                     // The next decision raises the log start, unless the process ends first.
                     let _ = self.commit(at, command).inspect_err(|_| self.hear(at));
                 } else {
-                    self.nodes[at].disk.advance_log_start(offset);
+                    self.replicas[at].disk.advance_log_start(offset);
                 }
             }
             Takeover::Restart {
@@ -345,16 +342,17 @@ impl Cluster {
                 let lineage = if offset > log_start_offset {
                     self.bucket.lineage_at(&remote, offset)
                 } else {
+                    self.partitions[at / 3].history.restarts.insert(offset);
                     Some(LeaderEpochs::default())
                 };
                 if let Some(lineage) = lineage.filter(|_| !self.store_is_down) {
                     disk.begin_behind_tier(offset, log_start_offset, lineage);
-                    self.counts.behind_tier += 1;
+                    self.count("behind tier", true);
                 }
             }
             Takeover::Truncate { from, resumes_at } => {
                 let cut = TierAction::Truncate(RemoteLogCut {
-                    partition: PARTITION,
+                    partition,
                     broker_id: leader.0,
                     leader_epoch,
                     from,
@@ -363,53 +361,15 @@ impl Cluster {
                     gap_leader_epochs: disk.epochs.range(from, resumes_at),
                     event_timestamp_ms: self.now,
                 });
-                let command = tier_command(&image, PARTITION, leader, cut).unwrap();
-                self.counts.truncated += u64::from(self.commit(at, command).is_ok());
+                let command = tier_command(&image, partition, leader, cut).unwrap();
+                let is_committed = self.commit(at, command).is_ok();
+                self.count("truncated", is_committed);
             }
-            Takeover::RestoreTail(_) => unreachable!("the partition is not restored"),
+            Takeover::RestoreTail(pending) => self.restore_tail(at, leader_epoch, &pending),
             // The replica resigns; here its whole broker does.
             Takeover::Resign { offset } => {
-                self.note_resigned(offset);
+                self.note_resigned(at, offset);
                 self.stop(at);
-            }
-        }
-    }
-
-    /// One step of a node's collector. Several run at once where brokers disagree on whose job it is.
-    pub fn collect(&mut self, at: usize) {
-        let now = MonotonicMs::new(self.now);
-        let node = &mut self.nodes[at];
-        if !node.up {
-            return;
-        }
-        match node.process.garbage.pop() {
-            None => {
-                // Brokers with different images may collect the same garbage, so all of them do here.
-                let chosen = node.process.collector.choose(&node.image, now, 8, |_| true);
-                node.process
-                    .garbage
-                    .extend(chosen.into_iter().map(|garbage| (garbage, false)));
-            }
-            Some((_, false)) if self.store_is_down => {}
-            Some((garbage, false)) => {
-                match &garbage {
-                    Garbage::Entry(entry) => {
-                        for object in entry.objects() {
-                            let id = ObjectKey::parse(&object.key).unwrap().id;
-                            self.counts.collected +=
-                                u64::from(self.bucket.objects.remove(&id).is_some());
-                        }
-                    }
-                    Garbage::Bundle(_) => unreachable!("the partition is alone"),
-                    Garbage::Topic { id, .. } => self.bucket.purge(&node.image, *id),
-                }
-                node.process.garbage.push((garbage, true));
-            }
-            Some((garbage, true)) => {
-                if let Some(command) = node.process.collector.deleted(garbage, now) {
-                    let _ = self.submit(command);
-                    self.hear(at);
-                }
             }
         }
     }

@@ -1,22 +1,31 @@
-//! One tiered partition on three brokers. Production code makes every decision: the partition's state machine, the takeover, the
-//! garbage collector and the controller. Disks, replication, the bucket and the network are simulated: any action may fail,
-//! take effect after it has failed, or be cut off by a crash.
+//! Tiered partitions on three brokers. Production code makes every decision: the state machine and
+//! the takeover of each partition, bundles, merges, remote compaction, restore points, clones, the
+//! garbage collector and the controller. Disks, replication, the bucket and the network are
+//! simulated: any action may fail, take effect after it has failed, or be cut off by a crash.
 
 mod bucket;
 mod clones;
-pub mod cluster;
+mod cluster;
+mod collector;
 mod disk;
 mod effects;
 mod operations;
 mod oracle;
 mod points;
 mod replication;
+mod rewrites;
 mod salvage;
+mod tables;
 
-use cluster::{Cluster, Counts};
+use std::collections::BTreeMap;
+
+use cluster::Cluster;
 
 const STEPS: usize = 500;
 const STEPS_BETWEEN_CHECKS: usize = 10;
+
+/// How often the seeds have reached each situation.
+pub type Counts = BTreeMap<&'static str, u64>;
 
 /// A defect that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +52,10 @@ pub struct Scenario {
     pub is_compacted: bool,
     pub level: Level,
     pub defect: Option<Defect>,
-    pub has_restore_points: bool,
+    /// Three partitions, with bundles, rewrites, restore points and clones. Otherwise one.
+    pub is_mixed: bool,
+    pub has_outages: bool,
+    pub loses_pages: bool,
 }
 
 impl Scenario {
@@ -57,9 +69,31 @@ impl Scenario {
                 _ => Level::Three,
             },
             defect: None,
-            has_restore_points: false,
+            is_mixed: false,
+            has_outages: false,
+            loses_pages: false,
         }
     }
+
+    pub fn mixed(seed: u64, is_clean: bool) -> Self {
+        Self {
+            level: Level::Three,
+            is_mixed: true,
+            ..Self::of(seed, is_clean)
+        }
+    }
+
+    fn partitions(self) -> usize {
+        if self.is_mixed { 3 } else { 1 }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Value,
+    Tombstone,
+    InTransaction,
+    Marker,
 }
 
 /// A record as the oracle tells it from all others.
@@ -69,8 +103,9 @@ pub struct Record {
     pub epoch: i32,
     /// The record before it in the log that it was first appended to; 0 for none.
     pub previous: u64,
-    /// The first offset of the transaction that is open after this record. The next record without one is the marker.
+    /// The first offset of the transaction that is open after this record.
     pub open_since: Option<i64>,
+    pub kind: Kind,
     pub key: u8,
     /// Compaction has removed the record from this copy of the log.
     pub is_removed: bool,
@@ -78,12 +113,18 @@ pub struct Record {
 
 pub fn run(seed: u64, scenario: Scenario) -> Result<Counts, String> {
     let mut cluster = Cluster::new(seed, scenario);
-    for step in 1..=STEPS {
-        cluster.step();
-        if scenario.has_restore_points {
-            cluster.step_points();
+    let is_long = scenario.is_mixed || scenario.loses_pages;
+    for step in 1..=STEPS * if is_long { 4 } else { 1 } {
+        // Under constant faults, few logs grow long enough for a manifest page.
+        if is_long && step % 300 == 0 {
+            cluster.store_is_down = false;
+            cluster.heal()?;
         }
-        if step % STEPS_BETWEEN_CHECKS == 0 {
+        if scenario.has_outages && step % 80 == 0 {
+            cluster.store_is_down = step % 160 == 0;
+        }
+        cluster.step();
+        if step % (STEPS_BETWEEN_CHECKS * scenario.partitions()) == 0 {
             let checked = cluster.check();
             checked.map_err(|error| format!("step {step}: {error}"))?;
         }
@@ -91,6 +132,22 @@ pub fn run(seed: u64, scenario: Scenario) -> Result<Counts, String> {
     let finished = cluster.finish();
     finished.map_err(|error| format!("at the end: {error}"))?;
     Ok(cluster.counts)
+}
+
+/// Runs one in `share` of the seeds. Each situation must occur more than once in so many of them.
+pub fn expect(share: u64, scenario: impl Fn(u64) -> Scenario + Sync, situations: &[(&str, u64)]) {
+    let seeds = crate::seeds() / share;
+    let all = run_seeds(seeds, scenario).unwrap_or_else(|error| panic!("{error}"));
+    println!("{seeds} seeds: {all:?}");
+    for (name, rarity) in situations {
+        assert!(all.get(name) > Some(&(seeds / rarity)), "{name}: {all:?}");
+    }
+}
+
+fn add(all: &mut Counts, more: Counts) {
+    for (name, count) in more {
+        *all.entry(name).or_default() += count;
+    }
 }
 
 /// Runs the seeds from `STRANDLINE_SIM_FIRST_SEED` on, on all processors; the error is the first violation that a thread found.
@@ -102,7 +159,10 @@ pub fn run_seeds(seeds: u64, scenario: impl Fn(u64) -> Scenario + Sync) -> Resul
         for seed in (from + first as u64..from + seeds).step_by(threads) {
             let scenario = scenario(seed);
             let counts = crate::catch(seed, || run(seed, scenario))?;
-            all.add(counts.map_err(|error| format!("seed {seed}, {scenario:?}, {error}"))?);
+            add(
+                &mut all,
+                counts.map_err(|error| format!("seed {seed}, {scenario:?}, {error}"))?,
+            );
         }
         Ok::<_, String>(all)
     };
@@ -112,7 +172,7 @@ pub fn run_seeds(seeds: u64, scenario: impl Fn(u64) -> Scenario + Sync) -> Resul
             .collect();
         let mut all = Counts::default();
         for share in shares {
-            all.add(share.join().unwrap()?);
+            add(&mut all, share.join().unwrap()?);
         }
         Ok(all)
     })

@@ -3,40 +3,62 @@
 use std::collections::BTreeMap;
 
 use rand::RngExt;
-use strandline_metadata::controller::{Command, ElectionKind};
+use strandline_metadata::controller::{Command, ElectionKind, NewTopic};
 use strandline_metadata::{ConfigResource, MetadataRecord};
 use strandline_types::TopicPartition;
 
 use super::Level;
-use super::cluster::{Cluster, PARTITION, Process};
-use super::disk::{Disk, RECORD_BYTES};
+use super::cluster::{Broker, Cluster, Partition, Replica, broker_id};
+use super::disk::Disk;
 
 impl Cluster {
-    pub fn topic_configs(&self, is_tiered: bool) -> BTreeMap<String, String> {
-        let flush = if self.flushes { "1" } else { "1000000" };
+    pub fn new_topic(&self, partition: &Partition) -> NewTopic {
+        NewTopic {
+            name: partition.id.topic_id.to_string(),
+            id: partition.id.topic_id,
+            partitions: -1,
+            replication_factor: -1,
+            assignments: [(0, (0..3).map(broker_id).collect())].into(),
+            configs: self.topic_configs(partition, true),
+        }
+    }
+
+    fn topic_configs(&self, partition: &Partition, is_tiered: bool) -> BTreeMap<String, String> {
+        let policy = partition
+            .compacted_since
+            .map_or("delete", |_| "compact,delete");
         let configs = [
-            ("flush.messages", flush),
+            ("flush.messages", if self.flushes { "1" } else { "1000000" }),
             (
                 "remote.storage.enable",
                 if is_tiered { "true" } else { "false" },
             ),
             ("remote.log.delete.on.disable", "true"),
+            ("cleanup.policy", policy),
         ];
         configs
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .map(|(key, value)| (key.into(), value.into()))
             .into()
     }
 
     /// One of the rarer events.
     pub fn disturb(&mut self, at: usize) {
-        let is_tiered = self.image.is_tiered(PARTITION.topic_id);
+        let is_tiered = self.image.is_tiered(self.id(at).topic_id);
+        let Partition {
+            rules,
+            compacted_since,
+            ..
+        } = &mut self.partitions[at / 3];
         match self.random.random_range(0..16) {
-            0..8 if !is_tiered => self.set_tiering(true),
-            0..2 => self.set_tiering(false),
-            2..4 if !self.scenario.is_compacted => self.change_retention(),
-            4 => self.delete_records(),
-            5 => self.rules.copy_disabled = !self.rules.copy_disabled && self.random.random(),
-            6..8 => self.rules.copy_disabled = false,
+            0..8 if !is_tiered => self.set_tiering(at, true),
+            0..2 => self.set_tiering(at, false),
+            2..4 if compacted_since.is_none() || self.scenario.is_mixed => {
+                let record_bytes = self.replicas[at].disk.record_bytes as i64;
+                rules.retention_bytes = (self.random.random_range(-10..30) * record_bytes).max(-1);
+            }
+            4 => self.delete_records(at),
+            5 => rules.copy_disabled = !rules.copy_disabled && self.random.random(),
+            6..8 => rules.copy_disabled = false,
             8 => self.store_is_down = true,
             9..12 if self.store_is_down => self.store_is_down = false,
             9 if self.scenario.level == Level::Upgrading => self.set_level(3),
@@ -47,8 +69,8 @@ impl Cluster {
         }
     }
 
-    fn set_tiering(&mut self, is_tiered: bool) {
-        let remote = self.image.remote_log(PARTITION);
+    pub fn set_tiering(&mut self, at: usize, is_tiered: bool) {
+        let remote = self.image.remote_log(self.id(at));
         let end = remote.map_or(0, |log| log.highest_remote_offset() + 1);
         let is_old = self.scenario.level == Level::OldController;
         // An old controller fences no deletion, so operators are told to let it end.
@@ -56,84 +78,87 @@ impl Cluster {
         if is_tiered && is_old && is_deleting {
             return;
         }
-        let mut records = self
-            .decide(Command::ReplaceConfigs {
-                resource: ConfigResource::Topic("t".into()),
-                configs: self.topic_configs(is_tiered),
-            })
-            .unwrap();
+        let command = Command::ReplaceConfigs {
+            resource: ConfigResource::Topic(self.id(at).topic_id.to_string()),
+            configs: self.topic_configs(&self.partitions[at / 3], is_tiered),
+        };
+        let mut records = self.decide(command).unwrap().records;
         records.retain(|record| !is_old || matches!(record, MetadataRecord::Config { .. }));
         self.apply(records);
         if !is_tiered {
-            self.counts.disabled += u64::from(end > 0);
-            self.note_disabled(end);
+            self.count("disabled", end > 0);
+            self.note_disabled(at, end);
         }
     }
 
-    fn change_retention(&mut self) {
-        let records = self.random.random_range(-10..30);
-        self.rules.retention_bytes = (records * RECORD_BYTES as i64).max(-1);
-    }
-
-    fn delete_records(&mut self) {
-        let Some(at) = self.leader() else { return };
-        let disk = &mut self.nodes[at].disk;
+    fn delete_records(&mut self, at: usize) {
+        let Some(at) = self.leader(at) else { return };
+        let disk = &mut self.replicas[at].disk;
         let to = disk
             .high_watermark
             .min(disk.log_start + self.random.random_range(0..6));
         disk.advance_log_start(to);
-        self.history.allow_deletion(to);
+        self.partitions[at / 3].history.allow_deletion(to);
     }
 
     /// A round of the log cleaner begins or ends.
     pub fn compact(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        if !self.scenario.is_compacted || !node.up {
+        if self.partitions[at / 3].compacted_since.is_none() || !self.brokers[at % 3].up {
             return;
         }
-        if std::mem::take(&mut node.process.is_cleaning) {
-            let remote = node.image.remote_log(PARTITION);
-            node.disk
-                .compact(remote.map_or(0, |log| log.highest_remote_offset() + 1));
+        let from = self
+            .heard_log(at)
+            .map_or(0, |log| log.highest_remote_offset() + 1);
+        let replica = &mut self.replicas[at];
+        if std::mem::take(&mut replica.is_cleaning) {
+            replica.disk.compact(from);
         } else {
-            node.process.is_cleaning = !node.process.machine.is_uploading();
+            replica.is_cleaning = !replica.machine.is_uploading();
         }
     }
 
     /// The controller gives up a broker, which goes on with the metadata that it has.
     fn fence(&mut self, at: usize) {
-        let id = self.nodes[at].id;
+        let id = broker_id(at);
         let epoch = self.epoch_of(id);
         let _ = self.submit(Command::FenceBroker { id, epoch });
     }
 
     pub fn stop(&mut self, at: usize) {
-        if !self.nodes[at].up {
+        let broker = &mut self.brokers[at % 3];
+        if !broker.up {
             return;
         }
-        let fresh = Process::new(&mut self.random);
-        let process = std::mem::replace(&mut self.nodes[at].process, fresh);
-        for pending in process.pending {
-            self.leave_behind(at, pending);
+        *broker = Broker {
+            image: broker.image.clone(),
+            lost_disks: broker.lost_disks,
+            incarnations: broker.incarnations,
+            ..Broker::default()
+        };
+        for at in self.neighbours(at) {
+            let fresh = Replica::new(self.replicas[at].disk.clone(), &mut self.random);
+            for pending in std::mem::replace(&mut self.replicas[at], fresh).pending {
+                self.leave_behind(at, pending);
+            }
         }
-        let node = &mut self.nodes[at];
-        (node.up, node.fetched) = (false, None);
         if self.random.random() {
-            node.disk.lose_power();
+            self.neighbours(at)
+                .for_each(|at| self.replicas[at].disk.lose_power());
         }
         self.fence(at);
     }
 
     pub fn start(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        let id = node.id;
-        if !node.up {
-            node.up = true;
-            // Opening a log finds no record below both tiers.
-            let remote = self.image.remote_log(PARTITION);
-            let first = remote.and_then(|log| log.readable().next());
-            let first = first.map_or(i64::MAX, |entry| entry.base_offset);
-            node.disk.log_start = node.disk.log_start.max(first.min(node.disk.start));
+        let id = broker_id(at);
+        if !self.brokers[at % 3].up {
+            for at in self.neighbours(at) {
+                // Opening a log finds no record below both tiers.
+                let remote = self.image.remote_log(self.id(at));
+                let first = remote.and_then(|log| log.readable().next());
+                let first = first.map_or(i64::MAX, |entry| entry.base_offset);
+                let disk = &mut self.replicas[at].disk;
+                disk.log_start = disk.log_start.max(first.min(disk.start));
+            }
             self.register(at);
         } else if !self.image.is_active(id) {
             let epoch = self.epoch_of(id);
@@ -143,25 +168,24 @@ impl Cluster {
 
     /// Without unclean elections, only a disk whose records other replicas have.
     fn lose_disk(&mut self) {
-        let Some(state) = self.state().cloned() else {
-            return;
-        };
-        let is_spare = self.leader().is_some() && state.eligible_leader_replicas.is_empty();
-        let mut stopped = self.nodes.iter_mut().filter(|node| !node.up);
-        if let Some(node) = stopped
-            .next()
-            .filter(|_| is_spare || !self.scenario.is_clean)
-        {
-            node.disks += 1;
-            node.disk = Disk::new();
+        let is_spare = self.live().into_iter().all(|at| {
+            self.leader(at).is_some() && self.state(at).unwrap().eligible_leader_replicas.is_empty()
+        });
+        let stopped = self.brokers.iter().position(|broker| !broker.up);
+        if let Some(at) = stopped.filter(|_| is_spare || !self.scenario.is_clean) {
+            self.brokers[at].lost_disks += 1;
+            for at in self.neighbours(at) {
+                self.replicas[at].disk = Disk::new(self.replicas[at].disk.record_bytes);
+            }
         }
     }
 
     /// An operator stops waiting for the replicas that were in sync, and elects uncleanly.
-    pub fn elect(&mut self) {
+    pub fn elect(&mut self, at: usize) {
+        let partition = TopicPartition::new(&*self.id(at).topic_id.to_string(), 0);
         let _ = self.submit(Command::ElectLeaders {
             kind: ElectionKind::Unclean,
-            partitions: Some(vec![TopicPartition::new("t", 0)]),
+            partitions: Some(vec![partition]),
         });
     }
 }

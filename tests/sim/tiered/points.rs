@@ -1,4 +1,4 @@
-//! Restore points of the partition: taken step by step between all other events, expired, and claimed by a restore.
+//! Restore points: taken step by step between all other events, expired, and claimed by a restore.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,17 +10,16 @@ use strandline_tiering::lineage::LocalLog;
 use strandline_tiering::machine::{Takeover, take_over};
 use strandline_tiering::reconciliation::Election;
 use strandline_tiering::restore_point::{
-    BundleId, Capture, Draft, ExpiryStep, PauseReport, RestorePoint, Run, expired_points,
-    expiry_steps, unneeded_bundles,
+    Capture, Draft, ExpiryStep, PauseReport, RestorePoint, Run, Tail, TailBundleId, expired_points,
+    expiry_steps, unneeded_tail_bundles,
 };
-use strandline_types::TopicId;
 
-use super::bucket::Found;
-use super::cluster::{Cluster, PARTITION};
+use super::Record;
+use super::cluster::{Cluster, Partition, broker_id, siblings};
 use super::disk::Disk;
 
 /// The id of the record at each offset.
-pub type Served = BTreeMap<i64, u64>;
+type Served = BTreeMap<i64, u64>;
 
 /// A leader's log at its pause.
 struct Captured {
@@ -32,8 +31,8 @@ struct Captured {
 
 enum Attempt {
     Started,
-    Paused(Option<Captured>),
-    Drafted(Option<Captured>, Draft),
+    Paused(Vec<Captured>),
+    Drafted(Vec<Captured>, Draft),
     Written(RecoveryCommand),
 }
 
@@ -41,7 +40,10 @@ enum Attempt {
 pub struct Stored {
     pub point: RestorePoint,
     pub image: ClusterImage,
-    pub served: Served,
+    /// By the index of the partition, without the unavailable ones.
+    pub served: BTreeMap<usize, Served>,
+    /// With the oracle's knowledge at the upload.
+    pub partitions: Vec<Partition>,
 }
 
 #[derive(Default)]
@@ -49,27 +51,33 @@ pub struct Points {
     attempt: Option<Attempt>,
     expiry: VecDeque<ExpiryStep>,
     pub objects: BTreeMap<u64, Stored>,
-    bundles: BTreeMap<BundleId, Vec<u64>>,
+    bundles: BTreeMap<TailBundleId, Vec<Record>>,
     /// A restore has taken the prefix, and has then read this restore point.
     restored: Option<Stored>,
-    pub clones: BTreeMap<TopicId, Stored>,
+    /// No object was deleted, and no restore point added, since the last check.
+    pub is_checked: bool,
+}
+
+impl Points {
+    pub fn tail_record(&self, tail: &Tail, offset: i64) -> Option<Record> {
+        let mut runs = tail.runs.iter();
+        let run = runs.find(|run| (run.base_offset..run.end_offset).contains(&offset))?;
+        let position = run.position as usize + (offset - run.base_offset) as usize;
+        Some(self.bundles.get(&run.bundle)?[position])
+    }
 }
 
 impl Cluster {
     pub fn step_points(&mut self) {
-        match self.random.random_range(0..600) {
+        match self.random.random_range(0..1800) {
             0..120 => self.points.attempt = self.advance_attempt(),
             120..220 => self.advance_expiry(),
             // The broker that takes restore points crashes.
             220..224 => (self.points.attempt, self.points.expiry) = (None, VecDeque::new()),
-            224..244 => self.step_clones(),
+            224..232 => self.step_clones(),
             244 if self.points.restored.is_none() => {
-                self.points.restored = self
-                    .points
-                    .objects
-                    .values()
-                    .choose(&mut self.random)
-                    .cloned();
+                let points = self.points.objects.values();
+                self.points.restored = points.choose(&mut self.random).cloned();
             }
             _ => {}
         }
@@ -79,77 +87,72 @@ impl Cluster {
         let id = self.image.recovery().state.last_id;
         Some(match self.points.attempt.take() {
             None => {
-                self.submit(
-                    RecoveryCommand::StartPoint {
-                        id: self.image.newest_upload() + 1,
-                        time_ms: self.now,
-                    }
-                    .into(),
-                )
-                .unwrap();
+                let id = self.image.newest_upload() + 1;
+                let time_ms = self.now;
+                self.submit(RecoveryCommand::StartPoint { id, time_ms })
+                    .unwrap();
                 Attempt::Started
             }
-            Some(Attempt::Started) => Attempt::Paused(self.pause()),
+            Some(Attempt::Started) => Attempt::Paused(
+                self.live()
+                    .into_iter()
+                    .filter_map(|at| self.pause(at))
+                    .collect(),
+            ),
             Some(Attempt::Paused(captured)) => {
-                let reports = captured
-                    .iter()
-                    .map(|c| {
-                        (
-                            self.nodes[c.at].id,
-                            PauseReport {
-                                was_paused: true,
-                                captures: [(PARTITION, c.capture.clone())].into(),
-                            },
-                        )
-                    })
-                    .collect();
-                let previous = self
-                    .image
-                    .recovery()
-                    .newest_finished()
-                    .map(|entry| &self.points.objects[&entry.id].point);
-                Attempt::Drafted(
-                    captured,
-                    Draft::new(&self.image, self.image.clone(), &reports, previous),
-                )
+                let mut reports = BTreeMap::<_, PauseReport>::new();
+                for Captured { at, capture, .. } in &captured {
+                    let report = reports.entry(broker_id(*at)).or_default();
+                    report.was_paused = true;
+                    report.captures.insert(self.id(*at), capture.clone());
+                }
+                let previous = self.image.recovery().newest_finished();
+                let previous = previous.map(|entry| &self.points.objects[&entry.id].point);
+                let draft = Draft::new(&self.image, self.image.clone(), &reports, previous);
+                Attempt::Drafted(captured, draft)
             }
             Some(Attempt::Drafted(captured, mut draft)) => {
-                let served =
-                    captured.and_then(|captured| self.upload_tail(id, captured, &mut draft));
-                self.counts.restore_points += u64::from(served.is_some());
+                let served = captured
+                    .into_iter()
+                    .filter_map(|log| Some((log.at / 3, self.upload_tail(id, log, &mut draft)?)));
+                let served = served.collect();
                 let time_ms = self.image.recovery().point(id)?.time_ms;
                 let (point, _) = draft.finish(id, time_ms);
+                self.count("restore points", point.key.is_complete);
                 let image = decode_image(&point.image).unwrap();
                 let finish = RecoveryCommand::FinishPoint {
                     id,
                     newest_upload: image.newest_upload(),
-                    error: served.is_none().then(String::new),
+                    error: (!point.key.is_complete).then(String::new),
                 };
+                let partitions = self.partitions.clone();
                 self.points.objects.insert(
                     id,
                     Stored {
                         point,
                         image,
-                        served: served.unwrap_or_default(),
+                        served,
+                        partitions,
                     },
                 );
+                self.points.is_checked = false;
                 Attempt::Written(finish)
             }
             Some(Attempt::Written(finish)) => {
-                self.submit(finish.into()).unwrap();
+                self.submit(finish).unwrap();
                 return None;
             }
         })
     }
 
     /// Any broker that believes that it leads may respond.
-    fn pause(&mut self) -> Option<Captured> {
-        let at = (0..self.nodes.len())
-            .filter(|at| self.nodes[*at].process.leads.is_some())
+    fn pause(&mut self, at: usize) -> Option<Captured> {
+        let at = siblings(at)
+            .filter(|at| self.replicas[*at].leads.is_some())
             .choose(&mut self.random)?;
-        let disk = self.nodes[at].disk.clone();
+        let disk = self.replicas[at].disk.clone();
         let capture = Capture {
-            leader_epoch: self.nodes[at].process.leads?,
+            leader_epoch: self.replicas[at].leads?,
             log_start_offset: disk.log_start,
             local_start_offset: disk.local_start(),
             last_stable_offset: disk.last_stable_offset(),
@@ -159,7 +162,7 @@ impl Cluster {
             open_producers: Vec::new(),
         };
         let served = (disk.log_start..disk.end())
-            .filter_map(|offset| Some((offset, id_of(self.read(at, offset))?)))
+            .filter_map(|offset| Some((offset, self.read(at, offset).record()?.id)))
             .collect();
         Some(Captured {
             at,
@@ -170,16 +173,22 @@ impl Cluster {
     }
 
     fn upload_tail(&mut self, point: u64, captured: Captured, draft: &mut Draft) -> Option<Served> {
-        let node = &self.nodes[captured.at];
-        let mut tail = draft.uploads.remove(&node.id)?.remove(&PARTITION)?;
-        if node.process.leads != Some(captured.capture.leader_epoch)
-            || node.disk.high_watermark < tail.end_offset
+        let partition = self.id(captured.at);
+        let replica = &self.replicas[captured.at];
+        let mut tail = draft
+            .uploads
+            .get_mut(&broker_id(captured.at))?
+            .remove(&partition)?;
+        if replica.leads != Some(captured.capture.leader_epoch)
+            || replica.disk.high_watermark < tail.end_offset
         {
             return None;
         }
         // Any run may be chosen for a rewrite.
         tail.runs.retain(|_| self.random.random_range(0..8) > 0);
-        let (bundle, mut records) = (BundleId { point, random: 0 }, Vec::new());
+        let random = captured.at as u64 % 3;
+        let bundle = TailBundleId { point, random };
+        let records = self.points.bundles.entry(bundle).or_default();
         for offsets in tail.missing() {
             tail.runs.push(Run {
                 base_offset: offsets.start,
@@ -189,11 +198,10 @@ impl Cluster {
                 length: 1,
                 crc32c: 0,
             });
-            records.extend(offsets.map(|offset| captured.disk.get(offset).unwrap().id));
+            records.extend(offsets.map(|offset| captured.disk.get(offset).unwrap()));
         }
         tail.runs.sort_by_key(|run| run.base_offset);
-        draft.add([(PARTITION, tail)].into(), [(bundle, 1)].into());
-        self.points.bundles.insert(bundle, records);
+        draft.add([(partition, tail)].into(), [(bundle, 1)].into());
         Some(captured.served)
     }
 
@@ -206,8 +214,7 @@ impl Cluster {
                     self.random.random_range(0..200_000),
                     self.now,
                 );
-                self.submit(RecoveryCommand::ExpirePoints(expired).into())
-                    .unwrap();
+                self.submit(RecoveryCommand::ExpirePoints(expired)).unwrap();
                 self.points.expiry = expiry_steps(self.image.recovery()).into();
             }
             Some(ExpiryStep::VerifyOwner) if self.points.restored.is_some() => {
@@ -219,15 +226,14 @@ impl Cluster {
                 .objects
                 .retain(|_, stored| !keys.contains(&stored.point.key)),
             Some(ExpiryStep::Forget(ids)) => {
-                self.submit(RecoveryCommand::ForgetPoints(ids).into())
-                    .unwrap();
+                self.submit(RecoveryCommand::ForgetPoints(ids)).unwrap();
                 let named = self
                     .points
                     .objects
                     .iter()
                     .map(|(id, stored)| (*id, Some(stored.point.bundles.keys().copied().collect())))
                     .collect();
-                let unneeded = unneeded_bundles(
+                let unneeded = unneeded_tail_bundles(
                     self.image.recovery(),
                     &named,
                     self.points.bundles.keys().copied().collect(),
@@ -235,30 +241,38 @@ impl Cluster {
                 self.points
                     .bundles
                     .retain(|bundle, _| !unneeded.contains(bundle));
+                self.points.is_checked = false;
             }
         }
     }
 
-    pub fn check_points(&self) -> Result<(), String> {
-        for stored in self.points.objects.values().chain(&self.points.restored) {
-            self.check_point(stored)
-                .map_err(|error| format!("restore point {}: {error}", stored.point.key.id))?;
+    pub fn check_points(&mut self) -> Result<(), String> {
+        if std::mem::replace(&mut self.points.is_checked, true) {
+            return Ok(());
         }
-        self.check_clones()
+        for stored in self.points.objects.values().chain(&self.points.restored) {
+            for number in 0..stored.partitions.len() {
+                let id = stored.point.key.id;
+                let checked = self.check_point(stored, number);
+                checked
+                    .map_err(|error| format!("restore point {id}, partition {number}: {error}"))?;
+            }
+        }
+        Ok(())
     }
 
-    fn check_point(
-        &self,
-        Stored {
-            point,
-            image,
-            served,
-        }: &Stored,
-    ) -> Result<(), String> {
-        let (tail, remote) = (
-            &point.tails[&PARTITION],
-            image.remote_state(PARTITION).cloned().unwrap_or_default(),
-        );
+    fn check_point(&self, stored: &Stored, number: usize) -> Result<(), String> {
+        let partition = stored.partitions[number].id;
+        let remote = stored
+            .image
+            .remote_state(partition)
+            .cloned()
+            .unwrap_or_default();
+        let served = stored.served.get(&number);
+        let tail = stored.point.tails.get(&partition);
+        let Some(tail) = tail.filter(|_| stored.image.pending_tail(partition).is_none()) else {
+            return Ok(());
+        };
         let local = LocalLog {
             lineage: &tail.epochs,
             log_start_offset: tail.log_start_offset,
@@ -269,13 +283,15 @@ impl Cluster {
         let start = match take_over(
             &remote,
             &local,
-            image.is_tiered(PARTITION.topic_id),
+            stored.image.is_tiered(partition.topic_id),
             Election::default(),
             |_| Ok::<_, String>(None),
         )? {
             Takeover::Lead { log_start_offset } => log_start_offset,
             Takeover::AdvanceLogStart(offset) if offset <= released => offset,
-            Takeover::AdvanceLogStart(_) | Takeover::RepairEpochs(_) if served.is_empty() => {
+            Takeover::AdvanceLogStart(_) | Takeover::RepairEpochs(_)
+                if served.is_none_or(Served::is_empty) =>
+            {
                 return Ok(());
             }
             other => {
@@ -284,16 +300,15 @@ impl Cluster {
                 ));
             }
         };
-        for (offset, id) in served.range(start..) {
-            let run = tail.runs.iter().find(|run| {
-                (run.base_offset.max(tail.start_offset)..run.end_offset).contains(offset)
-            });
-            let found = match run {
-                Some(run) => self.points.bundles.get(&run.bundle).map(|bundle| {
-                    bundle[run.position as usize + (offset - run.base_offset) as usize]
-                }),
-                None => id_of(self.bucket.read(Some(&remote), &tail.epochs, *offset)),
+        for (offset, id) in served.iter().flat_map(|served| served.range(start..)) {
+            let found = if *offset < tail.start_offset {
+                self.bucket
+                    .read(Some(&remote), &tail.epochs, *offset)
+                    .record()
+            } else {
+                self.points.tail_record(tail, *offset)
             };
+            let found = found.map(|record| record.id);
             if found != Some(*id) {
                 return Err(format!("offset {offset} has {found:?} instead of {id}"));
             }
@@ -301,35 +316,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Expires all restore points and then deletes the clones, after which nothing may be left of them.
+    /// Expires all restore points, after which nothing may be left of them.
     pub fn end_points(&mut self) -> Result<(), String> {
-        self.check_points()?;
         if decode_image(&encode_image(&self.image)).unwrap() != *self.image {
             return Err("a snapshot changes the metadata".into());
         }
         self.points.restored = None;
-        self.submit(RecoveryCommand::FailPoint(String::new()).into())?;
-        self.submit(
-            RecoveryCommand::ExpirePoints(
-                self.image
-                    .recovery()
-                    .points()
-                    .map(|point| point.id)
-                    .collect(),
-            )
-            .into(),
-        )?;
+        self.submit(RecoveryCommand::FailPoint(String::new()))?;
+        let all = self.image.recovery().points().map(|point| point.id);
+        self.submit(RecoveryCommand::ExpirePoints(all.collect()))?;
         (0..10).for_each(|_| self.advance_expiry());
         if !self.points.objects.is_empty() || !self.points.bundles.is_empty() {
             return Err("restore points or bundles are left".into());
         }
-        self.end_clones()
-    }
-}
-
-pub fn id_of(found: Found) -> Option<u64> {
-    match found {
-        Found::Record(record) => Some(record.id),
-        Found::Gap | Found::Nothing => None,
+        Ok(())
     }
 }

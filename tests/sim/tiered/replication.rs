@@ -5,92 +5,98 @@ use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::{Command, IsrChange};
 use strandline_replication::{must_begin_again, truncation_offset};
 
-use super::Record;
 use super::bucket::Found;
-use super::cluster::{Cluster, Node, PARTITION};
+use super::cluster::{Cluster, broker_id, siblings};
+use super::{Kind, Record};
 
 impl Cluster {
-    pub fn produce(&mut self) {
-        let Some(at) = self.leader() else { return };
-        let epoch = self.state().map_or(0, |state| state.leader_epoch.0);
+    pub fn produce(&mut self, at: usize) {
+        let Some(at) = self.leader(at) else { return };
+        let epoch = self.state(at).map_or(0, |state| state.leader_epoch.0);
         for _ in 0..self.random.random_range(1..4) {
-            let offset = self.nodes[at].disk.end();
-            let held = self.image.remote_log(PARTITION);
+            let offset = self.replicas[at].disk.end();
+            let held = self.image.remote_log(self.id(at));
             if held.is_some_and(|log| log.segment_for(offset).is_some()) {
-                self.history
-                    .violate(format!("offset {offset} was given out twice"));
+                self.violate(format!("offset {offset} was given out twice"));
             }
-            let previous = match self.read(at, offset - 1) {
-                Found::Record(record) => Some(record),
-                Found::Gap | Found::Nothing => None,
-            };
+            let previous = self.read(at, offset - 1).record();
             let open_since = match previous.and_then(|record| record.open_since) {
                 Some(first) => (self.random.random_range(0..3) > 0).then_some(first),
                 None => (self.random.random_range(0..8) == 0).then_some(offset),
             };
-            self.history.last_id += 1;
+            let kind = match (open_since, previous.and_then(|record| record.open_since)) {
+                (Some(_), _) => Kind::InTransaction,
+                (None, Some(_)) => Kind::Marker,
+                _ if self.mixing.random_range(0..6) == 0 => Kind::Tombstone,
+                _ => Kind::Value,
+            };
+            let rare_key = self.mixing.random_range(-300..250).max(0) as u8;
+            self.last_record += 1;
             let record = Record {
-                id: self.history.last_id,
+                id: self.last_record,
                 epoch,
                 previous: previous.map_or(0, |record| record.id),
                 open_since,
-                key: self.random.random_range(0..4),
+                kind,
+                key: self.random.random_range(0..4) + rare_key,
                 is_removed: false,
             };
-            self.nodes[at].disk.append(record, self.now);
+            self.replicas[at].disk.append(record, self.now);
         }
+        self.count("appends in an outage", self.store_is_down);
         if self.flushes {
-            self.nodes[at].flush();
+            self.replicas[at].disk.flush();
         }
         if self.random.random_range(0..3) > 0 {
-            self.nodes[at].disk.roll();
+            self.replicas[at].disk.roll();
         }
-        self.advance();
+        self.advance(at);
     }
 
-    /// An offset as a node answers for it.
+    /// An offset as a replica serves it.
     pub fn read(&self, at: usize, offset: i64) -> Found {
-        let node = &self.nodes[at];
-        let remote = node.image.remote_log(PARTITION);
-        match node.disk.get(offset) {
+        let disk = &self.replicas[at].disk;
+        match disk.get(offset) {
             Some(record) => Found::Record(record),
-            None => self.bucket.read(remote, node.disk.epochs.entries(), offset),
+            None => self
+                .bucket
+                .read(self.heard_log(at), disk.epochs.entries(), offset),
         }
     }
 
-    /// How far a node is known to have the leader's log.
-    fn position(&self, leader: usize, node: &Node) -> Option<i64> {
-        if node.id == self.nodes[leader].id {
-            return Some(node.disk.end());
+    /// How far a replica is known to have the leader's log.
+    fn position(&self, leader: usize, at: usize) -> Option<i64> {
+        if at == leader {
+            return Some(self.replicas[at].disk.end());
         }
-        let (epoch, offset) = node.fetched?;
-        (Some(epoch) == self.nodes[leader].process.leads).then_some(offset)
+        let (epoch, offset) = self.replicas[at].fetched?;
+        (Some(epoch) == self.replicas[leader].leads).then_some(offset)
     }
 
     /// The high watermark: what every in-sync replica has.
-    fn advance(&mut self) {
-        let (Some(at), Some(state)) = (self.leader(), self.state()) else {
+    fn advance(&mut self, at: usize) {
+        let (Some(at), Some(state)) = (self.leader(at), self.state(at)) else {
             return;
         };
-        let isr = self.nodes.iter().filter(|n| state.isr.contains(&n.id));
-        let smallest = isr.map(|node| self.position(at, node).unwrap_or(0)).min();
-        let disk = &mut self.nodes[at].disk;
+        let isr = siblings(at).filter(|at| state.isr.contains(&broker_id(*at)));
+        let smallest = isr.map(|other| self.position(at, other).unwrap_or(0)).min();
+        let disk = &mut self.replicas[at].disk;
         disk.high_watermark = disk.high_watermark.max(smallest.unwrap_or(0));
         self.note_acknowledged(at);
     }
 
     /// A follower asks its leader once.
     pub fn fetch(&mut self, at: usize) {
-        let Some(leader) = self.leader().filter(|leader| *leader != at) else {
+        let Some(leader) = self.leader(at).filter(|leader| *leader != at) else {
             return;
         };
-        let epoch = self.nodes[leader].process.leads;
-        let follower = &self.nodes[at];
-        let heard = follower.image.partition(PARTITION);
+        let epoch = self.replicas[leader].leads;
+        let follower = &self.brokers[at % 3];
+        let heard = follower.image.partition(self.id(at));
         if !follower.up || heard.map(|state| state.leader_epoch) != epoch {
             return;
         }
-        let (mine, theirs) = (&follower.disk, &self.nodes[leader].disk);
+        let (mine, theirs) = (&self.replicas[at].disk, &self.replicas[leader].disk);
         let end = mine.end();
         let diverging = mine.epochs.epoch_of(end - 1).and_then(|last| {
             let found = theirs.epochs.end_offset_for(last, theirs.end())?;
@@ -110,7 +116,7 @@ impl Cluster {
             let count = self.random.random_range(1..12);
             let records: Vec<_> = (end..end + count).map_while(|o| theirs.get(o)).collect();
             let (high_watermark, log_start) = (theirs.high_watermark, theirs.log_start);
-            let disk = &mut self.nodes[at].disk;
+            let disk = &mut self.replicas[at].disk;
             records
                 .into_iter()
                 .for_each(|record| disk.append(record, self.now));
@@ -120,20 +126,19 @@ impl Cluster {
             disk.high_watermark = disk.high_watermark.max(high_watermark.min(disk.end()));
             disk.advance_log_start(log_start);
             if self.flushes {
-                self.nodes[at].flush();
+                self.replicas[at].disk.flush();
             }
-            self.nodes[at].fetched = epoch.zip(Some(self.nodes[at].disk.end()));
-            self.advance();
+            self.replicas[at].fetched = epoch.zip(Some(self.replicas[at].disk.end()));
+            self.advance(at);
         }
     }
 
     fn cut(&mut self, at: usize, leader: usize, to: i64) {
-        let theirs = self.nodes[leader].disk.log_start;
-        let node = &mut self.nodes[at];
-        let state = node.image.partition(PARTITION).unwrap();
-        let is_electable =
-            state.isr.contains(&node.id) || state.eligible_leader_replicas.contains(&node.id);
-        let disk = &mut node.disk;
+        let theirs = self.replicas[leader].disk.log_start;
+        let state = self.brokers[at % 3].image.partition(self.id(at)).unwrap();
+        let id = broker_id(at);
+        let is_electable = state.isr.contains(&id) || state.eligible_leader_replicas.contains(&id);
+        let disk = &mut self.replicas[at].disk;
         if must_begin_again(
             to,
             disk.local_start()..disk.end(),
@@ -149,39 +154,41 @@ impl Cluster {
 
     fn begin_behind(&mut self, at: usize, leader: usize) {
         let (start, log_start) = {
-            let disk = &self.nodes[leader].disk;
+            let disk = &self.replicas[leader].disk;
             (disk.local_start(), disk.log_start)
         };
-        let log = self.nodes[at].image.remote_log(PARTITION).cloned();
+        let log = self.heard_log(at).cloned();
         let lineage = if start > log_start {
             log.and_then(|log| self.bucket.lineage_at(&log, start))
         } else {
+            self.partitions[at / 3].history.restarts.insert(start);
             Some(LeaderEpochs::default())
         };
         if let Some(lineage) = lineage {
-            let disk = &mut self.nodes[at].disk;
+            let disk = &mut self.replicas[at].disk;
             disk.begin_behind_tier(start, log_start, lineage);
         }
     }
 
     /// The leader proposes the replicas that have caught up as its ISR.
-    pub fn rejoin(&mut self) {
-        let (Some(at), Some(state)) = (self.leader(), self.state().cloned()) else {
+    pub fn rejoin(&mut self, at: usize) {
+        let (Some(at), Some(state)) = (self.leader(at), self.state(at).cloned()) else {
             return;
         };
-        let disk = &self.nodes[at].disk;
+        let disk = &self.replicas[at].disk;
         let epoch_start = disk.epochs.entries().last().map_or(0, |e| e.start_offset);
         let needed = disk.high_watermark.max(epoch_start);
-        let joins = |node: &&Node| {
-            let is_caught_up = self.position(at, node).is_some_and(|end| end >= needed);
-            self.image.is_active(node.id) && (state.isr.contains(&node.id) || is_caught_up)
+        let joins = |other: &usize| {
+            let is_caught_up = self.position(at, *other).is_some_and(|end| end >= needed);
+            let id = broker_id(*other);
+            self.image.is_active(id) && (state.isr.contains(&id) || is_caught_up)
         };
-        let isr = self.nodes.iter().filter(joins);
-        let new_isr: Vec<_> = isr.map(|n| (n.id, self.epoch_of(n.id))).collect();
+        let isr = siblings(at).filter(joins).map(broker_id);
+        let new_isr: Vec<_> = isr.map(|id| (id, self.epoch_of(id))).collect();
         if new_isr.len() != state.isr.len() || state.leader_recovering {
-            let broker = self.nodes[at].id;
+            let broker = broker_id(at);
             let change = IsrChange {
-                partition: PARTITION,
+                partition: self.id(at),
                 leader_epoch: state.leader_epoch,
                 partition_epoch: state.partition_epoch,
                 new_isr: new_isr
@@ -197,6 +204,6 @@ impl Cluster {
             });
             self.hear(at);
         }
-        self.advance();
+        self.advance(at);
     }
 }

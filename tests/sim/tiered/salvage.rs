@@ -7,24 +7,35 @@ use strandline_tiering::lineage::{holder, lineage_of};
 use strandline_tiering::restore::{SegmentCondition, SegmentHistory};
 use strandline_types::RemoteLogSegmentId;
 
-use super::bucket::{Found, Object};
-use super::cluster::{Cluster, PARTITION};
+use super::bucket::Found;
+use super::cluster::Cluster;
 
 impl Cluster {
-    pub fn check_salvage(&self) -> Result<(), String> {
+    pub fn check_salvage(&self, at: usize) -> Result<(), String> {
+        let partition = &self.partitions[at / 3];
+        if partition.is_clone {
+            return Ok(());
+        }
         let uploads = self
             .bucket
             .objects
             .values()
-            .filter_map(|object| match object {
-                Object::Segment { entry, lineage, .. } => Some((&**entry, lineage)),
-                Object::Page(_) => None,
-            });
-        let mut uploads: Vec<_> = uploads.collect();
-        uploads.sort_by_key(|(entry, _)| Reverse((entry.leader_epoch, entry.base_offset)));
+            .filter(|object| object.page.is_none());
+        let mut uploads: Vec<_> = uploads
+            .filter(|object| object.entry.partition == partition.id)
+            .collect();
+        uploads
+            .sort_by_key(|object| Reverse((object.entry.leader_epoch, object.entry.base_offset)));
         let mut history = SegmentHistory::default();
-        for (entry, lineage) in uploads {
-            history.add(entry.clone(), lineage.entries(), SegmentCondition::Whole);
+        for object in uploads {
+            history.add(
+                object.entry.clone(),
+                object.lineage.entries(),
+                SegmentCondition::Whole,
+            );
+        }
+        if partition.compacted_since.is_some() {
+            history.note_compaction();
         }
         let log = history.finish(|| RemoteLogSegmentId(uuid::Uuid::nil()));
         let lineage = lineage_of(&log.entries);
@@ -41,7 +52,7 @@ impl Cluster {
                     "the salvage reports offset {offset} wrongly: {log:?}"
                 ));
             } else if record
-                .zip(previous)
+                .zip(previous.filter(|_| !partition.history.restarts.contains(&offset)))
                 .is_some_and(|(record, id)| ![0, id].contains(&record.previous))
             {
                 return Err(format!(
@@ -51,12 +62,12 @@ impl Cluster {
             previous = record.map(|record| record.id);
         }
 
-        let Some(leader) = self.leader().map(|at| &self.nodes[at].disk) else {
+        let Some(leader) = self.leader(at).map(|at| &self.replicas[at].disk) else {
             return Ok(());
         };
         for offset in leader.log_start..leader.end() {
             if let Found::Record(record) = self.bucket.read(
-                self.image.remote_log(PARTITION),
+                self.image.remote_log(self.id(at)),
                 leader.epochs.entries(),
                 offset,
             ) && salvaged(offset).is_none_or(|found| found.id != record.id)

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
-use strandline_tiering::restore_point::{BundleId, Capture, Draft, PauseReport, Run};
+use strandline_tiering::restore_point::{Capture, Draft, PauseReport, Run, TailBundleId};
 use strandline_types::{BrokerId, TopicId, TopicIdPartition};
 use strandline_wire::batch::TransactionResult;
 use uuid::Uuid;
@@ -195,7 +195,7 @@ impl RestorePoints {
         tail.runs.push(Run {
             base_offset: 0,
             end_offset: tail.end_offset,
-            bundle: BundleId {
+            bundle: TailBundleId {
                 point: 0,
                 random: 0,
             },

@@ -141,3 +141,66 @@ pub(super) fn is_unshared(image: &ClusterImage, entry: &RemoteLogSegmentMetadata
 fn is_written_by(entry: &RemoteLogSegmentMetadata, object: &ObjectName) -> bool {
     ObjectKey::parse(&object.key).is_some_and(|key| key.id == entry.id)
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use strandline_types::{BrokerId, Contents, LeaderEpoch, RemoteLogSegmentId, TopicIdPartition};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn segment(number: u128) -> RemoteLogSegmentMetadata {
+        RemoteLogSegmentMetadata {
+            id: RemoteLogSegmentId(Uuid::from_u128(number)),
+            partition: TopicIdPartition {
+                topic_id: TopicId(Uuid::from_u128(number % 2 + 1)),
+                partition: 0,
+            },
+            base_offset: number as i64,
+            end_offset: number as i64 + 1,
+            max_timestamp_ms: 0,
+            broker_id: BrokerId(1),
+            leader_epoch: LeaderEpoch(0),
+            event_timestamp_ms: 0,
+            segment_leader_epochs: Vec::new(),
+            state: RemoteLogSegmentState::CopySegmentFinished,
+            contents: Contents::own((1, 1), (1, 1)),
+        }
+    }
+
+    proptest! {
+        /// Each step uploads a segment, shares the log object of an earlier one, or deletes one.
+        #[test]
+        fn exactly_the_last_name_deletes_an_object(steps in prop::collection::vec((0..3_u8, 0..20_usize), 0..60)) {
+            let mut image = ClusterImage::default();
+            for id in [0, 1].map(|number| segment(number).partition.topic_id) {
+                image.apply(MetadataRecord::Topic { id, name: id.to_string() });
+            }
+            let mut readable = Vec::<RemoteLogSegmentMetadata>::new();
+            for (number, (action, chosen)) in (1..).zip(steps) {
+                let mut names = Names::new(&image);
+                let mut new = segment(number);
+                let mut deleted = None;
+                if action == 0 && chosen < readable.len() {
+                    names.delete(deleted.insert(readable.swap_remove(chosen)), 0);
+                } else {
+                    if let (1, Some(source), Contents::Segment { log, .. }) = (action, readable.get(chosen), &mut new.contents) {
+                        let (extent, kind) = source.extents().next().unwrap();
+                        log[0].key = Some(source.object_of(extent, kind).key);
+                    }
+                    names.add(&new).unwrap();
+                    names.push(MetadataRecord::RemoteSegment(new.clone()));
+                    readable.push(new);
+                }
+                names.into_records().into_iter().for_each(|record| image.apply(record));
+                if let Some(deleted) = deleted {
+                    let mut unnamed = deleted.objects();
+                    unnamed.retain(|object| !readable.iter().any(|entry| entry.objects().contains(object)));
+                    let released = image.remote_log(deleted.partition).unwrap().find(deleted.id);
+                    prop_assert_eq!(released.unwrap().objects(), unnamed);
+                }
+            }
+        }
+    }
+}
