@@ -2,7 +2,6 @@
 //! the file, and each exception states a reason.
 //!
 //! * [`panics`]: an expression that can end the process has a listed reason why nothing from outside reaches it.
-//! * [`tasks`]: an unbounded channel or a spawned task has a listed reason, and names who joins it.
 //! * [`callers`]: a public function has a caller in production.
 //! * [`arrows`]: crates depend on each other as `docs/ARCHITECTURE.md` draws, and pure crates cannot do I/O.
 //! * [`layers`]: a layer of the server uses only the layers below it.
@@ -15,7 +14,7 @@
 //! * [`prose`]: a sentence of a comment or a document names its subject.
 //! * [`vocabulary`]: messages use Kafka's terms.
 //!
-//! Rules about single functions, such as the wall clock, are Clippy's: see `.clippy.toml`.
+//! Rules about single functions, such as the wall clock, spawns and unbounded queues, are Clippy's: see `.clippy.toml`.
 //!
 //! `UPDATE_TIDY=1 cargo test -p strandline-tidy` rewrites the lists: reasons are kept, lines of code that is
 //! gone go, new lines have the reason `TODO`, which the test refuses.
@@ -46,8 +45,6 @@ mod prose;
 mod sizes;
 #[cfg(test)]
 mod source;
-#[cfg(test)]
-mod tasks;
 #[cfg(test)]
 mod text;
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub use crate::orphans::{
 };
 use crate::store::{RemoteStore, describe};
 pub(crate) use delete::delete_all;
-pub use delete::{delete_bundle, delete_entries};
+pub use delete::{delete_bundle, delete_entries, delete_objects};
 pub use schedule::{Collector, Garbage, LINGER_MS, collecting_broker};
 
 /// The keys of a deleted topic that are in memory at a time.

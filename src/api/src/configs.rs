@@ -385,16 +385,15 @@ pub async fn incremental_alter_configs(
             Ok(changes) if kind == BROKER_LOGGER => {
                 alter_loggers(call, name, &changes, request.validate_only)
             }
-            Ok(changes) => match resource(call, kind, name) {
-                Ok(resource) => match refuse_changes(&resource, &changes) {
-                    Ok(()) => {
-                        let command = Command::AlterConfigs { resource, changes };
-                        commit(call, request.validate_only, command).await
-                    }
-                    Err(failure) => Err(failure),
-                },
-                Err(failure) => Err(failure),
-            },
+            Ok(changes) => {
+                async {
+                    let resource = resource(call, kind, name)?;
+                    refuse_changes(&resource, &changes)?;
+                    let command = Command::AlterConfigs { resource, changes };
+                    commit(call, request.validate_only, command).await
+                }
+                .await
+            }
         };
         let (code, reason) = result
             .err()
@@ -429,18 +428,16 @@ pub async fn alter_configs(
             .iter()
             .filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())))
             .collect();
-        let found = form.and_then(|()| resource(call, kind, name));
-        let result = match found {
-            Ok(resource) => match refuse_replacement(&resource, &after) {
-                Ok(()) => {
-                    let configs = after;
-                    let command = Command::ReplaceConfigs { resource, configs };
-                    commit(call, request.validate_only, command).await
-                }
-                Err(failure) => Err(failure),
-            },
-            Err(failure) => Err(failure),
-        };
+        let result = async {
+            let resource = form.and_then(|()| resource(call, kind, name))?;
+            refuse_replacement(&resource, &after)?;
+            let command = Command::ReplaceConfigs {
+                resource,
+                configs: after,
+            };
+            commit(call, request.validate_only, command).await
+        }
+        .await;
         let (code, reason) = result
             .err()
             .map_or((ErrorCode::None, None), |(c, r)| (c, Some(text(r))));

@@ -13,6 +13,7 @@ pub struct StopSignal(Arc<Mutex<Option<CancellationToken>>>);
 
 impl StopSignal {
     /// Listens on a thread of its own, because a start blocks on disks and name servers.
+    #[expect(clippy::disallowed_methods, reason = "ends with a signal")]
     pub fn install() -> io::Result<Self> {
         let mut kinds = vec![SignalKind::terminate(), SignalKind::interrupt()];
         if !strandline_platform::ignores_hangup() {

@@ -39,6 +39,7 @@ pub(crate) fn free(file: File) {
     let queue = QUEUE.get_or_init(|| {
         let (queue, files) = sync_channel(WAITING);
         let thread = std::thread::Builder::new().name("freeing".into());
+        #[expect(clippy::disallowed_methods, reason = "an exit frees them too")]
         let started = thread.spawn(move || files.iter().for_each(|file| shorten(&file)));
         started.ok().map(|_| queue)
     });

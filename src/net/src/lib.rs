@@ -1,5 +1,7 @@
 //! Host names, outgoing TCP connections and the pauses between retries, for the quorum, the replica fetchers and the tools.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod backoff;
 mod connector;
 mod local_host;

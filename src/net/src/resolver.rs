@@ -89,6 +89,7 @@ impl Resolver {
     }
 
     /// Look-ups have threads of their own: a slow name server must not occupy those that read logs.
+    #[expect(clippy::disallowed_methods, reason = "one for each name")]
     fn join_or_start(&self, address: &str) -> io::Result<Name> {
         let mut names = self.names();
         names.retain(|_, name| name.ended_at().is_none_or(|at| at.elapsed() < MAX_AGE));

@@ -5,7 +5,6 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -15,7 +14,6 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::Node;
-use crate::runtime::clock::now_ms;
 use crate::runtime::stop;
 
 /// A task logs one failure in this time.
@@ -40,6 +38,8 @@ pub trait Task: Send + 'static {
     const BACKOFF: Option<(Duration, Duration)> = None;
     /// Whether a stop waits for the run in progress. Otherwise the run must be cancel safe.
     const DELAYS_STOP: bool = false;
+    /// So many failures in a row cause no warning. `u32::MAX` for a task that logs its own.
+    const QUIET_FAILURES: u32 = 0;
 
     type Error: Display + Send;
 
@@ -48,10 +48,27 @@ pub trait Task: Send + 'static {
         tokio::time::sleep(Self::INTERVAL)
     }
 
+    /// A run that is not due is skipped, and counts as no success.
+    fn is_due(&mut self, _node: &Node) -> bool {
+        true
+    }
+
     fn run(&mut self, node: &Node) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Replaces a run while another broker has the task.
     fn stand_by(&mut self) {}
+}
+
+/// The error of a run that has left a part of its work undone: a count, and the rest of the sentence.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} {1}")]
+pub struct Incomplete(usize, &'static str);
+
+impl Incomplete {
+    /// Fails unless `count` is 0.
+    pub fn check(count: usize, undone: &'static str) -> Result<(), Self> {
+        (count == 0).then_some(()).ok_or(Self(count, undone))
+    }
 }
 
 /// Tasks run on the runtime that is current when they are added. Dropping the runner stops them.
@@ -76,6 +93,7 @@ impl TaskRunner {
     {
         // The box keeps one copy of tokio's task code for all loops.
         let work: BoxFuture<'static, ()> = Box::pin(work(self.stop.clone()));
+        #[expect(clippy::disallowed_methods, reason = "`stop` joins it")]
         self.tasks.push((name, tokio::spawn(work)));
     }
 
@@ -105,6 +123,7 @@ pub async fn repeat<T: Task>(mut task: T, node: &Node, stop: &CancellationToken)
     let mut backoff = T::BACKOFF.map(|(first, longest)| Backoff::new(first, longest));
     let mut warnings = LogWindow::new(1, WARNING_INTERVAL);
     let mut retry_pause = None;
+    let mut failures = 0_u32;
     loop {
         let waited = match retry_pause.take() {
             Some(pause) => stop.run_until_cancelled(tokio::time::sleep(pause)).await,
@@ -117,19 +136,25 @@ pub async fn repeat<T: Task>(mut task: T, node: &Node, stop: &CancellationToken)
             task.stand_by();
             continue;
         }
+        if !task.is_due(node) {
+            continue;
+        }
         let result = tokio::select! {
             result = task.run(node) => result,
             () = stop.cancelled(), if !T::DELAYS_STOP => return,
         };
+        counters.note(&result);
         match result {
             Ok(()) => {
-                counters.last_success_ms.store(now_ms(), Ordering::Relaxed);
                 backoff.iter_mut().for_each(Backoff::reset);
+                failures = 0;
             }
             Err(error) => {
-                counters.failures.fetch_add(1, Ordering::Relaxed);
                 retry_pause = backoff.as_mut().map(Backoff::next_pause);
-                if let Some(line) = warnings.admit(Instant::now()) {
+                failures = failures.saturating_add(1);
+                if failures > T::QUIET_FAILURES
+                    && let Some(line) = warnings.admit(Instant::now())
+                {
                     tracing::warn!(task = T::NAME, %error, unsaid = line.left_out, "a background task failed and is retried");
                 }
             }

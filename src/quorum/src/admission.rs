@@ -15,6 +15,7 @@ use crate::identity::{ANY_NODE, Mismatch};
 use crate::link::{Handler, Link};
 use crate::node::Node;
 use crate::rpc::{Hello, Request, Response};
+use crate::runtime::spawn;
 
 /// For TLS, SASL and the preface together.
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -85,7 +86,7 @@ impl Node {
                 );
                 let link =
                     Link::start_after_preface(secured.stream, Some(address), handler, refused);
-                tokio::spawn(async move {
+                spawn(async move {
                     self.watch(&link, &remote).await;
                     if let Some(hello) = remote.hello.get() {
                         self.peers.ended(hello);

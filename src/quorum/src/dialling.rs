@@ -14,6 +14,7 @@ use crate::identity::{ANY_NODE, Mismatch};
 use crate::link::{Handler, Link};
 use crate::node::Node;
 use crate::rpc::{Hello, Request, Response};
+use crate::runtime::spawn;
 use crate::types::NodeId;
 
 /// For the TCP handshake with one address.
@@ -190,7 +191,7 @@ impl Node {
                     continue;
                 }
                 let (node, stop) = (self.clone(), self.stop.child_token());
-                tokio::spawn(node.dial(address.clone(), Some(member.node_id), stop.clone()));
+                spawn(node.dial(address.clone(), Some(member.node_id), stop.clone()));
                 dialling.insert(*id, (address, stop));
             }
             tokio::select! {
@@ -242,7 +243,7 @@ impl Node {
             renew_at: secured.renew_at,
         };
         let node = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             node.watch(&link, &Remote::dialled(secured.peer, other))
                 .await;
         });

@@ -12,6 +12,8 @@
 //! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
 //! `migration` converts the files of release 9169f6b, and `bootstrap` writes those of a restored cluster.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod admission;
 mod alive;
 mod bootstrap;

@@ -22,6 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::limits::MAX_FRAME_BYTES;
 use crate::rpc::{Request, Response};
+use crate::runtime::spawn;
 
 /// The first bytes of each side, after TLS and SASL.
 pub const PREFACE: &[u8; 8] = b"STRLINE2";
@@ -167,7 +168,7 @@ impl Link {
         };
         let writing_ends = ends.clone();
         let closed = link.closed.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             writing_ends(
                 closed
                     .run_until_cancelled(write(writer, queue))
@@ -177,7 +178,7 @@ impl Link {
             closed.cancel();
         });
         let reading = link.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let closed = reading.closed.clone();
             let read = reading.read(preface, reader, handler);
             ends(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
@@ -297,7 +298,7 @@ impl Link {
                         .map_err(io::Error::other)?;
                     let (answer, outgoing) = (handler(self, request), self.outgoing.clone());
                     let closed = self.closed.clone();
-                    tokio::spawn(async move {
+                    spawn(async move {
                         let answering = async {
                             let mut response = encode(id, true, &answer.await);
                             if response.len() > MAX_FRAME_BYTES {

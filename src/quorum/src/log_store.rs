@@ -118,6 +118,10 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const VOTE: &str = "vote";
 
 impl LogStore {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "openraft awaits each append; the thread ends with the store"
+    )]
     pub fn open(directory: &Path, snapshot: DurableSnapshot) -> io::Result<Self> {
         let log_path = directory.join(LOG);
         let vote_path = directory.join(VOTE);

@@ -27,6 +27,7 @@ use crate::rejections::Rejections;
 use crate::rpc::{
     Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
 };
+use crate::runtime::spawn;
 use crate::timers::SharedGate;
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
@@ -379,7 +380,7 @@ impl Node {
         loop {
             for (peer, link) in self.peers.links() {
                 let node = self.clone();
-                tokio::spawn(async move { node.say_alive(peer, &link).await });
+                spawn(async move { node.say_alive(peer, &link).await });
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,

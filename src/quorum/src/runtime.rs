@@ -10,6 +10,14 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
+/// Call this on the quorum's own runtime. The node's stop token ends loops before the runtime ends.
+#[expect(clippy::disallowed_methods, reason = "ends with the quorum")]
+pub(crate) fn spawn<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> tokio::task::JoinHandle<T> {
+    tokio::spawn(task)
+}
+
 /// The least time that a Raft RPC may take. An RPC fails earlier when its connection closes.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::quorum::SIGN_OF_LIFE;
 use crate::rpc::{Request, Response};
 use crate::runtime::RPC_TIMEOUT;
+use crate::runtime::spawn;
 use crate::types::{NodeId, StoredMembership, TypeConfig, Vote};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
@@ -138,7 +139,7 @@ impl Node {
                     entries: Vec::new(),
                     leader_commit: None,
                 };
-                tokio::spawn(async move {
+                spawn(async move {
                     // openraft learns of a higher vote from its own next append.
                     let _ = link
                         .call(Request::Append(request.into()), RPC_TIMEOUT)

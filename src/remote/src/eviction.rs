@@ -16,6 +16,7 @@ use futures::future::join_all;
 use strandline_metadata::config::keys;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{CommandExtension, ControllerCommand, Eviction};
+use strandline_node::Node;
 use strandline_node::config::reserve_bytes;
 use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{DiskUse, LogChange, Observation, plan_eviction};
@@ -32,7 +33,15 @@ const IDLE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(10);
 const CONCURRENT_CHECKS: usize = 32;
 /// The partitions of one commit.
-pub(crate) const MAX_REQUESTS: usize = 1000;
+const MAX_REQUESTS: usize = 1000;
+
+pub(crate) async fn commit_evictions(node: &Node, all: &[Eviction]) -> Result<(), RemoteLogError> {
+    for part in all.chunks(MAX_REQUESTS) {
+        let command = ControllerCommand::Extension(CommandExtension::Evict(part.to_vec()));
+        node.quorum.submit_command(command).await?;
+    }
+    Ok(())
+}
 
 #[derive(Debug, Default)]
 pub struct EvictionStatus {
@@ -299,13 +308,7 @@ impl Evictor<'_> {
                 .map(|(.., request)| *request)
                 .filter(|request| !self.is_committed(request))
                 .collect();
-            if !requests.is_empty() {
-                node.quorum
-                    .submit_command(ControllerCommand::Extension(CommandExtension::Evict(
-                        requests,
-                    )))
-                    .await?;
-            }
+            commit_evictions(node, &requests).await?;
             // A replica that fails here goes offline, or was removed.
             let evicted = join_all(
                 part.iter()

@@ -6,8 +6,8 @@
 //! | `read` | manifest pages, the state behind remote segments, the size of the disk cache |
 //! | `eviction` | frees a filling log directory |
 //! | `compaction` | compacts and merges remote segments |
-//! | `garbage` | deletes released objects, and finds orphans |
-//! | `restore_point` | takes and expires restore points |
+//! | `garbage` | deletes released objects, expired restore points and bundles, and finds orphans |
+//! | `restore_point` | takes restore points |
 //! | [`restore`] | prepares a new cluster from the bucket |
 //! | `clone` | clone and undelete |
 //! | `scrub` | checks and repairs objects and local segments |
@@ -39,6 +39,8 @@ mod upload;
 pub mod usage;
 
 pub use clone::cloning::{CloneReport, CloneRequest};
+pub use compaction::merging::SegmentMerging;
+pub use compaction::rounds::RemoteCompaction;
 pub use garbage::collecting::GarbageCollection;
 pub use garbage::orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
 pub use layout::PartitionLayout;
@@ -51,7 +53,7 @@ pub use recovery::Recovery;
 pub use recovery_error::RecoveryError;
 pub use restore::tails::TailRestorer;
 pub use restore_point::requests::{ListedPoint, PointList};
-pub use restore_point::schedule::recovery_warning;
+pub use restore_point::schedule::{RestorePoints, recovery_warning};
 pub use scrub::background::BackgroundScrub;
 pub use scrub::segment_repair::SegmentRepairer;
 pub use scrub::verify::PartitionVerification;
@@ -65,7 +67,7 @@ use ownership::{OwnershipError, recheck};
 use read::state::state_at;
 use scrub::verify::verify_tier;
 use tier::uploader;
-use upload::bundle_writer::{BundleWriter, member_id};
+use upload::bundle_writer::{SegmentBundleWriter, member_id};
 use upload::scratch::{Scratch, ScratchUse};
 use upload::sections::{Claimed, Compacted};
 use upload::segment_check::BatchCheck;

@@ -92,6 +92,7 @@ pub async fn open_tier(
     let patience = config.number_of(keys::STRANDLINE_REMOTE_STORE_STARTUP_TIMEOUT_MS);
     let patience = Duration::from_millis(patience.max(0) as u64);
     // Connections to the store belong to the threads that opened them.
+    #[expect(clippy::disallowed_methods, reason = "the start awaits it")]
     let opening = threads.handle().spawn(async move {
         let stores = open_stores(&own).await?;
         for (id, store) in stores.iter().flat_map(RemoteStore::all) {

@@ -88,6 +88,8 @@ pub enum Response {
 
 impl PeerRequest for Request {
     const KIND: u16 = 1;
+    /// Below level 4, one request has all tails of a broker.
+    const MAX_BYTES: usize = 64 << 20;
     type Response = Response;
 }
 

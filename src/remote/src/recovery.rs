@@ -57,8 +57,7 @@ impl Recovery {
     }
 
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let work = async { tokio::join!(self.take_points(), self.watch()) };
-        stop.run_until_cancelled(Box::pin(work)).await;
+        stop.run_until_cancelled(Box::pin(self.watch())).await;
         self.session.lock().await.take();
     }
 
@@ -145,6 +144,7 @@ impl Recovery {
     }
 
     /// Runs work beside the requests of clients, until the handle is dropped.
+    #[expect(clippy::disallowed_methods, reason = "aborted on drop")]
     pub(crate) fn in_foreground<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

@@ -40,6 +40,8 @@ pub enum RecoveryError {
     #[error("broker {0}: {1}")]
     Broker(BrokerId, String),
     #[error(transparent)]
+    Tails(std::sync::Arc<Self>),
+    #[error(transparent)]
     Commit(#[from] SubmitError),
     #[error(transparent)]
     Ownership(#[from] OwnershipError),

@@ -148,6 +148,7 @@ impl Tier {
     }
 
     /// Runs work on the threads to which the connections to the store belong, until the handle is dropped.
+    #[expect(clippy::disallowed_methods, reason = "aborted on drop")]
     pub fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

@@ -6,6 +6,8 @@
 //!
 //! This crate is internal to the server. Programs use what `strandline-broker` exports.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 mod alter_partition;
 mod broker_identity;
 pub mod cleaner;

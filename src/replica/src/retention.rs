@@ -8,7 +8,7 @@ use strandline_log::LogError;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
-use strandline_node::tasks::{Task, repeat};
+use strandline_node::tasks::{Incomplete, Task, repeat};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -25,10 +25,6 @@ enum RetentionError {
     #[error(transparent)]
     Log(#[from] LogError),
 }
-
-#[derive(Debug, Error)]
-#[error("{0} partition(s) keep their expired segments")]
-pub struct RetentionFailed(usize);
 
 /// How often retention is applied: as configured, or, where a topic keeps its records for less, as often as they expire.
 /// So a change of a topic's retention (Kafka's recipe to empty a topic) takes effect within seconds.
@@ -71,13 +67,13 @@ pub struct LocalRetention(pub Arc<PartitionManager>);
 impl Task for LocalRetention {
     const NAME: &str = "retention";
     const DELAYS_STOP: bool = true;
-    type Error = RetentionFailed;
+    type Error = Incomplete;
 
     async fn wait(&mut self, node: &Node) {
         retention_is_due(node, &self.0, false).await;
     }
 
-    async fn run(&mut self, node: &Node) -> Result<(), RetentionFailed> {
+    async fn run(&mut self, node: &Node) -> Result<(), Incomplete> {
         let partitions = &self.0;
         let mut failed = 0;
         let (manager, age) = (
@@ -114,7 +110,7 @@ impl Task for LocalRetention {
                 failed += 1;
             }
         }
-        (failed == 0).then_some(()).ok_or(RetentionFailed(failed))
+        Incomplete::check(failed, "partition(s) keep their expired segments")
     }
 }
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now;
-use strandline_node::tasks::{Task, repeat};
-use tokio::task::JoinError;
+use strandline_node::tasks::{Incomplete, Task, repeat};
 use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
@@ -49,11 +48,16 @@ impl Task for Checkpoints {
     const INTERVAL: Duration = Duration::from_secs(5);
     /// The stop writes the same files.
     const DELAYS_STOP: bool = true;
-    type Error = JoinError;
+    const QUIET_FAILURES: u32 = u32::MAX;
+    type Error = Incomplete;
 
-    async fn run(&mut self, _: &Node) -> Result<(), JoinError> {
+    async fn run(&mut self, _: &Node) -> Result<(), Incomplete> {
         let partitions = self.0.clone();
-        tokio::task::spawn_blocking(move || partitions.write_checkpoints()).await
+        let failures = tokio::task::spawn_blocking(move || partitions.try_write_checkpoints());
+        Incomplete::check(
+            failures.await.unwrap_or(1),
+            "checkpoint(s) were not written",
+        )
     }
 }
 

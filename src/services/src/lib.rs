@@ -9,6 +9,8 @@
 //!
 //! This crate is internal to the server. Programs use what `strandline-broker` exports.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod balancing;
 pub mod cluster;
 pub mod coordinators;

@@ -354,6 +354,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
 fn stdin_lines() -> mpsc::Receiver<std::io::Result<String>> {
     const AHEAD: usize = 1024;
     let (sender, lines) = mpsc::channel(AHEAD);
+    #[expect(clippy::disallowed_methods, reason = "ends with stdin")]
     std::thread::spawn(move || {
         for line in Lines::new(std::io::stdin().lock()) {
             if sender.blocking_send(line).is_err() {

@@ -34,15 +34,30 @@ impl LogWindow {
         }
     }
 
+    /// Whether the next line would be left out.
+    #[must_use]
+    pub fn is_full(&self, now: Instant) -> bool {
+        !self.is_over(now) && self.lines >= self.max_lines
+    }
+
+    fn is_over(&self, now: Instant) -> bool {
+        let over = |began| now.saturating_duration_since(began) >= self.length;
+        self.began.is_none_or(over)
+    }
+
+    /// Counts a line that another limit has left out.
+    pub fn leave_out(&mut self) {
+        self.left_out += 1;
+    }
+
     /// `None` where the line is to be left out.
     pub fn admit(&mut self, now: Instant) -> Option<AdmittedLine> {
-        let over = |began| now.saturating_duration_since(began) >= self.length;
-        if self.began.is_none_or(over) {
+        if self.is_over(now) {
             self.began = Some(now);
             self.lines = 0;
         }
         if self.lines >= self.max_lines {
-            self.left_out += 1;
+            self.leave_out();
             return None;
         }
         self.lines += 1;

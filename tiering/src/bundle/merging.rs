@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use strandline_metadata::{ClusterImage, RemoteLogImage};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs};
 
+use super::Occupancy;
 use super::rules::BundleRules;
 
 /// A bundle that is at least half dead waits for this part of the longest delay.
@@ -36,26 +37,17 @@ impl DeadBytes {
         self.bundles = live
             .into_iter()
             .filter_map(|(id, segments)| {
-                let live_bytes: u64 = segments.values().sum();
-                let bundle = image
-                    .bundle(id)
-                    .filter(|bundle| live_bytes < bundle.segment_bytes)?;
-                let delay_ms = if bundle.has_compacted_records {
-                    0
-                } else if live_bytes <= bundle.segment_bytes / 2 {
-                    max_delay_ms / SPARSE_PARTS
-                } else {
-                    max_delay_ms
+                let bundle = image.bundle(id)?;
+                let bytes = bundle.segment_bytes;
+                let delay_ms = match Occupancy::of(segments.values().sum(), bytes / 2 + 1, bytes) {
+                    Occupancy::Full => return None,
+                    _ if bundle.has_compacted_records => 0,
+                    Occupancy::Sparse => max_delay_ms / SPARSE_PARTS,
+                    Occupancy::WithDeadBytes => max_delay_ms,
                 };
-                Some((
-                    id,
-                    (
-                        self.bundles
-                            .get(&id)
-                            .map_or(now_ms, |(since, _)| now_ms.min(*since)),
-                        delay_ms,
-                    ),
-                ))
+                let known = self.bundles.get(&id);
+                let since = known.map_or(now_ms, |(since, _)| now_ms.min(*since));
+                Some((id, (since, delay_ms)))
             })
             .collect();
     }

@@ -1,4 +1,4 @@
-//! The only place that deletes segment objects and manifest pages from a store.
+//! The only place that deletes segment objects, manifest pages, bundles and restore points.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use object_store::path::Path;
 use strandline_metadata::SegmentBundle;
-use strandline_types::RemoteLogSegmentMetadata;
+use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
 use super::schedule::is_unfinished;
 use crate::restore_point::ObjectError;
@@ -60,29 +60,55 @@ pub(crate) async fn delete_all(store: &RemoteStore, keys: Vec<Path>) -> object_s
     Ok(keys.len() as u64)
 }
 
-/// Deletes the objects and the unfinished multipart uploads of released entries, with one result for each entry. An object
-/// that the store refuses to delete holds up no other.
+/// Deletes objects in batches, with one result for each. An object that the store refuses to delete
+/// holds up no other.
+pub async fn delete_objects(
+    stores: &RemoteStore,
+    objects: &[ObjectName],
+) -> Vec<Result<(), ObjectError>> {
+    let mut errors = BTreeMap::new();
+    let mut by_store = BTreeMap::new();
+    for (position, object) in objects.iter().enumerate() {
+        match stores.locate(object) {
+            Ok((store, key)) => {
+                let (_, keys) = by_store.entry(&object.store).or_insert((store, Vec::new()));
+                keys.push((position, object, key));
+            }
+            Err(error) => drop(errors.insert(position, error)),
+        }
+    }
+    for (store, objects) in by_store.into_values() {
+        for chunk in objects.chunks(KEYS_AT_ONCE) {
+            let keys: Vec<_> = chunk.iter().map(|(.., key)| key.clone()).collect();
+            let results = delete_keys(store, &keys).await;
+            let last_error = results.iter().rev().find_map(|r| r.as_ref().err());
+            for (index, (position, object, _)) in chunk.iter().enumerate() {
+                let error = results.get(index).map_or(last_error, |r| r.as_ref().err());
+                errors.extend(error.map(|error| (*position, ObjectError::of(object, error))));
+            }
+        }
+    }
+    let result = |position| errors.remove(&position).map_or(Ok(()), Err);
+    (0..objects.len()).map(result).collect()
+}
+
+/// Deletes the objects and the unfinished multipart uploads of released entries, with one result for each entry.
 pub async fn delete_entries(
     stores: &RemoteStore,
     entries: &[&RemoteLogSegmentMetadata],
 ) -> Vec<Result<(), String>> {
-    let mut errors: BTreeMap<usize, String> = BTreeMap::new();
-    let mut by_store: BTreeMap<Option<String>, Vec<(usize, Path)>> = BTreeMap::new();
+    let mut errors = BTreeMap::new();
+    let mut owners = Vec::new();
+    let mut objects = Vec::new();
     // One failure is enough to know that the store is not answering.
     let mut abort_error = None;
-    for (position, entry) in entries
-        .iter()
-        .enumerate()
-        .filter(|(_, entry)| entry.bundle().is_none())
-    {
-        for (extent, kind) in entry.extents() {
-            let name = entry.object_of(extent, kind);
-            let Some(store) = stores.named(name.store.as_deref()) else {
-                errors.insert(position, RemoteStore::unknown(&name));
-                continue;
-            };
-            let key = store.keys.object(&name.key);
-            if is_unfinished(entry) && extent.length > PART_BYTES as u64 {
+    for (position, entry) in entries.iter().enumerate() {
+        for (extent, kind) in entry.extents().filter(|_| entry.bundle().is_none()) {
+            let object = entry.object_of(extent, kind);
+            if is_unfinished(entry)
+                && extent.length > PART_BYTES as u64
+                && let Ok((store, key)) = stores.locate(&object)
+            {
                 if abort_error.is_none() {
                     let aborted = store.abort_uploads(&key).await.err();
                     abort_error =
@@ -90,29 +116,19 @@ pub async fn delete_entries(
                 }
                 errors.extend(abort_error.clone().map(|error| (position, error)));
             }
-            by_store
-                .entry(name.store)
-                .or_default()
-                .push((position, key));
+            owners.push(position);
+            objects.push(object);
         }
     }
-    for (id, objects) in &by_store {
-        let Some(store) = stores.named(id.as_deref()) else {
-            continue;
-        };
-        for chunk in objects.chunks(KEYS_AT_ONCE) {
-            let keys: Vec<_> = chunk.iter().map(|(_, key)| key.clone()).collect();
-            let results = delete_keys(store, &keys).await;
-            let last_error = results
-                .iter()
-                .rev()
-                .find_map(|result| result.as_ref().err());
-            for (index, (position, key)) in chunk.iter().enumerate() {
-                let error = results.get(index).map_or(last_error, |r| r.as_ref().err());
-                let error = error.map(|error| format!("delete object {key}: {}", describe(error)));
-                errors.extend(error.map(|error| (*position, error)));
-            }
-        }
+    for (position, result) in owners
+        .into_iter()
+        .zip(delete_objects(stores, &objects).await)
+    {
+        errors.extend(
+            result
+                .err()
+                .map(|e| (position, format!("delete object {e}"))),
+        );
     }
     let result = |position| errors.remove(&position).map_or(Ok(()), Err);
     (0..entries.len()).map(result).collect()
@@ -122,10 +138,6 @@ pub async fn delete_bundle(
     stores: &RemoteStore,
     bundle: &SegmentBundle,
 ) -> Result<(), ObjectError> {
-    let object = bundle.object();
-    let (store, path) = stores.locate(&object)?;
-    delete_all(store, vec![path])
-        .await
-        .map(drop)
-        .map_err(|error| ObjectError::of(&object, &error))
+    let results = delete_objects(stores, &[bundle.object()]).await;
+    results.into_iter().collect()
 }

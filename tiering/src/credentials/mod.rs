@@ -83,6 +83,7 @@ impl<S: Source> Renewed<S> {
             current: Mutex::new(None),
             fetching: tokio::sync::Mutex::new(()),
         });
+        #[expect(clippy::disallowed_methods, reason = "ends with the store")]
         tokio::spawn(Self::keep_renewing(Arc::downgrade(&renewed)));
         renewed
     }

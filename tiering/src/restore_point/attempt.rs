@@ -15,7 +15,7 @@ use strandline_types::{
     is_internal_topic, is_mutant,
 };
 
-use super::format::{BundleId, PointKey, RestorePoint, without_secrets};
+use super::format::{PointKey, RestorePoint, TailBundleId, without_secrets};
 use super::tail::Tail;
 
 /// A leader's log during a pause.
@@ -58,7 +58,7 @@ pub struct Draft {
     /// Until a leader's upload replaces it, each tail is that of an unavailable partition.
     tails: BTreeMap<TopicIdPartition, Tail>,
     unavailable: BTreeSet<TopicIdPartition>,
-    bundles: BTreeMap<BundleId, u64>,
+    bundles: BTreeMap<TailBundleId, u64>,
 }
 
 impl Draft {
@@ -131,7 +131,7 @@ impl Draft {
     pub fn add(
         &mut self,
         tails: BTreeMap<TopicIdPartition, Tail>,
-        bundles: BTreeMap<BundleId, u64>,
+        bundles: BTreeMap<TailBundleId, u64>,
     ) {
         self.bundles.extend(bundles);
         for (partition, tail) in tails {

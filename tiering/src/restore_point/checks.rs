@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use strandline_metadata::ClusterImage;
 use strandline_types::{ObjectName, TopicId, TopicIdPartition};
 
-use super::{BundleId, ObjectError, Run, read_range};
+use super::{ObjectError, Run, TailBundleId, read_range};
 use crate::store::RemoteStore;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub async fn probe(store: &RemoteStore, object: &ObjectName, end: u64) -> Result
 /// `None` if the bundle has all these runs.
 pub async fn lost_runs(
     store: &RemoteStore,
-    bundle: BundleId,
+    bundle: TailBundleId,
     mut runs: Vec<(TopicIdPartition, Run)>,
     check: BundleCheck,
 ) -> Result<Option<LostRuns>, ObjectError> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use strandline_metadata::recovery::{PointState, RecoveryImage};
 use strandline_types::{Mutant, TimestampMs, is_mutant};
 
-use super::format::{BundleId, PointKey};
+use super::format::{PointKey, TailBundleId};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -97,11 +97,11 @@ pub fn expiry_steps(recovery: &RecoveryImage) -> Vec<ExpiryStep> {
 /// The bundles that no restore point can name. `named` has the bundles of each restore point in the
 /// bucket, or `None` if its object cannot be read. Such a restore point keeps all earlier bundles, and
 /// so does one that `recovery` has and the bucket lacks.
-pub fn unneeded_bundles(
+pub fn unneeded_tail_bundles(
     recovery: &RecoveryImage,
-    named: &BTreeMap<u64, Option<BTreeSet<BundleId>>>,
-    mut listed: Vec<BundleId>,
-) -> Vec<BundleId> {
+    named: &BTreeMap<u64, Option<BTreeSet<TailBundleId>>>,
+    mut listed: Vec<TailBundleId>,
+) -> Vec<TailBundleId> {
     let ids = recovery
         .points()
         .map(|point| point.id)

@@ -68,7 +68,7 @@ impl PointKey {
 
 /// `bundles/<point>-<random>`: record batches of many partitions, one run after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub struct BundleId {
+pub struct TailBundleId {
     /// The restore point that uploaded the bundle.
     #[n(0)]
     pub point: u64,
@@ -76,7 +76,7 @@ pub struct BundleId {
     pub random: u64,
 }
 
-impl BundleId {
+impl TailBundleId {
     pub fn object(self) -> ObjectName {
         ObjectName {
             store: None,
@@ -94,7 +94,7 @@ impl BundleId {
     }
 }
 
-impl fmt::Display for BundleId {
+impl fmt::Display for TailBundleId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{BUNDLES}/{:020}-{:016x}", self.point, self.random)
     }
@@ -112,7 +112,7 @@ pub struct RestorePoint {
     pub tails: BTreeMap<TopicIdPartition, Tail>,
     /// The length of each bundle that a tail names.
     #[n(3)]
-    pub bundles: BTreeMap<BundleId, u64>,
+    pub bundles: BTreeMap<TailBundleId, u64>,
     /// The partitions that have an earlier state.
     #[n(4)]
     pub unavailable: BTreeSet<TopicIdPartition>,
@@ -120,7 +120,7 @@ pub struct RestorePoint {
 
 impl RestorePoint {
     /// The runs that lie in each bundle.
-    pub fn runs_by_bundle(&self) -> BTreeMap<BundleId, Vec<(TopicIdPartition, Run)>> {
+    pub fn runs_by_bundle(&self) -> BTreeMap<TailBundleId, Vec<(TopicIdPartition, Run)>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for (partition, tail) in &self.tails {
             // An empty run stands for offsets that compaction has removed, and its bundle may not exist.

@@ -19,13 +19,19 @@ mod tail;
 
 pub use attempt::{Capture, Draft, PauseReport, is_opted_out};
 pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
-pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_bundles};
+pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_tail_bundles};
 pub(crate) use format::{BUNDLES, POINTS};
-pub use format::{BundleId, PointKey, PointObject, RestorePoint, without_secrets};
+pub use format::{PointKey, PointObject, RestorePoint, TailBundleId, without_secrets};
 pub(crate) use objects::read_checked;
 pub use objects::{
-    ObjectError, delete_bundles, delete_points, list_bundles, list_points, object_size, read_point,
-    read_range, read_run, stored_bytes,
+    ObjectError, delete_bundles, delete_points, list_points, list_tail_bundles, object_size,
+    read_point, read_range, read_run, stored_bytes,
 };
 pub use restoring::{clone_of, inherited_points, restored_records};
 pub use tail::{CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs};
+
+// The released names.
+pub use {
+    TailBundleId as BundleId, list_tail_bundles as list_bundles,
+    unneeded_tail_bundles as unneeded_bundles,
+};

@@ -9,7 +9,7 @@ use object_store::{GetOptions, ObjectStoreExt};
 use strandline_types::ObjectName;
 use thiserror::Error;
 
-use super::format::{BUNDLES, BundleId, POINTS, PointKey, PointObject, RestorePoint};
+use super::format::{BUNDLES, POINTS, PointKey, PointObject, RestorePoint, TailBundleId};
 use super::tail::Run;
 use crate::collector::delete_all;
 use crate::crc32c;
@@ -61,8 +61,8 @@ pub async fn list_points(store: &RemoteStore) -> Result<Vec<PointKey>, MarkerErr
     list(store, POINTS, PointKey::parse).await
 }
 
-pub async fn list_bundles(store: &RemoteStore) -> Result<Vec<BundleId>, MarkerError> {
-    list(store, BUNDLES, BundleId::parse).await
+pub async fn list_tail_bundles(store: &RemoteStore) -> Result<Vec<TailBundleId>, MarkerError> {
+    list(store, BUNDLES, TailBundleId::parse).await
 }
 
 /// The bytes of all restore points, and of all their bundles.
@@ -193,29 +193,19 @@ pub async fn read_run(store: &RemoteStore, run: Run) -> Result<Bytes, ObjectErro
 }
 
 pub async fn delete_points(store: &RemoteStore, keys: &[PointKey]) -> Result<(), MarkerError> {
-    delete(store, POINTS, keys.iter().map(|key| key.object()).collect()).await
+    delete(store, POINTS, keys.iter().map(|key| key.object())).await
 }
 
-pub async fn delete_bundles(store: &RemoteStore, bundles: &[BundleId]) -> Result<(), MarkerError> {
-    delete(
-        store,
-        BUNDLES,
-        bundles.iter().map(|bundle| bundle.object()).collect(),
-    )
-    .await
+pub async fn delete_bundles(store: &RemoteStore, ids: &[TailBundleId]) -> Result<(), MarkerError> {
+    delete(store, BUNDLES, ids.iter().map(|id| id.object())).await
 }
 
 async fn delete(
     store: &RemoteStore,
     folder: &str,
-    objects: Vec<ObjectName>,
+    objects: impl Iterator<Item = ObjectName>,
 ) -> Result<(), MarkerError> {
-    let paths = objects
-        .iter()
-        .map(|object| store.keys.object(&object.key))
-        .collect();
-    delete_all(store, paths)
-        .await
-        .map(drop)
-        .map_err(|error| failed(&store.keys.named(folder), error))
+    let paths = objects.map(|object| store.keys.object(&object.key));
+    let deleted = delete_all(store, paths.collect()).await.map(drop);
+    deleted.map_err(|error| failed(&store.keys.named(folder), error))
 }

@@ -13,7 +13,8 @@ use minicbor::{Decode, Encode};
 use strandline_metadata::RemoteLogImage;
 use strandline_types::{EpochStart, Offset, TopicIdPartition};
 
-use super::format::{BundleId, RestorePoint};
+use super::format::{RestorePoint, TailBundleId};
+use crate::bundle::Occupancy;
 use crate::crc32c;
 use crate::lineage::{Comparison, LocalLog, compare, lineage_of};
 
@@ -32,7 +33,7 @@ pub struct Run {
     #[n(1)]
     pub end_offset: Offset,
     #[n(2)]
-    pub bundle: BundleId,
+    pub bundle: TailBundleId,
     #[n(3)]
     pub position: u64,
     #[n(4)]
@@ -161,10 +162,10 @@ impl Tail {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Rewrites {
     #[n(0)]
-    sparse: BTreeSet<BundleId>,
+    sparse: BTreeSet<TailBundleId>,
     /// Bundles with bytes that no tail names. These may be deleted records.
     #[n(1)]
-    with_dead_bytes: BTreeSet<BundleId>,
+    with_dead_bytes: BTreeSet<TailBundleId>,
     /// A bundle that is older than this restore point must not keep deleted records.
     #[n(2)]
     oldest_point: u64,
@@ -179,12 +180,13 @@ impl Rewrites {
         for (bundle, runs) in previous.runs_by_bundle() {
             let live: u64 = runs.iter().map(|(_, run)| run.length).sum();
             let length = previous.bundles.get(&bundle).copied().unwrap_or(live);
-            rewrites
-                .sparse
-                .extend((live < length / SPARSE_SHARE).then_some(bundle));
-            rewrites
-                .with_dead_bytes
-                .extend((live < length).then_some(bundle));
+            let occupancy = Occupancy::of(live, length / SPARSE_SHARE, length);
+            if occupancy == Occupancy::Sparse {
+                rewrites.sparse.insert(bundle);
+            }
+            if occupancy != Occupancy::Full {
+                rewrites.with_dead_bytes.insert(bundle);
+            }
         }
         rewrites
     }

@@ -11,6 +11,7 @@ use strandline_security::Principal;
 use strandline_types::Piece;
 use strandline_wire::frame::{RequestFrame, ResponseFrame};
 
+use super::ForwardError;
 use crate::RequestHandler;
 use crate::response::Answer;
 
@@ -41,18 +42,22 @@ impl Envelope {
     }
 
     /// Takes the same path as a request from a listener.
-    pub async fn serve(self, handler: &RequestHandler) -> Result<Vec<u8>, String> {
+    pub async fn serve(self, handler: &RequestHandler) -> Result<Vec<u8>, ForwardError> {
         let mut peer = Peer::new(self.host.into(), self.listener.into());
-        peer.principal = Principal::parse(&self.principal).ok_or("the principal is invalid")?;
-        let request = RequestFrame::decode(self.frame.into()).map_err(|e| e.to_string())?;
+        peer.principal = Principal::parse(&self.principal).ok_or(ForwardError::Principal)?;
+        let request = RequestFrame::decode(self.frame.into());
+        let request = request.map_err(|e| ForwardError::Rejected(e.to_string()))?;
         let pending = handler.begin(&peer, request).await;
-        match pending.map_err(|e| e.to_string())?.await {
+        match pending
+            .map_err(|e| ForwardError::Rejected(e.to_string()))?
+            .await
+        {
             Answer::Frame(frame) | Answer::ColdFrame(frame) => {
                 let read = tokio::task::spawn_blocking(move || read_frame(&frame)).await;
-                read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+                Ok(read.map_err(io::Error::from)??)
             }
-            Answer::Nothing => Err("the request has no response".into()),
-            Answer::Close(disconnect) => Err(disconnect.reason),
+            Answer::Nothing => Err(ForwardError::NoResponse),
+            Answer::Close(disconnect) => Err(ForwardError::Rejected(disconnect.reason)),
         }
     }
 }

@@ -13,8 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use strandline_node::security::peer::Peer;
-use strandline_replica::peer::PeerRequest;
+use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_types::{BrokerId, TopicId};
+use thiserror::Error;
 
 pub use self::envelope::Outbox;
 use self::envelope::{Envelope, Ticket};
@@ -22,7 +23,25 @@ use super::{RequestHandler, Services};
 use strandline_remote::PartitionLayout;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
-const UNEXPECTED: &str = "unexpected response";
+
+#[derive(Debug, Error)]
+pub enum ForwardError {
+    #[error("broker {0}: {1}")]
+    Broker(BrokerId, PeerError),
+    #[error("unexpected response")]
+    Unexpected,
+    #[error("the request was already collected or cancelled")]
+    Collected,
+    #[error("the principal is invalid")]
+    Principal,
+    #[error("the request has no response")]
+    NoResponse,
+    /// The reason for which a listener would close the connection.
+    #[error("{0}")]
+    Rejected(String),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
 
 #[derive(Encode, Decode)]
 pub(crate) enum ConsoleRequest {
@@ -82,25 +101,25 @@ impl RequestHandler {
         peer: &Peer,
         frame: &[u8],
         limit: Duration,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, ForwardError> {
         let posted = self.0.outbox.post(Envelope::new(peer, frame));
         let request = ConsoleRequest::Serve(BrokerId(self.0.node.id()), posted.ticket);
         match self.call(broker, request, limit).await? {
             ConsoleResponse::Served(frame) => Ok(frame.into()),
-            _ => Err(UNEXPECTED.into()),
+            _ => Err(ForwardError::Unexpected),
         }
     }
 
     pub async fn topic_sizes(
         &self,
         broker: BrokerId,
-    ) -> Result<BTreeMap<TopicId, TopicSize>, String> {
+    ) -> Result<BTreeMap<TopicId, TopicSize>, ForwardError> {
         match self
             .call(broker, ConsoleRequest::Sizes, REPORT_TIMEOUT)
             .await?
         {
             ConsoleResponse::Sizes(sizes) => Ok(sizes),
-            _ => Err(UNEXPECTED.into()),
+            _ => Err(ForwardError::Unexpected),
         }
     }
 
@@ -110,11 +129,11 @@ impl RequestHandler {
         broker: BrokerId,
         topic: &str,
         partitions: Vec<i32>,
-    ) -> Result<BTreeMap<i32, PartitionLayout>, String> {
+    ) -> Result<BTreeMap<i32, PartitionLayout>, ForwardError> {
         let request = ConsoleRequest::Layouts(topic.to_owned(), partitions);
         match self.call(broker, request, REPORT_TIMEOUT).await? {
             ConsoleResponse::Layouts(layouts) => Ok(layouts),
-            _ => Err(UNEXPECTED.into()),
+            _ => Err(ForwardError::Unexpected),
         }
     }
 
@@ -123,15 +142,15 @@ impl RequestHandler {
         broker: BrokerId,
         request: ConsoleRequest,
         limit: Duration,
-    ) -> Result<ConsoleResponse, String> {
+    ) -> Result<ConsoleResponse, ForwardError> {
         let response = self.0.connections.request(broker, &request, limit).await;
-        response.map_err(|error| format!("broker {broker}: {error}"))
+        response.map_err(|error| ForwardError::Broker(broker, error))
     }
 
     pub(crate) async fn serve_console(
         &self,
         request: ConsoleRequest,
-    ) -> Result<ConsoleResponse, String> {
+    ) -> Result<ConsoleResponse, ForwardError> {
         let Services {
             node,
             partitions,
@@ -147,12 +166,10 @@ impl RequestHandler {
                 ConsoleResponse::Envelope(envelope) => {
                     envelope.serve(self).await.map(ConsoleResponse::Served)
                 }
-                _ => Err(UNEXPECTED.into()),
+                _ => Err(ForwardError::Unexpected),
             },
             ConsoleRequest::Collect(ticket) => {
-                let envelope = outbox
-                    .take(ticket)
-                    .ok_or("the request was already collected or cancelled")?;
+                let envelope = outbox.take(ticket).ok_or(ForwardError::Collected)?;
                 Ok(ConsoleResponse::Envelope(envelope))
             }
             ConsoleRequest::Sizes => {

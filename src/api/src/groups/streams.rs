@@ -105,8 +105,20 @@ fn check_names(topology: &Topology) -> Result<(), GroupError> {
     })
 }
 
-/// Creates topics with the rights and the mutation quota of the member. The error is a status detail.
-async fn create_internal_topics(call: &Call, mut topics: Vec<TopicInfo>) -> Result<(), String> {
+/// A status detail, with the topics.
+#[derive(Debug, thiserror::Error)]
+enum CreationError {
+    #[error("Unauthorized to CREATE on topics {}", .0.join(", "))]
+    Denied(Vec<String>),
+    #[error("Creation failed: {}", .0.join(", "))]
+    Failed(Vec<String>),
+}
+
+/// Creates topics with the rights and the mutation quota of the member.
+async fn create_internal_topics(
+    call: &Call,
+    mut topics: Vec<TopicInfo>,
+) -> Result<(), CreationError> {
     topics.truncate(CREATED_AT_ONCE);
     if let Some(rights) = call
         .rights
@@ -117,12 +129,9 @@ async fn create_internal_topics(call: &Call, mut topics: Vec<TopicInfo>) -> Resu
             .iter()
             .map(|topic| topic.name.as_str())
             .filter(|name| !rights.topic(Create, name));
-        let denied: Vec<_> = denied.collect();
+        let denied: Vec<_> = denied.map(String::from).collect();
         if !denied.is_empty() {
-            return Err(format!(
-                "Unauthorized to CREATE on topics {}",
-                denied.join(", ")
-            ));
+            return Err(CreationError::Denied(denied));
         }
     }
     let topics = topics.into_iter().map(|topic| {
@@ -163,7 +172,7 @@ async fn create_internal_topics(call: &Call, mut topics: Vec<TopicInfo>) -> Resu
     failed
         .is_empty()
         .then_some(())
-        .ok_or_else(|| format!("Creation failed: {}", failed.join(", ")))
+        .ok_or(CreationError::Failed(failed))
 }
 
 pub async fn streams_group_describe(

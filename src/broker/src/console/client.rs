@@ -67,7 +67,7 @@ impl UserClient {
             .handler
             .forward(broker, &self.peer, &frame, RESPONSE_TIMEOUT)
             .await;
-        let mut response = response.map_err(ConsoleError::Unavailable)?;
+        let mut response = response.map_err(|e| ConsoleError::Unavailable(e.to_string()))?;
         ResponseHeader::decode(&mut response, R::Response::header_version(version))
             .and_then(|_| R::Response::decode(&mut response, version))
             .map_err(|error| ConsoleError::Unavailable(format!("broker {broker}: {error}")))

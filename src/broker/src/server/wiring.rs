@@ -38,8 +38,9 @@ use strandline_api::{RequestHandler, Services};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::{
-    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, Reconciler, RemoteLogManager,
-    RemoteStateReader, TailRestorer, Tier, take_over_partitions,
+    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, Reconciler, RemoteCompaction,
+    RemoteLogManager, RemoteStateReader, RestorePoints, SegmentMerging, TailRestorer, Tier,
+    take_over_partitions,
 };
 use strandline_services::balancing::{BalanceDriver, Balancer};
 use strandline_services::cluster::cordon::CordonReport;
@@ -117,6 +118,7 @@ impl Components {
             ListenerTable::new(advertised, pages.security.clone(), try_bind);
         let listeners = Arc::new(listeners);
 
+        #[expect(clippy::disallowed_methods, reason = "one for each leader")]
         let (isr_sender, isr_requests) = mpsc::unbounded_channel();
         let partitions =
             PartitionManager::new(BrokerId(node.id()), log_dirs.take(), shards(), isr_sender);
@@ -142,6 +144,7 @@ impl Components {
 
         let topics = Arc::new(TopicCreator::new(node.clone(), partitions.clone()));
         let groups = Arc::<Groups>::default();
+        #[expect(clippy::disallowed_methods, reason = "a few per transaction")]
         let (outbox, marker_effects) = mpsc::unbounded_channel();
         let transactions = Arc::new(TransactionService::new(
             node.clone(),
@@ -365,9 +368,12 @@ impl Components {
                 tier.clone(),
             );
             let manager = Arc::new(manager);
-            tasks.spawn("uploads", |stop| manager.clone().run(stop));
-            tasks.spawn("restore-points", |stop| recovery.clone().run(stop));
-            tasks.schedule(node, GarbageCollection::new(manager));
+            tasks.spawn(RemoteLogManager::TASK, |stop| manager.clone().run(stop));
+            tasks.spawn("restore-fence", |stop| recovery.clone().run(stop));
+            tasks.schedule(node, RestorePoints::new(recovery.clone()));
+            tasks.schedule(node, RemoteCompaction::new(manager.clone()));
+            tasks.schedule(node, SegmentMerging::new(manager.clone()));
+            tasks.schedule(node, GarbageCollection::new(manager, recovery.clone()));
             tasks.schedule(node, OrphanCount(tier.clone()));
             tasks.schedule(node, BackgroundScrub::new(recovery.clone()));
         }

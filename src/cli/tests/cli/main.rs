@@ -1,5 +1,7 @@
 //! The built binary, run as a user runs it.
 
+#![allow(clippy::disallowed_methods)]
+
 mod check;
 mod clouds;
 mod cluster;

@@ -326,6 +326,7 @@ impl Journal {
         self.earlier = self.segments.keys().copied().collect();
         self.named.clear();
         let segments: Arc<[_]> = self.segments.drain().map(|(_, segment)| segment).collect();
+        #[expect(clippy::disallowed_methods, reason = "`settled` joins it")]
         let settling = std::thread::Builder::new().name("journal".into()).spawn({
             let segments = segments.clone();
             move || settle(&segments)

@@ -1,69 +1,58 @@
-//! How often a line about the same thing may be written. Pure.
-//!
-//! A store that fails makes every consumer and every partition fail, as often as they ask. One line a subject and interval
-//! says it; how many there were is in the next line and in a counter.
+//! A [`LogWindow`] for each subject, such as a partition, and one for all subjects together.
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::time::{Duration, Instant};
 
-use strandline_types::MonotonicMs;
+use strandline_types::{LogWindow, MonotonicMs};
 
-/// Between two lines about one subject.
-const INTERVAL_MS: i64 = 10_000;
-/// Lines in that time about all subjects together.
-const MOST_LINES: usize = 10;
-/// Subjects that are remembered.
+/// Each subject has one line in this time, and all together have `MOST_LINES`.
+const WINDOW: Duration = Duration::from_secs(10);
+const MOST_LINES: u32 = 10;
 const MAX_SUBJECTS: usize = 10_000;
 
-/// The subjects of the latest lines.
 #[derive(Debug)]
 pub struct LogLimit<K> {
-    subjects: HashMap<K, Subject>,
-    /// When the last lines were written, the oldest first.
-    lines: Vec<MonotonicMs>,
-}
-
-#[derive(Debug, Default)]
-struct Subject {
-    said: Option<MonotonicMs>,
-    unsaid: u64,
+    subjects: HashMap<K, LogWindow>,
+    all: LogWindow,
+    /// Stands for the time 0.
+    origin: Instant,
 }
 
 impl<K> Default for LogLimit<K> {
     fn default() -> Self {
         Self {
             subjects: HashMap::new(),
-            lines: Vec::new(),
+            all: LogWindow::new(MOST_LINES, WINDOW),
+            origin: Instant::now(),
         }
     }
 }
 
 impl<K: Hash + Eq> LogLimit<K> {
-    /// Whether a line may be written now; how many of its subject were not since the last one.
+    /// `None` if the line must be left out; otherwise the subject's lines that were left out before.
     pub fn line(&mut self, subject: K, now: MonotonicMs) -> Option<u64> {
-        let is_recent = |at: &MonotonicMs| now.ms_since(*at) < INTERVAL_MS;
-        self.lines.retain(is_recent);
+        let elapsed_ms = now.ms_since(MonotonicMs::default()).max(0) as u64;
+        let now = self.origin.checked_add(Duration::from_millis(elapsed_ms))?;
         if self.subjects.len() >= MAX_SUBJECTS {
-            self.subjects
-                .retain(|_, subject| subject.said.as_ref().is_some_and(is_recent));
+            self.subjects.retain(|_, window| window.is_full(now));
         }
-        if self.subjects.len() >= MAX_SUBJECTS && !self.subjects.contains_key(&subject) {
+        let window = self.subjects.entry(subject);
+        let window = window.or_insert(LogWindow::new(1, WINDOW));
+        if self.all.is_full(now) {
+            window.leave_out();
             return None;
         }
-        let subject = self.subjects.entry(subject).or_default();
-        if self.lines.len() >= MOST_LINES || subject.said.as_ref().is_some_and(is_recent) {
-            subject.unsaid = subject.unsaid.saturating_add(1);
-            return None;
-        }
-        subject.said = Some(now);
-        self.lines.push(now);
-        Some(std::mem::take(&mut subject.unsaid))
+        let line = window.admit(now)?;
+        self.all.admit(now).map(|_| line.left_out)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const INTERVAL_MS: i64 = WINDOW.as_millis() as i64;
 
     #[test]
     fn one_line_a_subject_and_interval_and_the_rest_is_counted() {
@@ -83,7 +72,7 @@ mod tests {
         let mut limit = LogLimit::default();
         let start = MonotonicMs::default();
         let lines = (0..100_000).filter(|n| limit.line(*n, start).is_some());
-        assert_eq!(lines.count(), MOST_LINES);
+        assert_eq!(lines.count(), MOST_LINES as usize);
         assert!(limit.subjects.len() <= MAX_SUBJECTS);
         let later = start.plus_ms(INTERVAL_MS);
         assert!(limit.line(1_000_000, later).is_some());

@@ -10,6 +10,7 @@ use strandline_wire::{ApiId, ErrorCode};
 
 use super::disconnects::Disconnects;
 use super::latencies::Latencies;
+use crate::runtime::clock::now_ms;
 
 /// The counters of a broker.
 #[derive(Default)]
@@ -43,6 +44,15 @@ pub struct TaskCounters {
     pub failures: AtomicU64,
 }
 
+impl TaskCounters {
+    pub fn note<E>(&self, result: &Result<(), E>) {
+        match result {
+            Ok(()) => self.last_success_ms.store(now_ms(), Ordering::Relaxed),
+            Err(_) => drop(self.failures.fetch_add(1, Ordering::Relaxed)),
+        }
+    }
+}
+
 /// Bytes and records of one topic.
 #[derive(Default)]
 pub struct TopicCounters {
@@ -55,7 +65,7 @@ pub struct TopicCounters {
 }
 
 impl Metrics {
-    pub(crate) fn task(&self, name: &'static str) -> Arc<TaskCounters> {
+    pub fn task(&self, name: &'static str) -> Arc<TaskCounters> {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.entry(name).or_default().clone()
     }

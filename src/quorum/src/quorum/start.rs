@@ -27,6 +27,7 @@ use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
 use crate::recovery::{Recovered, recover};
 use crate::rejections::Rejections;
+use crate::runtime::spawn;
 use crate::state_machine::SNAPSHOT;
 use crate::storage_file::read;
 use crate::timers::SharedGate;
@@ -44,6 +45,7 @@ const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 /// Starts the node on the quorum's threads. In an `async fn`, this spawn would generate all of
 /// openraft in the crate that awaits it.
 #[inline(never)]
+#[expect(clippy::disallowed_methods, reason = "`open` awaits it")]
 pub(super) fn spawn_start(
     handle: &Handle,
     options: QuorumOptions,
@@ -141,21 +143,21 @@ async fn start(
     }
     let others = node.contacts.iter();
     for (address, id) in others.filter(|(address, _)| **address != node.member.address) {
-        tokio::spawn(
+        spawn(
             node.clone()
                 .dial(address.clone(), *id, node.stop.child_token()),
         );
     }
     if options.founds && !options.remembers {
-        tokio::spawn(node.clone().form());
+        spawn(node.clone().form());
     }
-    tokio::spawn(node.clone().run_timers());
-    tokio::spawn(node.clone().run_read_indexes());
-    tokio::spawn(node.clone().join());
-    tokio::spawn(node.clone().dial_controllers());
-    tokio::spawn(node.clone().keep_voters());
-    tokio::spawn(node.clone().end_with_raft());
-    tokio::spawn(node.clone().keep_alive());
+    spawn(node.clone().run_timers());
+    spawn(node.clone().run_read_indexes());
+    spawn(node.clone().join());
+    spawn(node.clone().dial_controllers());
+    spawn(node.clone().keep_voters());
+    spawn(node.clone().end_with_raft());
+    spawn(node.clone().keep_alive());
     Ok(node)
 }
 

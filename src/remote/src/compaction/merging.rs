@@ -8,8 +8,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::{Replacement, TierAction};
+use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
+use strandline_node::tasks::{Incomplete, Task};
 use strandline_quorum::SubmitError;
+use strandline_replica::retention::retention_is_due;
 use strandline_tiering::bundle::{BundleGroup, DeadBytes, Merge, plan_merges};
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::restore_point::ObjectError;
@@ -17,90 +20,103 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use tokio::task::block_in_place;
 
 use super::{Failures, Rewriter};
-use crate::{BundleWriter, RemoteLogError, RemoteLogManager, ScratchUse, member_id};
+use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, member_id};
 
 /// Partitions whose inputs are read at the same time.
 const CONCURRENCY: usize = 8;
 
-impl RemoteLogManager {
-    /// Never returns.
-    pub(crate) async fn merge_segments(&self) {
-        block_in_place(|| ScratchUse::Merge.clean_up(&self.partitions));
-        let (mut failures, mut dead) = (Failures::new("merge"), DeadBytes::default());
-        loop {
-            let partitions = failures.next_partitions(self).await;
-            if self.node.quorum.image().bundles().len() == 0
-                || self.tier.bundle_turn(&self.node).await.is_err()
+pub struct SegmentMerging {
+    manager: Arc<RemoteLogManager>,
+    failures: Failures,
+    dead: DeadBytes,
+}
+
+impl SegmentMerging {
+    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
+        ScratchUse::Merge.clean_up(&manager.partitions);
+        Self {
+            manager,
+            failures: Failures::new("merge"),
+            dead: DeadBytes::default(),
+        }
+    }
+}
+
+impl Task for SegmentMerging {
+    const NAME: &str = "segment-merging";
+    const QUIET_FAILURES: u32 = u32::MAX;
+    type Error = Incomplete;
+
+    async fn wait(&mut self, node: &Node) {
+        retention_is_due(node, &self.manager.partitions, true).await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), Incomplete> {
+        let manager = &*self.manager;
+        let failures = &mut self.failures;
+        let partitions = failures.due_partitions(manager);
+        if node.quorum.image().bundles().len() == 0 {
+            return Ok(());
+        }
+        if manager.tier.bundle_turn(node).await.is_err() {
+            return Incomplete::check(1, "unfinished bundle is not abandoned");
+        }
+        let mut bundled = BTreeMap::<_, Vec<_>>::new();
+        let mut plain = Vec::new();
+        let now = now_ms();
+        let delay_key = keys::STRANDLINE_REMOTE_BUNDLE_REWRITE_DELAY_MS;
+        let delay_ms = node.config().number_of(delay_key);
+        block_in_place(|| {
+            self.dead.update(&node.quorum.image(), delay_ms, now);
+            let rewriters = partitions.into_iter().map(|p| Rewriter::of(manager, p));
+            for rewriter in rewriters.flatten() {
+                let rules = manager.bundles.rules(&rewriter.image, &rewriter.partition);
+                let merges = plan_merges(&rewriter.log(), &rules, &self.dead, now);
+                if merges.is_empty() {
+                    failures.note(&rewriter, Ok(()));
+                }
+                for merge in merges {
+                    let queue = if merge.is_bundled {
+                        bundled.entry((merge.window, rules.group)).or_default()
+                    } else {
+                        &mut plain
+                    };
+                    queue.push((rewriter.clone(), merge));
+                }
+            }
+        });
+        let size = |(_, merge): &(_, Merge)| (merge.bytes, merge.inputs.len() + 1);
+        for ((_, group), merges) in bundled {
+            let mut rest = merges.as_slice();
+            while let Some(members) =
+                rest.split_off(..manager.bundles.fitting(rest.iter().map(size)))
             {
-                continue;
-            }
-            let (mut bundled, mut plain, now) =
-                (BTreeMap::<_, Vec<_>>::new(), Vec::new(), now_ms());
-            block_in_place(|| {
-                dead.update(
-                    &self.node.quorum.image(),
-                    self.node
-                        .config()
-                        .number_of(keys::STRANDLINE_REMOTE_BUNDLE_REWRITE_DELAY_MS),
-                    now,
-                );
-                for rewriter in partitions
-                    .into_iter()
-                    .filter_map(|partition| Rewriter::of(self, partition))
-                {
-                    let rules = self.bundles.rules(&rewriter.image, &rewriter.partition);
-                    let merges = plan_merges(&rewriter.log(), &rules, &dead, now);
-                    if merges.is_empty() {
-                        failures.note(&rewriter, Ok(()));
+                let merged = Box::pin(manager.merge_into_bundle(group, members, failures)).await;
+                if let Err(error) = merged.map_err(Arc::new) {
+                    for (rewriter, merge) in members {
+                        let error = RemoteLogError::Bundle(error.clone());
+                        rewriter.merge_failed(merge, error, failures);
                     }
-                    for merge in merges {
-                        let queue = if merge.is_bundled {
-                            bundled.entry((merge.window, rules.group)).or_default()
-                        } else {
-                            &mut plain
-                        };
-                        queue.push((rewriter.clone(), merge));
-                    }
-                }
-            });
-            for ((_, group), merges) in bundled {
-                let mut rest = merges.as_slice();
-                while let Some(members) = rest.split_off(
-                    ..self.bundles.fitting(
-                        rest.iter()
-                            .map(|(_, merge)| (merge.bytes, merge.inputs.len() + 1)),
-                    ),
-                ) {
-                    if let Err(error) =
-                        Box::pin(self.merge_into_bundle(group, members, &mut failures))
-                            .await
-                            .map_err(Arc::new)
-                    {
-                        members.iter().for_each(|(rewriter, merge)| {
-                            rewriter.merge_failed(
-                                merge,
-                                RemoteLogError::Bundle(error.clone()),
-                                &mut failures,
-                            );
-                        });
-                    }
-                }
-            }
-            for (rewriter, merge) in plain {
-                if let Err(error) = Box::pin(rewriter.merge_into_segment(&merge)).await {
-                    rewriter.merge_failed(&merge, error, &mut failures);
                 }
             }
         }
+        for (rewriter, merge) in plain {
+            if let Err(error) = Box::pin(rewriter.merge_into_segment(&merge)).await {
+                rewriter.merge_failed(&merge, error, failures);
+            }
+        }
+        failures.result(node)
     }
+}
 
+impl RemoteLogManager {
     async fn merge_into_bundle(
         &self,
         group: BundleGroup,
         members: &[(Rewriter<'_>, Merge)],
         failures: &mut Failures,
     ) -> Result<(), RemoteLogError> {
-        let mut writer = BundleWriter::begin(
+        let mut writer = SegmentBundleWriter::begin(
             &self.node,
             &self.tier,
             group.storage_class,

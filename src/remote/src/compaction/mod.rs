@@ -9,9 +9,9 @@
 //! | round committed | released inputs | the garbage collector |
 
 mod input;
-mod merging;
+pub(crate) mod merging;
 mod output;
-mod rounds;
+pub(crate) mod rounds;
 
 use std::collections::HashSet;
 use std::sync::atomic::AtomicU64;
@@ -20,17 +20,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier, tiering_epoch};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, RemoteLogImage};
+use strandline_node::Node;
 use strandline_node::runtime::clock::monotonic;
+use strandline_node::tasks::Incomplete;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::partition::Partition;
-use strandline_replica::retention::retention_is_due;
 use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use crate::upload::back_off::BackOff;
 use crate::{RemoteLogError, RemoteLogManager};
 
 /// An attempt may read a whole log, so it waits longer than other steps after repeated failures.
-const BACK_OFF_FACTOR: i64 = 10;
+const BACK_OFF_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub struct RewriteStats {
@@ -149,23 +150,29 @@ impl Failures {
         }
     }
 
-    /// Waits for the next interval; returns the leaders that do not back off.
-    async fn next_partitions(&mut self, manager: &RemoteLogManager) -> Vec<Arc<Partition>> {
-        retention_is_due(&manager.node, &manager.partitions, true).await;
-        let (image, mut partitions) = (manager.node.quorum.image(), manager.partitions.all());
+    /// The leaders that do not back off.
+    fn due_partitions(&mut self, manager: &RemoteLogManager) -> Vec<Arc<Partition>> {
+        let image = manager.node.quorum.image();
         self.back_off.retain(|id| image.partition(*id).is_some());
-        partitions.retain(|partition| {
-            partition.is_leader() && self.back_off.is_due(&partition.id(), monotonic())
-        });
+        let mut partitions = manager.partitions.all();
+        partitions.retain(|partition| partition.is_leader());
+        partitions.retain(|partition| self.back_off.is_due(&partition.id(), monotonic()));
         partitions
     }
 
+    fn result(&self, node: &Node) -> Result<(), Incomplete> {
+        let image = node.quorum.image();
+        let leader = |id: &_| image.partition(*id).and_then(|state| state.leader);
+        let failed = self
+            .back_off
+            .count(|id| leader(id) == Some(BrokerId(node.id())));
+        Incomplete::check(failed, "partition(s) wait for a retry")
+    }
+
     fn note(&mut self, rewriter: &Rewriter<'_>, result: Result<(), RemoteLogError>) {
-        let (tier, partition, id) = (
-            &rewriter.manager.tier,
-            &rewriter.partition.topic_partition,
-            rewriter.partition.id(),
-        );
+        let tier = &rewriter.manager.tier;
+        let partition = &rewriter.partition.topic_partition;
+        let id = rewriter.partition.id();
         match result {
             Ok(()) => {
                 if self.back_off.forget(&id) {
@@ -181,13 +188,8 @@ impl Failures {
                 tracing::debug!(%partition, step = self.work, %error, "a rewrite has ended early");
             }
             Err(error) => {
-                let ((base_ms, most_ms), jitter) = rewriter.manager.back_off_bounds();
-                let delay_ms = self.back_off.failed(
-                    &id,
-                    (base_ms, most_ms.saturating_mul(BACK_OFF_FACTOR)),
-                    jitter,
-                    monotonic(),
-                );
+                let policy = rewriter.manager.retry_policy(BACK_OFF_FACTOR);
+                let delay_ms = self.back_off.failed(&id, policy, monotonic());
                 tier.count_failed_step();
                 if let Some(unsaid) = self.lines.line(id, monotonic()) {
                     tracing::warn!(%partition, step = self.work, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");

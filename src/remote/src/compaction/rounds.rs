@@ -1,12 +1,16 @@
 //! Runs the rounds of remote compaction, one partition at a time.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::{Replacement, TierAction};
 use strandline_metadata::{ClusterImage, CompactionFence};
+use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
+use strandline_node::tasks::{Incomplete, Task};
+use strandline_replica::retention::retention_is_due;
 use strandline_tiering::compaction::{
     DeadRecords, RoundPlan, RoundRules, Survey, overlap_groups, plan_rewrites,
 };
@@ -17,18 +21,36 @@ use super::input::Input;
 use super::{Failures, Rewriter};
 use crate::{RemoteLogError, RemoteLogManager, ScratchUse};
 
-impl RemoteLogManager {
-    /// Never returns.
-    pub(crate) async fn compact_segments(&self) {
-        block_in_place(|| ScratchUse::Compaction.clean_up(&self.partitions));
-        let mut failures = Failures::new("remote compaction");
-        loop {
-            for partition in failures.next_partitions(self).await {
-                if let Some(rewriter) = Rewriter::of(self, partition) {
-                    failures.note(&rewriter, Box::pin(rewriter.compact()).await);
-                }
+pub struct RemoteCompaction {
+    manager: Arc<RemoteLogManager>,
+    failures: Failures,
+}
+
+impl RemoteCompaction {
+    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
+        ScratchUse::Compaction.clean_up(&manager.partitions);
+        let failures = Failures::new("remote compaction");
+        Self { manager, failures }
+    }
+}
+
+impl Task for RemoteCompaction {
+    const NAME: &str = "remote-compaction";
+    const QUIET_FAILURES: u32 = u32::MAX;
+    type Error = Incomplete;
+
+    async fn wait(&mut self, node: &Node) {
+        retention_is_due(node, &self.manager.partitions, true).await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), Incomplete> {
+        for partition in self.failures.due_partitions(&self.manager) {
+            if let Some(rewriter) = Rewriter::of(&self.manager, partition) {
+                let result = Box::pin(rewriter.compact()).await;
+                self.failures.note(&rewriter, result);
             }
         }
+        self.failures.result(node)
     }
 }
 

@@ -4,23 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{BundleCommand, Command};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
+use strandline_metadata::{ClusterImage, SegmentBundle};
 use strandline_node::Node;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::Task;
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
-    Collector, Garbage, collecting_broker, delete_bundle, delete_entries, purge_topic,
+    Collector, Garbage, PurgeError, collecting_broker, delete_entries, delete_objects, purge_topic,
 };
+use strandline_tiering::restore_point::ObjectError;
 use strandline_types::{BrokerId, ObjectName, TopicId};
 use thiserror::Error;
+use tokio::time::timeout;
 
-use crate::error::RemoteLogError;
+use super::restore_points::PointExpiry;
 use crate::ownership::confirmed_image;
-use crate::upload::passes::{RemoteLogManager, StepError};
+use crate::{OwnershipError, Recovery, RecoveryError, RemoteLogError, RemoteLogManager};
 
 /// Entries and topics that are deleted after one confirmation of the prefix.
 const BATCH: usize = 500;
@@ -31,28 +33,55 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMITS: usize = 8;
 /// Bundles are released once in so many intervals, because each deletion writes a generation.
 const BUNDLE_INTERVALS: usize = 10;
+const EXPIRY_POLL: Duration = Duration::from_millis(250);
 
 /// Garbage is gathered for an interval, because each batch costs requests of its own.
 pub struct GarbageCollection {
     manager: Arc<RemoteLogManager>,
     collector: Collector,
+    points: PointExpiry,
     round: usize,
 }
 
 #[derive(Debug, Error)]
-#[error("released objects are still in the store after {count} failure(s), such as: {first}")]
-pub struct DeletionFailed {
-    count: usize,
-    first: StepError,
+#[error("released objects are still in the store after {0} failure(s), such as: {1}")]
+pub struct DeletionFailed(usize, Box<CollectError>);
+
+#[derive(Debug, Error)]
+enum CollectError {
+    #[error("the prefix is not known to belong to this cluster")]
+    NotOwned,
+    #[error(transparent)]
+    Ownership(Arc<OwnershipError>),
+    /// The text of `delete_entries`.
+    #[error("{0}")]
+    Entry(String),
+    #[error("delete object {0}")]
+    Bundle(#[from] ObjectError),
+    #[error("deleted topic {0}: {1}")]
+    Purge(String, PurgeError),
+    #[error("deleted topic {0}: not emptied within {PURGE_TIMEOUT:?}")]
+    PurgeTimedOut(String),
+    #[error("expired restore points: {0}")]
+    Expiry(#[from] RecoveryError),
+    #[error(transparent)]
+    Commit(#[from] RemoteLogError),
 }
 
 impl GarbageCollection {
-    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
+    pub fn new(manager: Arc<RemoteLogManager>, recovery: Arc<Recovery>) -> Self {
         Self {
             manager,
             collector: Collector::default(),
+            points: PointExpiry::new(recovery),
             round: 0,
         }
+    }
+
+    async fn expire_points(&mut self) -> Result<(), CollectError> {
+        let bundles = self.points.run().await?;
+        let deleted = delete_objects(&self.manager.tier.store, &bundles).await;
+        Ok(deleted.into_iter().collect::<Result<(), _>>()?)
     }
 }
 
@@ -61,62 +90,62 @@ impl Task for GarbageCollection {
     type Error = DeletionFailed;
 
     async fn wait(&mut self, node: &Node) {
-        retention_is_due(node, &self.manager.partitions, true).await;
+        let mut round = std::pin::pin!(retention_is_due(node, &self.manager.partitions, true));
+        while timeout(EXPIRY_POLL, &mut round).await.is_err() && !self.points.is_due() {}
     }
 
     async fn run(&mut self, node: &Node) -> Result<(), DeletionFailed> {
-        let Self {
-            manager,
-            collector,
-            round,
-        } = self;
-        if *round == 0
-            && let Err(error) = manager.release_bundles().await
+        let mut errors = Vec::new();
+        if self.points.is_due() {
+            errors.extend(Box::pin(self.expire_points()).await.err());
+        }
+        let manager = &self.manager;
+        if self.round == 0
+            && node.is_first_broker()
+            && !node.quorum.image().unneeded_bundles().is_empty()
+            && let Err(error) = manager.commit(BundleCommand::ReleaseUnneeded.into()).await
         {
             tracing::debug!(%error, "no bundle was released");
         }
-        *round = (*round + 1) % BUNDLE_INTERVALS;
-        let mut result = Ok(());
+        self.round = (self.round + 1) % BUNDLE_INTERVALS;
         loop {
             let image = node.quorum.image();
             let is_own =
                 |partition| collecting_broker(&image, partition) == Some(BrokerId(node.id()));
-            let batch = collector.choose(&image, monotonic(), BATCH, is_own);
+            let batch = self.collector.choose(&image, monotonic(), BATCH, is_own);
             let is_full = batch.len() == BATCH;
-            let errors = manager.collect(collector, &image, batch).await;
-            let count = errors.len();
-            if let Some(first) = errors.into_iter().next() {
+            let failed = manager.collect(&mut self.collector, &image, batch).await;
+            if !failed.is_empty() {
                 manager.tier.count_failed_step();
-                result = Err(DeletionFailed { count, first });
             }
-            if !is_full || count == BATCH {
-                return result;
+            let is_last = !is_full || failed.len() == BATCH;
+            errors.extend(failed.into_iter().take(BATCH.saturating_sub(errors.len())));
+            if is_last {
+                let count = errors.len();
+                let first = errors.into_iter().next();
+                return first.map_or(Ok(()), |first| Err(DeletionFailed(count, first.into())));
             }
         }
     }
 }
 
 impl RemoteLogManager {
-    async fn release_bundles(&self) -> Result<(), RemoteLogError> {
-        let image = self.node.quorum.image();
-        if self.node.is_first_broker() && !image.unneeded_bundles().is_empty() {
-            self.commit(BundleCommand::ReleaseUnneeded.into()).await?;
-        }
-        Ok(())
-    }
-
     /// Deletes a batch; returns the errors.
     async fn collect(
         &self,
         collector: &mut Collector,
         image: &ClusterImage,
         batch: Vec<Garbage>,
-    ) -> Vec<StepError> {
+    ) -> Vec<CollectError> {
         let refusals = self.confirm_stores(&batch).await;
         let refusal = |garbage: &Garbage| {
             let mut refused = refusals.iter();
             let refused = refused.find(|(store, _)| lies_in(garbage, *store));
-            refused.map(|(_, error)| error.clone())
+            refused.map(|(_, error)| {
+                error
+                    .clone()
+                    .map_or(CollectError::NotOwned, CollectError::Ownership)
+            })
         };
         let mut results = Vec::new();
         let (mut entries, mut topics, mut bundles) = (Vec::new(), Vec::new(), Vec::new());
@@ -130,20 +159,12 @@ impl RemoteLogManager {
         }
         let released: Vec<_> = entries.iter().map(|entry| &**entry).collect();
         let deleted = delete_entries(&self.tier.store, &released).await;
+        let deleted = deleted.into_iter().map(|r| r.map_err(CollectError::Entry));
         results.extend(entries.into_iter().map(Garbage::Entry).zip(deleted));
-        let deletions = futures::stream::iter(bundles).map(|bundle| async move {
-            let deleted = delete_bundle(&self.tier.store, &bundle).await;
-            (
-                Garbage::Bundle(bundle),
-                deleted.map_err(|error| error.to_string()),
-            )
-        });
-        results.extend(
-            deletions
-                .buffer_unordered(COMMITS)
-                .collect::<Vec<_>>()
-                .await,
-        );
+        let objects: Vec<_> = bundles.iter().map(SegmentBundle::object).collect();
+        let deleted = delete_objects(&self.tier.store, &objects).await;
+        let deleted = deleted.into_iter().map(|r| r.map_err(CollectError::Bundle));
+        results.extend(bundles.into_iter().map(Garbage::Bundle).zip(deleted));
         let purges = futures::stream::iter(topics)
             .map(|(topic, id)| async move { (topic, self.purge(image, id).await) });
         results.extend(purges.buffer_unordered(PURGES).collect::<Vec<_>>().await);
@@ -151,8 +172,10 @@ impl RemoteLogManager {
         let (mut commands, mut errors) = (Vec::new(), Vec::new());
         for (garbage, result) in results {
             if let Garbage::Entry(entry) = &garbage {
-                let error = result.as_ref().err().map(String::as_str);
-                self.tier.status.note_deletion(image, entry, error);
+                let error = result.as_ref().err().map(ToString::to_string);
+                self.tier
+                    .status
+                    .note_deletion(image, entry, error.as_deref());
             }
             match result {
                 Ok(()) => commands.extend(collector.deleted(garbage, monotonic())),
@@ -162,34 +185,29 @@ impl RemoteLogManager {
         let commits =
             futures::stream::iter(batched(image, commands)).map(|command| self.commit(command));
         let committed: Vec<_> = commits.buffer_unordered(COMMITS).collect().await;
-        errors.extend(
-            committed
-                .into_iter()
-                .filter_map(|result| Some(result.err()?.to_string())),
-        );
+        errors.extend(committed.into_iter().filter_map(|r| Some(r.err()?.into())));
         errors
     }
 
     /// Asks, after the garbage was chosen, whether its stores still belong to this quorum. Returns those that may not.
-    async fn confirm_stores(&self, batch: &[Garbage]) -> Vec<(Option<&str>, StepError)> {
+    async fn confirm_stores(
+        &self,
+        batch: &[Garbage],
+    ) -> Vec<(Option<&str>, Option<Arc<OwnershipError>>)> {
         let mut refusals = Vec::new();
-        let stores: Vec<_> = self.tier.store.all().collect();
+        let mut stores: Vec<_> = self.tier.store.all().collect();
+        stores.retain(|(id, _)| batch.iter().any(|garbage| lies_in(garbage, *id)));
         for (id, store) in stores {
-            if !batch.iter().any(|garbage| lies_in(garbage, id)) {
-                continue;
+            if !store.is_owned() {
+                refusals.push((id, None));
+            } else if let Err(error) = confirmed_image(store, id, &self.node.quorum).await {
+                refusals.push((id, Some(Arc::new(error))));
             }
-            let error = if store.is_owned() {
-                let confirmed = confirmed_image(store, id, &self.node.quorum).await;
-                confirmed.err().map(|error| error.to_string())
-            } else {
-                Some("the prefix is not known to belong to this cluster".to_owned())
-            };
-            refusals.extend(error.map(|error| (id, error)));
         }
         refusals
     }
 
-    async fn purge(&self, image: &ClusterImage, id: TopicId) -> Result<(), StepError> {
+    async fn purge(&self, image: &ClusterImage, id: TopicId) -> Result<(), CollectError> {
         let mut deleted = image.purging();
         let topic = deleted
             .find(|(other, _)| **other == id)
@@ -199,10 +217,9 @@ impl RemoteLogManager {
         let is_shared =
             |object: &ObjectName| image.is_shared(object) || pins.holds_object(id, object);
         let purged = purge_topic(&self.tier.store, id, image.left_by(id), is_shared);
-        let purged = tokio::time::timeout(PURGE_TIMEOUT, purged).await;
-        let purged = purged
-            .map_err(|_| format!("deleted topic {topic}: not emptied within {PURGE_TIMEOUT:?}"))?;
-        let objects = purged.map_err(|error| format!("deleted topic {topic}: {error}"))?;
+        let purged = timeout(PURGE_TIMEOUT, purged).await;
+        let purged = purged.map_err(|_| CollectError::PurgeTimedOut(topic.into()))?;
+        let objects = purged.map_err(|error| CollectError::Purge(topic.into(), error))?;
         if objects > 0 {
             tracing::info!(%topic, objects, "the remote data of a deleted topic is gone");
         }

@@ -2,3 +2,4 @@
 
 pub(crate) mod collecting;
 pub(crate) mod orphans;
+mod restore_points;

@@ -44,7 +44,7 @@ pub async fn state_at(
     let (reader, end) = (tier.clone(), segment.end_offset);
     let reading = async move { reader.reader.state_at_end(&segment).await };
     // Connections to the store belong to the threads that opened them.
-    let (lineage, snapshot) = tier.threads.handle().spawn(reading).await??;
+    let (lineage, snapshot) = tier.spawn(reading).await??;
     // A side object without a lineage is one of a leader that had lost its own.
     let lineage = decode_leader_epochs(&lineage).filter(|lineage| !lineage.is_empty());
     let mut lineage = lineage.unwrap_or(known);

@@ -2,6 +2,7 @@
 //!
 //! | last step before a crash | what follows |
 //! |---|---|
+//! | the remote records are committed as evicted | the next attempt commits them again |
 //! | some runs appended | the next attempt continues at the log end offset |
 //! | all flushed | the next attempt only commits |
 //! | `TailsRestored` committed | an ordinary takeover; the followers copy the log |
@@ -10,10 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use strandline_log::AppendError;
+use strandline_metadata::Eviction;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::PendingTail;
-use strandline_metadata::{CommandExtension, ControllerCommand, Eviction};
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionError};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::restore_point::{PointKey, RestorePoint, Tail, read_point, read_run};
@@ -22,7 +23,7 @@ use tokio::sync::Semaphore;
 
 use crate::Tier;
 use crate::error::RemoteLogError;
-use crate::eviction::MAX_REQUESTS;
+use crate::eviction::commit_evictions;
 use crate::read::state::state_at;
 use crate::upload::takeover::Reconciler;
 
@@ -37,11 +38,30 @@ const FLUSH_POLL: Duration = Duration::from_millis(10);
 pub struct TailRestorer {
     point: tokio::sync::Mutex<Weak<RestorePoint>>,
     downloads: Semaphore,
-    /// Flushed tails. One command commits all that have gathered during the command before.
-    flushed: Mutex<Vec<(TopicIdPartition, LeaderEpoch)>>,
-    /// Gathered in the same way.
-    evictions: Mutex<Vec<Eviction>>,
-    committing: tokio::sync::Mutex<()>,
+    flushed: Gathered<(TopicIdPartition, LeaderEpoch)>,
+    evictions: Gathered<Eviction>,
+}
+
+/// One command commits all that has gathered during the command before.
+struct Gathered<T> {
+    waiting: Mutex<Vec<T>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl<T> Gathered<T> {
+    fn new() -> Self {
+        Self {
+            waiting: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns all that the caller must commit during its turn.
+    async fn add(&self, item: T) -> (tokio::sync::MutexGuard<'_, ()>, Vec<T>) {
+        let waiting = || self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting().push(item);
+        (self.turn.lock().await, std::mem::take(&mut *waiting()))
+    }
 }
 
 impl Default for TailRestorer {
@@ -49,9 +69,8 @@ impl Default for TailRestorer {
         Self {
             point: tokio::sync::Mutex::default(),
             downloads: Semaphore::new(PARTITIONS),
-            flushed: Mutex::default(),
-            evictions: Mutex::default(),
-            committing: tokio::sync::Mutex::default(),
+            flushed: Gathered::new(),
+            evictions: Gathered::new(),
         }
     }
 }
@@ -198,21 +217,8 @@ impl Reconciler {
         };
         request.end_offset = offset;
         request.newest_record_ms = newest_record_ms;
-        let gathered = || {
-            self.tails
-                .evictions
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        gathered().push(request);
-        let _turn = self.tails.committing.lock().await;
-        let all = std::mem::take(&mut *gathered());
-        for part in all.chunks(MAX_REQUESTS) {
-            let command = CommandExtension::Evict(part.to_vec());
-            quorum
-                .submit_command(ControllerCommand::Extension(command))
-                .await?;
-        }
+        let (_turn, all) = self.tails.evictions.add(request).await;
+        commit_evictions(&self.node, &all).await?;
         let state = quorum.image().eviction(partition);
         let is_committed = state.is_none_or(|state| state.covers(&request));
         is_committed
@@ -226,15 +232,7 @@ impl Reconciler {
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
     ) -> Result<(), RemoteLogError> {
-        let flushed = || {
-            self.tails
-                .flushed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        flushed().push((partition, epoch));
-        let _turn = self.tails.committing.lock().await;
-        let all = std::mem::take(&mut *flushed());
+        let (_turn, all) = self.tails.flushed.add((partition, epoch)).await;
         if !all.is_empty() {
             let manager = self.partitions.clone();
             tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;

@@ -7,10 +7,8 @@
 //! | `participant` | one broker's pause and upload |
 //! | `parts` | splits long messages between brokers |
 //! | `tail_bundles` | packs tails into objects |
-//! | `cleanup` | deletes expired restore points and their tail bundles |
 //! | `requests` | an operator lists or requests restore points, or finishes a restore |
 
-pub(crate) mod cleanup;
 pub(crate) mod participant;
 pub(crate) mod parts;
 pub(crate) mod requests;

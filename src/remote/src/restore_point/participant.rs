@@ -2,11 +2,12 @@
 //! uploads from them. Nothing here is durable.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, TryFutureExt};
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::{Capture, PauseReport, Rewrites, Tail};
 use strandline_types::TopicIdPartition;
@@ -33,8 +34,10 @@ pub(crate) struct Session {
     was_paused: bool,
     /// The parts of the request to upload.
     received: Vec<u8>,
-    upload: Option<Shared<BoxFuture<'static, Result<Bytes, String>>>>,
+    upload: Option<Shared<BoxFuture<'static, UploadResult>>>,
 }
+
+type UploadResult = Result<Bytes, Arc<RecoveryError>>;
 
 fn session_of(
     session: &mut Option<Session>,
@@ -123,13 +126,8 @@ impl Recovery {
                 logs,
                 rewrites,
             ));
-            let response =
-                uploading.map(
-                    |result| match result.unwrap_or_else(|error| Err(error.into())) {
-                        Ok(uploaded) => Ok(to_bytes(&uploaded).into()),
-                        Err(error) => Err(error.to_string()),
-                    },
-                );
+            let response = async { Ok(to_bytes(&uploading.await??).into()) };
+            let response = response.map_err(Arc::new);
             session.upload = Some(response.boxed().shared());
         }
         Ok(())
@@ -157,7 +155,7 @@ impl Recovery {
             .upload
             .clone();
         let result = tokio::time::timeout(POLL, upload.ok_or(RecoveryError::Abandoned)?).await;
-        result.ok().transpose().map_err(RecoveryError::Unavailable)
+        result.ok().transpose().map_err(RecoveryError::Tails)
     }
 }
 

@@ -5,27 +5,23 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use strandline_metadata::ClusterImage;
-use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::recovery::PointState;
-use strandline_node::runtime::clock::monotonic;
-use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_net::Backoff;
+use strandline_node::Node;
+use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::restore::{StoreHandover, read_claims};
 use strandline_tiering::restore_point::RestorePoint;
-use strandline_types::MonotonicMs;
+use strandline_types::LogWindow;
+use thiserror::Error;
 
-use super::cleanup::Cleanup;
 use crate::Recovery;
 use crate::recovery_error::RecoveryError;
 
 const TICK: Duration = Duration::from_millis(250);
 
 /// The first pause after an attempt without a complete restore point. The pause doubles up to the interval.
-const RETRY_MS: i64 = 1000;
-
-/// A cleanup costs two listings, so it runs once in so many intervals.
-const CLEANUP_INTERVALS: i64 = 10;
-const MAX_CLEANUP_PAUSE_MS: i64 = 600_000;
+const FIRST_RETRY: Duration = Duration::from_secs(1);
 
 const FENCE_CHECK: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
@@ -46,113 +42,117 @@ pub fn recovery_warning(image: &ClusterImage) -> Option<String> {
         .then(|| "retention is paused until `strandline tier restore --finish`".into())
 }
 
+pub struct RestorePoints {
+    recovery: Arc<Recovery>,
+    previous: Option<RestorePoint>,
+    began: Option<Instant>,
+    backoff: Backoff,
+    retry_pause: Option<Duration>,
+}
+
+#[derive(Debug, Error)]
+#[error("no complete restore point was taken: {0}")]
+pub struct NoCompletePoint(RecoveryError);
+
+impl RestorePoints {
+    pub fn new(recovery: Arc<Recovery>) -> Self {
+        Self {
+            recovery,
+            previous: None,
+            began: None,
+            backoff: Backoff::new(FIRST_RETRY, Duration::MAX),
+            retry_pause: None,
+        }
+    }
+
+    /// The time until the next attempt; `None` while this broker takes no restore points.
+    fn due_in(&self) -> Option<Duration> {
+        let recovery = self.recovery.is_driver().then_some(&self.recovery)?;
+        let image = recovery.image();
+        let interval = recovery.interval_ms();
+        let is_started = image.recovery().newest(PointState::Started).is_some();
+        if image.recovery().state.request.is_some() || interval.is_none() && is_started {
+            return Some(Duration::ZERO);
+        }
+        let interval = Duration::from_millis(interval? as u64);
+        let pause = self.retry_pause.unwrap_or(interval).min(interval);
+        let elapsed = self.began.map_or(pause, |began| began.elapsed());
+        let is_owned = recovery.tier.store.is_owned();
+        is_owned.then(|| pause.saturating_sub(elapsed))
+    }
+
+    async fn attempt(&mut self) -> Result<(), RecoveryError> {
+        let recovery = &self.recovery;
+        let taken = Box::pin(recovery.take_point(self.previous.take())).await;
+        if let Err(error) = &taken {
+            let failure = RecoveryCommand::FailPoint(error.to_string());
+            // The record would expire the restore point of a successor.
+            if !recovery.is_driver() || recovery.commit(failure).await.is_err() {
+                tokio::time::sleep(TICK).await;
+            }
+        }
+        self.previous = Some(taken?);
+        let partial = recovery.image().recovery().state.last_error.clone();
+        partial.map_or(Ok(()), |reason| Err(RecoveryError::Unavailable(reason)))
+    }
+}
+
+impl Task for RestorePoints {
+    const NAME: &str = "restore-points";
+    const SCOPE: Scope = Scope::FirstBroker;
+    /// One election is enough for a partial restore point.
+    const QUIET_FAILURES: u32 = 1;
+    type Error = NoCompletePoint;
+
+    async fn wait(&mut self, node: &Node) {
+        let mut images = node.quorum.subscribe();
+        while let pause = self.due_in().map_or(TICK, |left| left.min(TICK))
+            && !pause.is_zero()
+        {
+            if let Ok(Err(_)) = tokio::time::timeout(pause, images.changed()).await {
+                tokio::time::sleep(TICK).await;
+            }
+        }
+    }
+
+    async fn run(&mut self, _: &Node) -> Result<(), NoCompletePoint> {
+        self.began = Some(Instant::now());
+        let result = self.attempt().await;
+        if result.is_ok() {
+            self.backoff.reset();
+        }
+        self.retry_pause = result.is_err().then(|| self.backoff.next_pause());
+        result.map_err(NoCompletePoint)
+    }
+}
+
 impl Recovery {
-    /// Never returns.
-    pub(crate) async fn take_points(self: &Arc<Self>) {
-        let mut images = self.node.quorum.subscribe();
-        let (mut previous, mut cleanup, mut lines) =
-            (None, Cleanup::default(), LogLimit::default());
-        let (mut began, mut cleaned, mut retry_ms) =
-            (None::<MonotonicMs>, monotonic(), None::<i64>);
-        loop {
-            let image = images.borrow_and_update().clone();
-            let interval = self.interval_ms();
-            let (recovery, drives) = (image.recovery(), self.is_driver());
-            let pause_ms = interval
-                .map(|interval| retry_ms.unwrap_or(interval).min(interval))
-                .filter(|_| drives && self.tier.store.is_owned());
-            let left_ms =
-                pause_ms.map(|pause| began.map_or(0, |at| at.plus_ms(pause).ms_since(monotonic())));
-            let is_left_over = interval.is_none() && recovery.newest(PointState::Started).is_some();
-            if left_ms == Some(0) || drives && (recovery.state.request.is_some() || is_left_over) {
-                began = Some(monotonic());
-                let error = self.attempt(&mut previous).await;
-                retry_ms = error
-                    .as_ref()
-                    .map(|_| retry_ms.map_or(RETRY_MS, |ms| ms.saturating_mul(2)));
-                // One election is enough for a partial restore point.
-                if retry_ms > Some(RETRY_MS)
-                    && let Some(unsaid) = lines.line((), monotonic())
-                {
-                    tracing::warn!(error, unsaid, "no complete restore point was taken");
-                }
-            } else {
-                let pause = left_ms.map_or(TICK, |ms| TICK.min(Duration::from_millis(ms as u64)));
-                if let Ok(Err(_)) = tokio::time::timeout(pause, images.changed()).await {
-                    tokio::time::sleep(TICK).await;
-                }
-            }
-            let retention_ms = self
-                .node
-                .config()
-                .number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_RETENTION_MS);
-            let cleanup_ms = interval
-                .unwrap_or(i64::MAX)
-                .saturating_mul(CLEANUP_INTERVALS)
-                .min(retention_ms.max(RETRY_MS))
-                .min(MAX_CLEANUP_PAUSE_MS);
-            if drives && self.tier.store.is_owned() && monotonic().ms_since(cleaned) >= cleanup_ms {
-                if let Err(error) = cleanup.run(self, retention_ms).await
-                    && let Some(unsaid) = lines.line((), monotonic())
-                {
-                    tracing::warn!(%error, unsaid, "expired restore points are still in the bucket; the deletion is tried again");
-                }
-                cleaned = monotonic();
-            }
-        }
-    }
-
-    /// Returns the reason why the attempt gave no complete restore point.
-    async fn attempt(self: &Arc<Self>, previous: &mut Option<RestorePoint>) -> Option<String> {
-        match Box::pin(self.take_point(previous.take())).await {
-            Ok(point) => {
-                *previous = Some(point);
-                self.image().recovery().state.last_error.clone()
-            }
-            Err(error) => {
-                // The record would expire the restore point of a successor.
-                if !self.is_driver()
-                    || self
-                        .commit(RecoveryCommand::FailPoint(error.to_string()))
-                        .await
-                        .is_err()
-                {
-                    tokio::time::sleep(TICK).await;
-                }
-                Some(error.to_string())
-            }
-        }
-    }
-
     /// The work of every broker that must not wait for an upload. Never returns.
     pub(crate) async fn watch(&self) {
-        let (mut warned, mut checked) = (None::<Instant>, None::<Instant>);
+        let mut warnings = LogWindow::new(1, WARNING_INTERVAL);
+        let mut checked = None::<Instant>;
         loop {
-            self.session
-                .lock()
-                .await
-                .take_if(|session| !self.image().recovery().is_started(session.attempt.point));
+            let is_over = |point| !self.image().recovery().is_started(point);
+            let mut session = self.session.lock().await;
+            session.take_if(|session| is_over(session.attempt.point));
+            drop(session);
             let image = self.image();
-            let enabled = self.check_enabled();
-            if let Err(RecoveryError::Disabled) = enabled {
-                *self
-                    .enabled_since
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = Instant::now();
-            }
-            let too_low = enabled
-                .err()
-                .filter(|error| matches!(error, RecoveryError::LevelTooLow));
-            if let Some(warning) =
-                recovery_warning(&image).or(too_low.map(|error| error.to_string()))
-                && warned.is_none_or(|at| at.elapsed() > WARNING_INTERVAL)
+            let too_low = match self.check_enabled() {
+                Err(RecoveryError::Disabled) => {
+                    let since = self.enabled_since.lock();
+                    *since.unwrap_or_else(PoisonError::into_inner) = Instant::now();
+                    None
+                }
+                Err(error @ RecoveryError::LevelTooLow) => Some(error.to_string()),
+                _ => None,
+            };
+            if let Some(warning) = recovery_warning(&image).or(too_low)
+                && warnings.admit(Instant::now()).is_some()
             {
-                warned = Some(Instant::now());
                 tracing::warn!("{warning}");
             }
-            let is_disputed = image
-                .prefix_history(None)
-                .is_some_and(|history| history.is_disputed);
+            let history = image.prefix_history(None);
+            let is_disputed = history.is_some_and(|history| history.is_disputed);
             if is_disputed != image.recovery().state.superseded_by.is_some()
                 && self.is_driver()
                 && checked.is_none_or(|at| at.elapsed() > FENCE_CHECK)

@@ -1,7 +1,7 @@
 //! Reads the missing offsets of tails from captured logs, and uploads them in bundles.
 //!
 //! A bundle is one PUT, so no multipart upload is ever left open. The bundles of a failed upload stay
-//! until the cleanup finds that no restore point names them.
+//! until the garbage collector finds that no restore point names them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use strandline_log::{LogView, ReadError};
 use strandline_replica::partition::{LeaderLog, Reach, has_gaps, read_batches};
 use strandline_tiering::restore_point::{
-    BundleId, CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs,
+    CleanPart, Rewrites, Run, Tail, TailBundleId, TailPlan, merge_small_runs,
 };
 use strandline_tiering::upload::PART_BYTES;
 use strandline_types::{Offset, TopicIdPartition};
@@ -40,7 +40,7 @@ pub struct Uploaded {
     #[n(0)]
     pub tails: BTreeMap<TopicIdPartition, Tail>,
     #[n(1)]
-    pub bundles: BTreeMap<BundleId, u64>,
+    pub bundles: BTreeMap<TailBundleId, u64>,
 }
 
 pub(crate) async fn upload_tails(
@@ -169,9 +169,9 @@ async fn write_group(
     group: Vec<(Tail, LeaderLog)>,
 ) -> Result<Uploaded, RecoveryError> {
     let _room = tier.uploader.memory.room(BUNDLE_BYTES).await;
-    let mut writer = BundleWriter {
+    let mut writer = TailBundleWriter {
         tier,
-        id: BundleId {
+        id: TailBundleId {
             point,
             random: rand::random(),
         },
@@ -193,14 +193,14 @@ async fn write_group(
     Ok(writer.uploaded)
 }
 
-struct BundleWriter<'a> {
+struct TailBundleWriter<'a> {
     tier: &'a Tier,
-    id: BundleId,
+    id: TailBundleId,
     bytes: Vec<u8>,
     uploaded: Uploaded,
 }
 
-impl BundleWriter<'_> {
+impl TailBundleWriter<'_> {
     async fn add_tail(&mut self, tail: &mut Tail, view: &LogView) -> Result<(), RecoveryError> {
         let began = (self.id, self.bytes.len());
         if self.add_missing(tail, view).await? {

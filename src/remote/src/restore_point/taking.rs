@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `StartPoint` committed | an entry that keeps released objects | the next start expires it |
 //! | pause | paused brokers | each resumes by itself |
-//! | uploads | bundles that nothing names | the cleanup |
+//! | uploads | bundles that nothing names | the garbage collector |
 //! | object written | a restore point that can be restored | the next start expires it |
 //! | `FinishPoint` committed | nothing | – |
 
@@ -21,7 +21,7 @@ use strandline_node::config::secret;
 use strandline_node::runtime::clock::now_ms;
 use strandline_security::sealed::seal;
 use strandline_tiering::restore_point::{
-    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_bundles,
+    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_tail_bundles,
     read_point,
 };
 use strandline_types::{BrokerId, TopicIdPartition};
@@ -62,7 +62,7 @@ impl Recovery {
             Some(PointRequest::Full) => None,
             // An operator relies on this one, so it does not wait for the listing of the next cleanup.
             Some(PointRequest::Incremental) => {
-                let listed = list_bundles(&self.tier.store).await?;
+                let listed = list_tail_bundles(&self.tier.store).await?;
                 self.previous_point(&started, cached)
                     .await?
                     .filter(|point| {

@@ -31,8 +31,16 @@ impl BackgroundScrub {
             last_step: (monotonic(), 0),
         }
     }
+}
 
-    fn is_due(&self, node: &Node) -> bool {
+impl Task for BackgroundScrub {
+    const NAME: &str = "scrub";
+    const SCOPE: Scope = Scope::FirstBroker;
+    const BACKOFF: Option<(Duration, Duration)> =
+        Some((Duration::from_secs(60), Duration::from_secs(600)));
+    type Error = RecoveryError;
+
+    fn is_due(&mut self, node: &Node) -> bool {
         let config = node.config();
         let image = node.quorum.image();
         let state = &image.recovery().state.scrub;
@@ -50,19 +58,8 @@ impl BackgroundScrub {
             && self.recovery.is_driver()
             && self.recovery.tier.store.is_owned()
     }
-}
-
-impl Task for BackgroundScrub {
-    const NAME: &str = "scrub";
-    const SCOPE: Scope = Scope::FirstBroker;
-    const BACKOFF: Option<(Duration, Duration)> =
-        Some((Duration::from_secs(60), Duration::from_secs(600)));
-    type Error = RecoveryError;
 
     async fn run(&mut self, node: &Node) -> Result<(), RecoveryError> {
-        if !self.is_due(node) {
-            return Ok(());
-        }
         let began = monotonic();
         let cursor = node.quorum.image().recovery().state.scrub.cursor.clone();
         let cursor = cursor.filter(|cursor| Cursor::parse(cursor).is_some());

@@ -15,7 +15,7 @@ use super::Step;
 use super::inspection::Target;
 use super::side::TransactionScan;
 use crate::RecoveryError;
-use crate::{BundleWriter, member_id};
+use crate::{SegmentBundleWriter, member_id};
 
 impl Step<'_> {
     /// Returns the source of the batches.
@@ -50,7 +50,8 @@ impl Step<'_> {
             .topic_by_id(entry.partition.topic_id)
             .and_then(|topic| storage_class(image.topic_configs(&topic.name)));
         // The side object needs upload memory of its own, so the bundle reserves none.
-        let mut writer = BundleWriter::begin(&recovery.node, &recovery.tier, class, 0).await?;
+        let mut writer =
+            SegmentBundleWriter::begin(&recovery.node, &recovery.tier, class, 0).await?;
         let copy = RemoteLogSegmentMetadata {
             id: member_id(writer.id),
             contents: Contents::own(log.recorded(), (0, 0)),

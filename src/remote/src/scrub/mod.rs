@@ -13,6 +13,9 @@
 //! | `repair` | writes log objects again, and has pages rebuilt |
 //! | `bundled` | replaces a faulty segment of a segment bundle |
 //! | `side` | rebuilds a side object from its log object |
+//! | `background` | the task that scrubs within a rate |
+//! | `segment_repair` | the task that repairs local segments |
+//! | `verify` | compares remote segments with the local log |
 
 pub(crate) mod background;
 mod bundled;

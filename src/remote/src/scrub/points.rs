@@ -7,7 +7,7 @@ use bytes::Bytes;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::recovery::{PointEntry, PointRequest};
 use strandline_tiering::restore_point::{
-    BundleId, ObjectError, PointKey, RestorePoint, Run, read_point, read_range,
+    ObjectError, PointKey, RestorePoint, Run, TailBundleId, read_point, read_range,
 };
 use strandline_types::{ObjectName, TopicIdPartition};
 
@@ -22,7 +22,7 @@ impl Step<'_> {
         &mut self,
         mut checked: u64,
         last: u64,
-        mut from: Option<BundleId>,
+        mut from: Option<TailBundleId>,
     ) -> Result<Option<Position>, RecoveryError> {
         let points = self
             .image
@@ -106,7 +106,7 @@ impl Step<'_> {
     async fn check_bundle(
         &mut self,
         point: &RestorePoint,
-        bundle: BundleId,
+        bundle: TailBundleId,
         runs: &[(TopicIdPartition, Run)],
     ) -> Result<(), RecoveryError> {
         let (object, length) = (
@@ -182,7 +182,7 @@ impl Step<'_> {
         Ok(Vec::from_iter(sources).join(", "))
     }
 
-    async fn stop_using(&self, bundle: BundleId) -> Result<(), RecoveryError> {
+    async fn stop_using(&self, bundle: TailBundleId) -> Result<(), RecoveryError> {
         let newest = self
             .recovery
             .image()

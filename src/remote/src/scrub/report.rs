@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
-use strandline_tiering::restore_point::{BundleId, ObjectError};
+use strandline_tiering::restore_point::{ObjectError, TailBundleId};
 use strandline_types::{ObjectName, Offset, PartitionId, TopicIdPartition};
 
 /// The response of `/tier/scrub`.
@@ -152,7 +152,7 @@ pub(super) enum Position {
         #[n(1)]
         last: u64,
         #[n(2)]
-        bundle: Option<BundleId>,
+        bundle: Option<TailBundleId>,
     },
 }
 

@@ -5,7 +5,6 @@
 //! fault do not pass the leadership round.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use strandline_log::SegmentScan;
 use strandline_metadata::controller::Command;
 use strandline_net::Backoff;
 use strandline_node::Node;
-use strandline_node::tasks::Task;
+use strandline_node::tasks::{Incomplete, Task};
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::{Partition, PartitionManager};
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
@@ -63,11 +62,12 @@ impl Task for SegmentRepair {
     const NAME: &str = "segment-repair";
     const INTERVAL: Duration = Duration::from_millis(250);
     /// Each segment has its own back-off and its own log line.
-    type Error = Infallible;
+    const QUIET_FAILURES: u32 = u32::MAX;
+    type Error = Incomplete;
 
-    async fn run(&mut self, _: &Node) -> Result<(), Infallible> {
+    async fn run(&mut self, _: &Node) -> Result<(), Incomplete> {
         self.repairer.pass(&mut self.pending).await;
-        Ok(())
+        Incomplete::check(self.pending.len(), "corrupt segment(s) are not repaired")
     }
 }
 

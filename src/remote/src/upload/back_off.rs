@@ -1,17 +1,14 @@
-//! The back-off after failures: the delay doubles with each failure in a row. Pure.
+//! The times of the next attempts of many operations, each with its own [`Backoff`].
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use strandline_net::Backoff;
 use strandline_types::MonotonicMs;
-
-/// Above this the delay does not double any more.
-const MAX_DOUBLINGS: u32 = 16;
 
 #[derive(Debug)]
 pub struct BackOff<K> {
-    /// Failures in a row, and when the next attempt is due.
-    failed: HashMap<K, (u32, MonotonicMs)>,
+    failed: HashMap<K, (Backoff, MonotonicMs)>,
 }
 
 impl<K> Default for BackOff<K> {
@@ -62,15 +59,17 @@ impl<K: Hash + Eq + Clone> BackOff<K> {
         self.failed.remove(key).is_some()
     }
 
-    /// Notes a failure; returns the delay in milliseconds. `bounds_ms` are the shortest and the longest one; `jitter` is
-    /// a factor around 1.
-    pub fn failed(&mut self, key: &K, bounds_ms: (i64, i64), jitter: f64, now: MonotonicMs) -> i64 {
-        let base = bounds_ms.0.max(1);
-        let most = bounds_ms.1.max(base);
-        let (failures, at) = self.failed.entry(key.clone()).or_default();
-        *failures = failures.saturating_add(1);
-        let doubled = base.saturating_mul(1 << (*failures).min(MAX_DOUBLINGS));
-        let delay = (doubled.min(most) as f64 * jitter) as i64;
+    /// How many of these have failed.
+    pub fn count(&self, which: impl Fn(&K) -> bool) -> usize {
+        self.failed.keys().filter(|key| which(key)).count()
+    }
+
+    /// Returns the delay in milliseconds. `policy` has the pauses of an operation that has not failed
+    /// before, and a factor around 1.
+    pub fn failed(&mut self, key: &K, policy: (Backoff, f64), now: MonotonicMs) -> i64 {
+        let (first, jitter) = policy;
+        let (backoff, at) = self.failed.entry(key.clone()).or_insert((first, now));
+        let delay = (backoff.next_pause().as_millis() as f64 * jitter) as i64;
         *at = now.plus_ms(delay);
         delay
     }
@@ -82,12 +81,14 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_up_to_its_bound_and_ends_with_a_success() {
+        let ms = std::time::Duration::from_millis;
+        let policy = |first, longest| (Backoff::new(ms(first), ms(longest)), 1.0);
         let mut back_off = BackOff::default();
         let start = MonotonicMs::default();
         assert!(back_off.is_due(&"p", start));
         let delays = [200, 400, 800, 1000, 1000];
         for delay in delays {
-            assert_eq!(back_off.failed(&"p", (100, 1000), 1.0, start), delay);
+            assert_eq!(back_off.failed(&"p", policy(200, 1000), start), delay);
         }
         assert!(!back_off.is_due(&"p", start.plus_ms(999)));
         assert!(back_off.is_due(&"p", start.plus_ms(1000)));
@@ -101,9 +102,9 @@ mod tests {
         assert!(back_off.is_any_due(|_| true, start.plus_ms(5)));
         assert!(back_off.forget(&"p"));
         assert!(!back_off.forget(&"p"));
-        assert_eq!(back_off.failed(&"p", (100, 1000), 1.0, start), 200);
+        assert_eq!(back_off.failed(&"p", policy(200, 1000), start), 200);
         for _ in 0..100 {
-            back_off.failed(&"p", (i64::MAX, i64::MAX), 1.2, start);
+            back_off.failed(&"q", policy(u64::MAX, u64::MAX), start);
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::error::RemoteLogError;
 /// The records of one bundle's command.
 pub(crate) const MAX_BUNDLE_ENTRIES: usize = 8192;
 
-pub struct BundleWriter<'a> {
+pub struct SegmentBundleWriter<'a> {
     node: &'a Node,
     uploader: Uploader,
     pub id: RemoteLogSegmentId,
@@ -52,7 +52,7 @@ impl Tier {
     }
 }
 
-impl<'a> BundleWriter<'a> {
+impl<'a> SegmentBundleWriter<'a> {
     pub async fn begin(
         node: &'a Node,
         tier: &'a Tier,

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::block_in_place;
 use tokio::time::Instant;
 
-use super::bundle_writer::{BundleWriter, MAX_BUNDLE_ENTRIES, member_id};
+use super::bundle_writer::{MAX_BUNDLE_ENTRIES, SegmentBundleWriter, member_id};
 use super::copying::report_corruption;
 use super::passes::RemoteLogManager;
 use crate::error::RemoteLogError;
@@ -270,7 +270,7 @@ impl RemoteLogManager {
         group: BundleGroup,
         members: &[Waiting],
     ) -> Result<BTreeMap<TopicIdPartition, RemoteLogError>, RemoteLogError> {
-        let mut writer = BundleWriter::begin(
+        let mut writer = SegmentBundleWriter::begin(
             &self.node,
             &self.tier,
             group.storage_class,
@@ -299,7 +299,7 @@ impl RemoteLogManager {
 
     async fn add_member(
         &self,
-        writer: &mut BundleWriter<'_>,
+        writer: &mut SegmentBundleWriter<'_>,
         Waiting {
             partition,
             requests,

@@ -51,7 +51,7 @@ impl RemoteLogManager {
                 && let Some(end_offset) = self.node.quorum.image().requested_upload(partition.id())
                 && let Err(error) = Self::seal_below(partition, end_offset).await
             {
-                self.step_ended(partition, Step::Roll, Err(error.to_string()));
+                self.step_ended(partition, Step::Roll, Err(error));
             }
             let may_upload = matches!(event, Event::Due(_)) || machine.may_upload();
             if claim.is_none() && may_upload && partition.is_leader() {

@@ -2,15 +2,18 @@
 //! Read next: `executor`, which runs the state machine of a partition, and `collecting`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fmt::Display;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
+use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::runtime::stop;
+use strandline_node::tasks::Incomplete;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::Partition;
@@ -57,8 +60,6 @@ struct State {
     inboxes: HashMap<u64, Inbox>,
 }
 
-pub(crate) type StepError = String;
-
 /// Which partitions a pass works on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pass {
@@ -70,6 +71,9 @@ enum Pass {
 }
 
 impl RemoteLogManager {
+    /// The name of [`Self::run`], which counts a pass as a success while no step waits for a retry.
+    pub const TASK: &str = "uploads";
+
     pub fn new(
         node: Arc<Node>,
         partitions: Arc<PartitionManager>,
@@ -95,12 +99,9 @@ impl RemoteLogManager {
         let manager = self.clone();
         work.spawn(async move { manager.upload_bundles().await });
         let manager = self.clone();
-        work.spawn(async move { manager.compact_segments().await });
-        let manager = self.clone();
-        work.spawn(async move { manager.merge_segments().await });
-        let manager = self.clone();
         work.spawn(async move { manager.evict_segments().await });
         let mut images = self.node.quorum.subscribe();
+        let counters = self.node.metrics.task(Self::TASK);
         let mut pass = Pass::All;
         let mut began = monotonic();
         let mut all_are_due = Box::pin(retention_is_due(&self.node, &self.partitions, true));
@@ -109,6 +110,10 @@ impl RemoteLogManager {
                 began = monotonic();
             }
             let has_requests = self.pass(&mut work, pass);
+            if pass == Pass::All {
+                let failed = self.lock().back_off.count(|_| true);
+                counters.note(&Incomplete::check(failed, "step(s) wait for a retry"));
+            }
             pass = tokio::select! {
                 () = stop.cancelled() => break,
                 () = &mut all_are_due => Pass::All,
@@ -242,7 +247,7 @@ impl RemoteLogManager {
         &self,
         partition: &Partition,
         step: Step,
-        result: Result<(), StepError>,
+        result: Result<(), impl Display>,
     ) {
         let tp = &partition.topic_partition;
         let key = (tp.clone(), step);
@@ -250,7 +255,7 @@ impl RemoteLogManager {
             if let Some(inbox) = self.lock().inboxes.get_mut(&partition.key()) {
                 inbox.due.remove(&step);
             }
-            return self.note_failure(key, &error);
+            return self.note_failure(key, &error.to_string());
         }
         let mut state = self.lock();
         if state.back_off.forget(&key) {
@@ -263,20 +268,22 @@ impl RemoteLogManager {
         self.tier.status.update(tp, |s| s.step_succeeded(step));
     }
 
-    /// The shortest and the longest delay, and a factor around 1.
-    pub(crate) fn back_off_bounds(&self) -> ((i64, i64), f64) {
-        let config = self.node.config();
-        let base_ms = config.number_of(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS);
-        let most_ms = config.number_of(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS);
-        ((base_ms, most_ms), rand::rng().random_range(0.8..1.2))
+    /// The pauses of a step, up to `factor` times the configured limit, and their jitter.
+    pub(crate) fn retry_policy(&self, factor: u32) -> (Backoff, f64) {
+        let pause = |key| Duration::from_millis(self.node.config().number_of(key).max(1) as u64);
+        let base = pause(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS);
+        let longest = pause(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS);
+        let longest = longest.saturating_mul(factor).max(base);
+        let backoff = Backoff::new(base.saturating_mul(2), longest);
+        (backoff, rand::rng().random_range(0.8..1.2))
     }
 
     fn note_failure(&self, key: (TopicPartition, Step), error: &str) {
-        let (bounds, jitter) = self.back_off_bounds();
+        let policy = self.retry_policy(1);
         let now = monotonic();
         let (delay_ms, unsaid) = {
             let mut state = self.lock();
-            let mut delay_ms = state.back_off.failed(&key, bounds, jitter, now);
+            let mut delay_ms = state.back_off.failed(&key, policy, now);
             let scouted_by = now.plus_ms(SCOUT_MS);
             let same = |other: &(TopicPartition, Step)| other.1 == key.1;
             if !state.back_off.is_any_due(same, scouted_by) {

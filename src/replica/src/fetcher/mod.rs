@@ -128,6 +128,7 @@ impl ReplicaFetchers {
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),
                 };
                 let span = tracing::info_span!("fetcher", %leader);
+                #[expect(clippy::disallowed_methods, reason = "`shutdown` joins it")]
                 let task = tokio::spawn(fetcher.run(stop.clone()).instrument(span));
                 Running {
                     followed,

@@ -125,6 +125,12 @@ impl PartitionManager {
 
     /// Writes the checkpoints of every directory in which they have changed. Blocks.
     pub fn write_checkpoints(&self) {
+        self.try_write_checkpoints();
+    }
+
+    /// Returns the number of failures, each of which is logged.
+    pub(crate) fn try_write_checkpoints(&self) -> usize {
+        let mut failures = 0;
         let mut written = self.written();
         // Loaded behind the lock: a name that was forgotten is in no table that is loaded later.
         let table = self.table.load();
@@ -142,6 +148,7 @@ impl PartitionManager {
                         partition.report(&error);
                         tracing::error!(partition = %tp, %error, "the leader epochs were not written");
                         now.keep(tp, before);
+                        failures += 1;
                     }
                 }
             }
@@ -156,9 +163,11 @@ impl PartitionManager {
                 Err(error) => {
                     self.log_dirs.health.report_io(&dir.path, &error);
                     tracing::error!(directory = %dir.path.display(), %error, "checkpoints were not written");
+                    failures += 1;
                 }
             }
         }
+        failures
     }
 
     /// Writes the checkpoints at once if recovery has left a log shorter than they say. Otherwise, after a second crash,

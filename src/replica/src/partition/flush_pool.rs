@@ -35,6 +35,7 @@ impl<Job: Send + 'static> FlushPool<Job> {
         for _ in 0..THREADS {
             let (shared, work) = (pool.clone(), work.clone());
             let serve = move || std::iter::from_fn(|| shared.next()).for_each(work);
+            #[expect(clippy::disallowed_methods, reason = "`stop` joins it")]
             let started = std::thread::Builder::new()
                 .name("flush".into())
                 .spawn(serve);

@@ -79,6 +79,10 @@ pub struct Flusher {
 
 impl Flusher {
     /// Of the log directory at `index`, with its journal.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "one request for each partition; `stop` joins the thread"
+    )]
     pub fn start(
         journal: FlushJournal,
         index: usize,

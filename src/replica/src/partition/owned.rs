@@ -50,6 +50,8 @@ pub struct OwnedPartition {
     pub flush_until: Offset,
     pub(super) waiting: WaitingAppends,
     pub(super) deletions: WaitingDeletions,
+    /// Has no parent, because a shard may run on the thread of any connection.
+    pub(super) span: tracing::Span,
 }
 
 impl OwnedPartition {
@@ -64,6 +66,7 @@ impl OwnedPartition {
         let checkpoint = log.epoch_checkpoint();
         handle.epoch_checkpoint.get_or_init(|| checkpoint.clone());
         Self {
+            span: tracing::info_span!(parent: None, "replica", partition = %handle.topic_partition),
             log,
             handle,
             node_id,

@@ -80,6 +80,7 @@ impl PartitionManager {
             stop: self.stop_moves.child_token(),
         });
         *moving = Some(new.clone());
+        #[expect(clippy::disallowed_methods, reason = "ends at `stop_moves`")]
         tokio::spawn(carry_out(self.clone(), partition.clone(), new));
         Ok(())
     }

@@ -43,6 +43,10 @@ pub(super) struct Removals {
 }
 
 impl Removals {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "one path for each closed replica; `stop` joins the thread"
+    )]
     pub fn start() -> std::io::Result<Self> {
         let (queue, receiver) = channel();
         let stopped = Arc::new(AtomicBool::new(false));

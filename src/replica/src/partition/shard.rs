@@ -85,6 +85,7 @@ impl ShardPool {
         for number in 0..count.max(1) {
             let (owner, mailbox) = Owner::new(inline_workers.clone());
             let shared = owner.shared();
+            #[expect(clippy::disallowed_methods, reason = "`stop` joins it")]
             let thread = std::thread::Builder::new()
                 .name(format!("shard-{number}"))
                 .spawn(move || shared.serve(mailbox))?;
@@ -174,23 +175,16 @@ impl Shard {
         self.partitions.clear();
     }
 
-    /// Names the partition in the log lines of the work on it.
-    fn span(&self, key: u64) -> tracing::Span {
-        let name = || {
-            self.partitions
-                .get(&key)
-                .map(|owned| &owned.handle.topic_partition)
-        };
-        tracing::debug_span!("replica", partition = name().map(tracing::field::display))
-    }
-
     fn handle(&mut self, message: ShardMessage) {
         let _span = match &message {
             ShardMessage::Flushed { key, .. }
             | ShardMessage::AppendFetched { key, .. }
             | ShardMessage::ReplicaFetched { key, .. }
             | ShardMessage::Run { key, .. }
-            | ShardMessage::Remove { key, .. } => Some(self.span(*key).entered()),
+            | ShardMessage::Remove { key, .. } => self
+                .partitions
+                .get(key)
+                .map(|owned| owned.span.clone().entered()),
             _ => None,
         };
         match message {
@@ -260,6 +254,7 @@ impl Shard {
             }
             ShardMessage::Look { look, done } => {
                 for owned in self.partitions.values_mut() {
+                    let _span = owned.span.clone().entered();
                     if owned.look(&look) {
                         owned.after_change(&self.itself);
                     }
@@ -293,8 +288,7 @@ impl Shard {
         for (key, appends) in self.gathered.drain() {
             // The senders of appends to a partition that is gone see their channel closed.
             if let Some(owned) = self.partitions.get_mut(&key) {
-                let name = &owned.handle.topic_partition;
-                let _span = tracing::debug_span!("replica", partition = %name).entered();
+                let _span = owned.span.clone().entered();
                 owned.append(appends);
                 tracing::trace!(log_end_offset = owned.log.log_end_offset(), "appended");
                 owned.after_change(&self.itself);

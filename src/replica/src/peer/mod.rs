@@ -30,6 +30,8 @@ const MAX_DEADLINE: Duration = Duration::from_secs(60);
 pub trait PeerRequest: Encode<()> + for<'a> Decode<'a, ()> + Sync {
     /// The number on the wire. Never reuse one.
     const KIND: u16;
+    /// Decoding can multiply the bytes of a request, so only the kinds that need more have more.
+    const MAX_BYTES: usize = 1 << 20;
     type Response: Encode<()> + for<'a> Decode<'a, ()>;
 }
 
@@ -47,8 +49,8 @@ pub enum PeerError {
     Connection(#[from] ClientError),
     #[error("the broker runs an older release, or denies ClusterAction")]
     Unsupported,
-    #[error("a message of {0} bytes exceeds the limit of {MAX_BYTES}")]
-    TooLarge(usize),
+    #[error("a message of {0} bytes exceeds the limit of {1}")]
+    TooLarge(usize, usize),
     #[error(transparent)]
     Malformed(#[from] minicbor::decode::Error),
     /// The handler's own error.
@@ -81,7 +83,7 @@ pub async fn serve<R: PeerRequest, E: ToString, F>(
 where
     F: Future<Output = Result<R::Response, E>>,
 {
-    match handler(minicbor::decode(body)?).await {
+    match handler(minicbor::decode(within_limit(body, R::MAX_BYTES)?)?).await {
         Ok(response) => Ok(to_bytes(&response)),
         Err(error) => Err(PeerError::Failed(error.to_string())),
     }
@@ -98,8 +100,8 @@ pub async fn respond(
         return Some(released::encode_response(message.kind, served));
     };
     let served = async {
-        let message = minicbor::decode(within_limit(field)?)?;
-        within_limit(run(server, &message).await?)
+        let message = minicbor::decode(within_limit(field, MAX_BYTES)?)?;
+        within_limit(run(server, &message).await?, MAX_BYTES)
     };
     let reply: Reply = served.await.map(Into::into).map_err(|e| e.to_string());
     let response = AddPartitionsToTxnResponse::default();
@@ -112,11 +114,11 @@ async fn run(server: Arc<dyn PeerServer>, message: &Message) -> Result<Vec<u8>, 
     served.await.map_err(|_| PeerError::TimedOut(deadline))?
 }
 
-fn within_limit<B: AsRef<[u8]>>(bytes: B) -> Result<B, PeerError> {
+fn within_limit<B: AsRef<[u8]>>(bytes: B, limit: usize) -> Result<B, PeerError> {
     let length = bytes.as_ref().len();
-    (length <= MAX_BYTES)
+    (length <= limit)
         .then_some(bytes)
-        .ok_or(PeerError::TooLarge(length))
+        .ok_or(PeerError::TooLarge(length, limit))
 }
 
 impl BrokerConnections {
@@ -151,7 +153,7 @@ impl BrokerConnections {
                 .await?;
             return released::decode_response(message.kind, &response);
         }
-        let field = within_limit(to_bytes(&message))?.into();
+        let field = within_limit(to_bytes(&message), MAX_BYTES)?.into();
         let request = AddPartitionsToTxnRequest::default().with_unknown_tagged_field(TAG, field);
         let response: AddPartitionsToTxnResponse = self
             .call(broker, CARRIER, &request, message.deadline)
@@ -167,6 +169,11 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    impl PeerRequest for Vec<u8> {
+        const KIND: u16 = 0;
+        type Response = ();
+    }
 
     /// Kind 0 never ends. Any other kind gets as many MiB.
     struct Stub;
@@ -207,6 +214,9 @@ mod tests {
             let text = reply.map_or_else(|error| error, |body| format!("{} bytes", body.len()));
             assert!(text.contains(expected), "{text}");
         }
+        let body = to_bytes(&vec![0_u8; <Vec<u8> as PeerRequest>::MAX_BYTES]);
+        let served = serve(&body, async |_: Vec<u8>| Ok::<_, String>(())).await;
+        assert!(matches!(served, Err(PeerError::TooLarge(..))));
         let ordinary = AddPartitionsToTxnRequest::default();
         assert!(respond(Arc::new(Stub), &ordinary).await.is_none());
     }

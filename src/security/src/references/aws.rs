@@ -79,6 +79,7 @@ fn current(name: &str) -> Result<Secret, String> {
 /// Asks on a thread of its own: the caller may be one of a runtime, which cannot wait for another.
 fn ask(name: &str) -> Result<Secret, String> {
     let name = name.to_owned();
+    #[expect(clippy::disallowed_methods, reason = "joined at once")]
     let asking = std::thread::Builder::new().spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

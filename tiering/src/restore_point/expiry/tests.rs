@@ -73,22 +73,22 @@ fn a_clock_that_jumps_expires_little() {
 #[test]
 fn a_restore_point_that_cannot_be_read_keeps_all_earlier_bundles() {
     let image = after_minutes(3, 3);
-    let listed = [1, 2, 3, 4].map(|point| BundleId { point, random: 0 });
+    let listed = [1, 2, 3, 4].map(|point| TailBundleId { point, random: 0 });
     let mut named: BTreeMap<_, _> = (1..=3)
         .map(|id| (id, Some(BTreeSet::from([listed[0]]))))
         .collect();
     assert_eq!(
-        unneeded_bundles(image.recovery(), &named, listed.into()),
+        unneeded_tail_bundles(image.recovery(), &named, listed.into()),
         listed[1..3]
     );
     named.insert(2, None);
     assert_eq!(
-        unneeded_bundles(image.recovery(), &named, listed.into()),
+        unneeded_tail_bundles(image.recovery(), &named, listed.into()),
         listed[2..3]
     );
     named.remove(&3);
     assert_eq!(
-        unneeded_bundles(image.recovery(), &named, listed.into()),
+        unneeded_tail_bundles(image.recovery(), &named, listed.into()),
         []
     );
 }

@@ -9,7 +9,7 @@ fn run(point: u64, offsets: Range<Offset>) -> Run {
     Run {
         base_offset: offsets.start,
         end_offset: offsets.end,
-        bundle: BundleId { point, random: 0 },
+        bundle: TailBundleId { point, random: 0 },
         position: 0,
         length: (offsets.end - offsets.start) as u64,
         crc32c: 0,
@@ -65,7 +65,7 @@ fn deleted_records_leave_bundles_that_are_older_than_every_restore_point() {
             bytes_of_runs,
         });
         let with_dead_bytes = shared
-            .map(|point| BundleId { point, random: 0 })
+            .map(|point| TailBundleId { point, random: 0 })
             .into_iter()
             .collect();
         plan.drop_wasteful_runs(&Rewrites {

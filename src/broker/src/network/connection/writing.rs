@@ -21,7 +21,6 @@ use strandline_types::Piece;
 use strandline_wire::frame::ResponseFrame;
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::end::{End, close};
 use super::sending::send_range;
@@ -76,7 +75,7 @@ pub(super) async fn write_answers(
             (writer, written)
         };
         // When the connection drops the handle, the write ends.
-        let ended = AbortOnDropHandle::new(tier.threads.handle().spawn(writing)).await;
+        let ended = tier.spawn(writing).await;
         let (back, written) = ended.map_err(|e| close(Cause::Internal, None, e))?;
         writer = back;
         written?;

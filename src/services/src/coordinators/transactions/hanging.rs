@@ -16,7 +16,6 @@
 //!
 //! Crash consistency: nothing but the marker is durable. The next leader repeats the check.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +24,7 @@ use futures::{StreamExt, stream};
 use strandline_coordinator::ProducerMarker;
 use strandline_coordinator::transaction::TransactionStatus;
 use strandline_node::Node;
-use strandline_node::tasks::Task;
+use strandline_node::tasks::{Incomplete, Task};
 use strandline_replica::partition::{OpenTransaction, Partition, Trust};
 use strandline_types::TRANSACTIONS_TOPIC;
 use strandline_wire::ErrorCode;
@@ -78,9 +77,10 @@ impl HangingTransactions {
 
 impl Task for HangingTransactions {
     const NAME: &str = "hanging-transactions";
-    type Error = Infallible;
+    const QUIET_FAILURES: u32 = u32::MAX;
+    type Error = Incomplete;
 
-    async fn run(&mut self, _: &Node) -> Result<(), Infallible> {
+    async fn run(&mut self, _: &Node) -> Result<(), Incomplete> {
         let service = &self.service;
         let round = self.round;
         self.round = (round + 1) % WATCH_ROUNDS;
@@ -103,7 +103,11 @@ impl Task for HangingTransactions {
             }));
         }
         check(service, suspects).await;
-        Ok(())
+        let mut leaders = service.partitions.all();
+        leaders.retain(|partition| partition.is_leader());
+        let open = leaders.iter().flat_map(|p| p.transactions.untrusted());
+        let undecided = open.filter(|transaction| transaction.trust != Trust::Watched);
+        Incomplete::check(undecided.count(), "transaction(s) may still hang")
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn remote_result(
         let (reader, end_offset) = (tier.clone(), segment.end_offset);
         // Connections to the store belong to the threads that opened them.
         let reading = async move { reader.reader.cache.side(&segment).await };
-        let side = tier.threads.handle().spawn(reading).await;
+        let side = tier.spawn(reading).await;
         let side = match side? {
             Ok(side) => side,
             Err(error @ FetchError::Store { .. }) => return Err(error.into()),

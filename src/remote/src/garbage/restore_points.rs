@@ -1,0 +1,123 @@
+//! Deletes expired restore points, and finds the tail bundles that no other one names. Every step
+//! can be repeated after a crash.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use strandline_metadata::config::keys;
+use strandline_metadata::controller::RecoveryCommand;
+use strandline_metadata::recovery::PointRequest;
+use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_tiering::restore_point::{
+    ExpiryStep, TailBundleId, delete_points, expired_points, expiry_steps, list_points,
+    list_tail_bundles, read_point, unneeded_tail_bundles,
+};
+use strandline_tiering::store::RemoteStore;
+use strandline_types::{MonotonicMs, ObjectName};
+
+use crate::{Recovery, RecoveryError};
+
+/// An expiry costs two listings, so it runs once in so many intervals of the restore points.
+const INTERVALS: i64 = 10;
+const MIN_PAUSE_MS: i64 = 1000;
+const MAX_PAUSE_MS: i64 = 600_000;
+
+pub(super) struct PointExpiry {
+    recovery: Arc<Recovery>,
+    ended: MonotonicMs,
+    /// The bundles of each restore point in the bucket, so that each is read once.
+    named: BTreeMap<u64, Option<BTreeSet<TailBundleId>>>,
+    /// The last run has found neither a restore point nor a bundle to delete.
+    is_idle: bool,
+}
+
+impl PointExpiry {
+    pub fn new(recovery: Arc<Recovery>) -> Self {
+        Self {
+            recovery,
+            ended: monotonic(),
+            named: BTreeMap::new(),
+            is_idle: false,
+        }
+    }
+
+    fn retention_ms(&self) -> i64 {
+        let config = self.recovery.node.config();
+        config.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_RETENTION_MS)
+    }
+
+    pub fn is_due(&self) -> bool {
+        let image = self.recovery.image();
+        let has_work = image.recovery().points().next().is_some()
+            || !self.is_idle && image.recovery().state.last_id > 0;
+        let interval_ms = self.recovery.interval_ms().unwrap_or(i64::MAX);
+        let pause_ms = interval_ms.saturating_mul(INTERVALS).min(MAX_PAUSE_MS);
+        has_work
+            && monotonic().ms_since(self.ended)
+                >= pause_ms.min(self.retention_ms().max(MIN_PAUSE_MS))
+            && self.recovery.is_driver()
+            && self.recovery.tier.store.is_owned()
+    }
+
+    /// Returns the tail bundles that may be deleted now.
+    pub async fn run(&mut self) -> Result<Vec<ObjectName>, RecoveryError> {
+        self.is_idle = false;
+        let unneeded = self.expire().await;
+        self.ended = monotonic();
+        Ok(unneeded?.into_iter().map(TailBundleId::object).collect())
+    }
+
+    async fn expire(&mut self) -> Result<Vec<TailBundleId>, RecoveryError> {
+        let recovery = self.recovery.clone();
+        let store = &recovery.tier.store;
+        let interval_ms = recovery.interval_ms();
+        let image = recovery.image();
+        let expired = expired_points(image.recovery(), interval_ms, self.retention_ms(), now_ms());
+        let image = recovery.commit(RecoveryCommand::ExpirePoints(expired));
+        for step in expiry_steps(image.await?.recovery()) {
+            match step {
+                ExpiryStep::VerifyOwner => drop(recovery.verify_owner().await?),
+                ExpiryStep::DeleteObjects(keys) => delete_points(store, &keys).await?,
+                ExpiryStep::Forget(ids) => {
+                    drop(recovery.commit(RecoveryCommand::ForgetPoints(ids)).await?);
+                }
+            }
+        }
+        // The image is older than the listings, so they have the objects of its finished restore points.
+        let image = recovery.image();
+        self.read_names(store).await?;
+        let listed = list_tail_bundles(store).await?;
+        let newest = image.recovery().newest_finished();
+        let newest = newest.and_then(|point| self.named.get(&point.id)?.as_ref());
+        let mut needed = newest.into_iter().flatten();
+        if let Some(bundle) = needed.find(|bundle| listed.binary_search(bundle).is_err())
+            && interval_ms.is_some()
+        {
+            tracing::error!(%bundle, "a bundle is missing; the next restore point uploads all tails again");
+            let request = RecoveryCommand::RequestPoint(PointRequest::Full);
+            recovery.commit(request).await?;
+        }
+        let unneeded = unneeded_tail_bundles(image.recovery(), &self.named, listed);
+        if !unneeded.is_empty() {
+            recovery.verify_owner().await?;
+        }
+        self.is_idle = unneeded.is_empty() && image.recovery().points().next().is_none();
+        Ok(unneeded)
+    }
+
+    async fn read_names(&mut self, store: &RemoteStore) -> Result<(), RecoveryError> {
+        let listed = list_points(store).await?;
+        self.named.retain(|id, bundles| {
+            bundles.is_some() && listed.binary_search_by_key(id, |key| key.id).is_ok()
+        });
+        for key in listed {
+            if let std::collections::btree_map::Entry::Vacant(entry) = self.named.entry(key.id) {
+                entry.insert(match read_point(store, key).await {
+                    Err(error) if error.is_loss() => None,
+                    read => Some(read?.1.bundles.into_keys().collect()),
+                });
+            }
+        }
+        Ok(())
+    }
+}
