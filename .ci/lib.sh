@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Shared by the scripts of this directory: phases, and the installation of packages.
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
-source tests/cache.sh
+source tests/harness/cache.sh
 export CARGO_TERM_COLOR=never
 # The message of a panic stands alone.
 export RUST_BACKTRACE=0

@@ -13,12 +13,16 @@ import socket
 import ssl
 import struct
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from processes import launch, wait_for
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CACHE = pathlib.Path(subprocess.check_output(["bash", "-c", 'source tests/cache.sh && printf %s "$CACHE"'], cwd=ROOT, text=True))
+CACHE = pathlib.Path(subprocess.check_output(["bash", "-c", 'source tests/harness/cache.sh && printf %s "$CACHE"'], cwd=ROOT, text=True))
 JARS = CACHE / "kafka"
 STRANDLINE = pathlib.Path(os.environ.get("STRANDLINE") or ROOT / "target/profiling/strandline").absolute()
 # Contestants whose names end like this run the binary that strandline is compared with.
@@ -68,11 +72,7 @@ def free_port():
 
 
 def wait_until(what, condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"waited {seconds} s in vain: {what}")
-        time.sleep(0.05)
+    wait_for(what, condition, seconds)
 
 
 class Process:
@@ -83,8 +83,8 @@ class Process:
         self.process = None
 
     def spawn(self, command, environment=None):
-        log = open(self.directory / "out.log", "a")
-        self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.directory, env=os.environ | (environment or {}), process_group=0)
+        variables = dict(os.environ) | (environment or {})
+        self.process = launch(command, self.directory / "out.log", variables, cwd=self.directory, process_group=0)
         atexit.register(self.abandon)
 
     def abandon(self):

@@ -4,7 +4,7 @@
 //! The many segments are metadata: no records, and pages that nobody can read. One partition has real segments behind them.
 
 #[allow(dead_code)] // The sweep uses the rest.
-#[path = "../sweep/process.rs"]
+#[path = "../system/sweep/process.rs"]
 mod process;
 
 use std::io::ErrorKind;
@@ -269,7 +269,7 @@ async fn measure(options: &Options, directory: &Path, first: Offset) -> Result<(
     let began = Instant::now();
     let process = launch(options, directory)?;
     println!("  start to ready: {:.2} s", began.elapsed().as_secs_f64());
-    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id()))?;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.broker.id()))?;
     let resident = status.lines().find(|line| line.starts_with("VmRSS:"));
     println!("  {}", resident.unwrap_or_default());
     for file in ["log", "snapshot"] {

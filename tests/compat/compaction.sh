@@ -84,7 +84,7 @@ compaction_of_transactions() {
     check "compaction: clients of Python are installed" install_python_clients
     check "compaction: a topic for transactions" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --create --topic decided --partitions 1 --config cleanup.policy=compact \
         --config segment.ms=1000 --config min.cleanable.dirty.ratio=0.01
-    check "compaction: updates in transactions" bash -c "'$CACHE/python-newest/bin/python' '$HERE/compaction/decided.py' '$BOOTSTRAP' decided >'$WORK/decided'"
+    check "compaction: updates in transactions" bash -c "'$CACHE/python-newest/bin/python' '$COMPAT/compaction/decided.py' '$BOOTSTRAP' decided >'$WORK/decided'"
     check "compaction: the broker cleans transactions" wait_for is_cleaned decided $(($(wc -l <"$WORK/decided") / 2))
     check "compaction: each key has its last committed value" has_last_values decided "$WORK/decided"
 }

@@ -46,6 +46,6 @@ reaches() {
     [ "$(sum_of "$1" "$2")" -ge "$3" ]
 }
 
-for job in "$HERE"/ecosystem/*.sh; do
+for job in "$COMPAT"/ecosystem/*.sh; do
     source "$job"
 done

@@ -48,13 +48,13 @@ run_librdkafka() {
             run_librdkafka_scenario "$protocol" $scenario || return 1
         done
     done
-    sed '/^#/d; s/^/not run: /' "$HERE/librdkafka-not-run.txt"
+    sed '/^#/d; s/^/not run: /' "$COMPAT/librdkafka-not-run.txt"
     rm -rf "$WORK/kafka"
 }
 
 # run_librdkafka_scenario PROTOCOL SCENARIO
 run_librdkafka_scenario() {
-    local name names node logs=$HERE/report/librdkafka-$NODE_PROGRAM-$1-$2 NODE_RACKS=RACK
+    local name names node logs=$COMPAT/report/librdkafka-$NODE_PROGRAM-$1-$2 NODE_RACKS=RACK
     # The cluster that the tests expect.
     local NODE_PROPERTIES="group.initial.rebalance.delay.ms=3000
 num.partitions=4
@@ -97,7 +97,7 @@ librdkafka_tests() {
     tr -d ' \n' <"$LIBRDKAFKA_SOURCES/tests/test.c" | sed 's/_TEST(/\n/g' | grep -E '^0[0-9]{3}_' | while IFS=, read -r name flags; do
         [[ $flags == *.scenario* ]] || flags+='"default"'
         [[ $flags == *\"$2\"* && $flags != *TEST_F_LOCAL* ]] || continue
-        grep -qE "^$name(/$1)? " "$HERE/librdkafka-not-run.txt" && continue
+        grep -qE "^$name(/$1)? " "$COMPAT/librdkafka-not-run.txt" && continue
         if [ "$1" = consumer ] || { [[ $name != *share* ]] && grep -qs subscribe "$LIBRDKAFKA_SOURCES/tests/${name%%_*}"-*.c{,pp}; }; then
             echo "$name"
         fi

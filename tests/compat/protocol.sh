@@ -19,9 +19,9 @@ suite_asked() {
     check "a transactional producer of Java" expect '10 records sent' kafka $T.ProducerPerformance --topic asked --num-records 10 --record-size 10 --throughput -1 --transactional-id x --producer-props "bootstrap.servers=$BOOTSTRAP"
     check "clients of Python are installed" install_python_clients
     check "clients of Node are installed" install_node_client kafkajs
-    check "clients of Go are built" bash -c "cd '$HERE/newest/go' && go build -o '$CACHE/bin/' ./asked"
-    check "librdkafka asks for ACLs" "$CACHE/python-newest/bin/python" "$HERE/newest/asked.py" "$BOOTSTRAP"
-    check "transactions of kafkajs" env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$HERE/newest/asked.js" "$BOOTSTRAP"
+    check "clients of Go are built" bash -c "cd '$COMPAT/newest/go' && go build -o '$CACHE/bin/' ./asked"
+    check "librdkafka asks for ACLs" "$CACHE/python-newest/bin/python" "$COMPAT/newest/asked.py" "$BOOTSTRAP"
+    check "transactions of kafkajs" env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$COMPAT/newest/asked.js" "$BOOTSTRAP"
     check "transactions of Sarama and franz-go" "$CACHE/bin/asked" "$BOOTSTRAP"
     check "stops cleanly" stop_broker
     rm -rf "$WORK/data"
@@ -30,11 +30,11 @@ suite_asked() {
 # Kafka's verdict on every form of a compressed batch is the one that our test is held to.
 suite_compressed() {
     echo "--- compressed batches"
-    python3 "$HERE/compressed/forms.py" >"$WORK/forms"
-    check "Kafka's verdicts" bash -c "java -Xmx256m -cp '$CACHE/kafka/*' '$HERE/compressed/Verdicts.java' <'$WORK/forms' >'$WORK/verdicts'"
-    cp "$ROOT/tests/golden/compressed/batches.jsonl" "$WORK/before"
-    check "the table" python3 "$HERE/compressed/forms.py" "$WORK/verdicts"
-    check "the table is the one that is tested" cmp "$WORK/before" "$ROOT/tests/golden/compressed/batches.jsonl"
+    python3 "$COMPAT/compressed/forms.py" >"$WORK/forms"
+    check "Kafka's verdicts" bash -c "java -Xmx256m -cp '$CACHE/kafka/*' '$COMPAT/compressed/Verdicts.java' <'$WORK/forms' >'$WORK/verdicts'"
+    cp "$ROOT/tests/fixtures/compressed-batches.jsonl" "$WORK/before"
+    check "the table" python3 "$COMPAT/compressed/forms.py" "$WORK/verdicts"
+    check "the table is the one that is tested" cmp "$WORK/before" "$ROOT/tests/fixtures/compressed-batches.jsonl"
 }
 
 # resets_alike KAFKA: kafka-consumer-groups --reset-offsets of what is not there says the same of both brokers, with the same
@@ -78,9 +78,9 @@ CONFIG
     start_broker offsets.topic.num.partitions=3 || { tail "$WORK/broker.log"; return 1; }
     wait_for bash -c "(: </dev/tcp/127.0.0.1/$kafka_port)"
     check "offsets of an unknown topic or partition are reset nowhere" resets_alike "127.0.0.1:$kafka_port"
-    check "no difference that is not named" python3 "$HERE/differential/main.py" "$BOOTSTRAP" "127.0.0.1:$kafka_port" \
+    check "no difference that is not named" python3 "$COMPAT/differential/main.py" "$BOOTSTRAP" "127.0.0.1:$kafka_port" \
         --requests "${REQUESTS:-100000}" --seed "${SEED:-1}" --seconds "${SECONDS_AT_MOST:-3000}"
-    cp "$WORK/out" "$HERE/report/differential.txt" 2>/dev/null
+    cp "$WORK/out" "$COMPAT/report/differential.txt" 2>/dev/null
     kill "$KAFKA_PID"
     wait "$KAFKA_PID" 2>/dev/null
     check "stops cleanly" stop_broker

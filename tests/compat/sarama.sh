@@ -94,7 +94,7 @@ sarama_proxies() {
 }
 
 sarama_tests() {
-    local peer=$1 id skip=NONE signal=TERM wanted passes verdict test report=$HERE/report/sarama-$1 WAIT_SECONDS=180
+    local peer=$1 id skip=NONE signal=TERM wanted passes verdict test report=$COMPAT/report/sarama-$1 WAIT_SECONDS=180
     echo "--- Sarama's own tests on $peer"
     install_sarama || { echo "FAILED  Sarama's tests or toxiproxy could not be built"; return 1; }
     sarama_ports_are_free || return 1
@@ -107,18 +107,18 @@ sarama_tests() {
     export INSIDE=127.0.0.1:${INSIDE_PORTS[1]}
     for id in 1 2 3 4 5; do
         check "broker $id is configured" sarama_node $id "$peer"
-        "$HERE/sarama/docker" compose start "kafka-$id"
+        "$COMPAT/sarama/docker" compose start "kafka-$id"
     done
     launch toxiproxy "$CACHE/toxiproxy/server" -host 127.0.0.1 -port 8474
     check "toxiproxy listens" wait_for curl -sf http://127.0.0.1:8474/version
     check "it knows the brokers" sarama_proxies
     check "five brokers answer" wait_for sarama_brokers_are_there
     # Tests of what is not implemented are left out by name, and named.
-    [ "$peer" = strandline ] && skip=$(grep -v '^#' "$HERE/sarama-not-yet.txt" | cut -d' ' -f1 | paste -sd'|')
+    [ "$peer" = strandline ] && skip=$(grep -v '^#' "$COMPAT/sarama-not-yet.txt" | cut -d' ' -f1 | paste -sd'|')
     # The binary has Sarama's unit tests as well.
     wanted=${SARAMA_TESTS:-$(sed -n 's/^func \(Test[^(]*\)(t \*testing.T).*/\1/p' "$CACHE/sarama-$SARAMA"/functional_*_test.go | paste -sd'|')}
-    mkdir -p "$HERE/report"
-    (cd "$CACHE/sarama-$SARAMA" && PATH=$HERE/sarama:$PATH timeout 1800 ./sarama.test -test.timeout 1790s -test.v \
+    mkdir -p "$COMPAT/report"
+    (cd "$CACHE/sarama-$SARAMA" && PATH=$COMPAT/sarama:$PATH timeout 1800 ./sarama.test -test.timeout 1790s -test.v \
         -test.run "^($wanted)\$" -test.skip "^($skip)\$" >"$report.log" 2>&1)
     grep -E '^--- (PASS|FAIL|SKIP)' "$report.log" | cut -d' ' -f2,3 | sort >"$report.txt"
     while read -r verdict test; do
@@ -132,7 +132,7 @@ sarama_tests() {
                 ;;
         esac
     done <"$report.txt"
-    [ "$peer" = strandline ] && grep -v '^#' "$HERE/sarama-not-yet.txt" | sed 's/^/not yet: /'
+    [ "$peer" = strandline ] && grep -v '^#' "$COMPAT/sarama-not-yet.txt" | sed 's/^/not yet: /'
     passes=$(grep -c '^PASS' "$report.txt")
     echo "Sarama's tests on $peer: $passes passes"
     # A run that ended early must not look like a good one.

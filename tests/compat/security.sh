@@ -69,7 +69,7 @@ suite_security() {
     echo "--- logins and rights"
     check "clients of Python are installed" install_python_clients
     check "clients of Node are installed" install_node_client kafkajs
-    check "clients of Go are built" bash -c "cd '$HERE/newest/go' && go build -o '$CACHE/bin/' ./sarama ./franz"
+    check "clients of Go are built" bash -c "cd '$COMPAT/newest/go' && go build -o '$CACHE/bin/' ./sarama ./franz"
     check "certificates" certificates
     check "a token" sign_token
     local tls_port sasl_port controller_port admin=$WORK/admin.properties
@@ -158,9 +158,9 @@ other_clients() {
     local address=127.0.0.1:$1 way=${*:2}
     local -x CLIENT_SECURITY
     CLIENT_SECURITY=$(client_security "$2" "${3:-}" "${4:-}")
-    check "confluent-kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/confluent.py" "$address"
-    check "kafka-python by $way" values "$CACHE/python-newest/bin/python" "$HERE/newest/pure.py" "$address"
-    check "kafkajs by $way" values env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$HERE/newest/kafkajs.js" "$address"
+    check "confluent-kafka-python by $way" values "$CACHE/python-newest/bin/python" "$COMPAT/newest/confluent.py" "$address"
+    check "kafka-python by $way" values "$CACHE/python-newest/bin/python" "$COMPAT/newest/pure.py" "$address"
+    check "kafkajs by $way" values env NODE_PATH="$CACHE/node-kafkajs/node_modules" node "$COMPAT/newest/kafkajs.js" "$address"
     check "franz by $way" values "$CACHE/bin/franz" "$address"
 }
 
@@ -211,13 +211,13 @@ suite_authorizer() {
     export TOOL_SECONDS=3600
     check "Kafka's answers" oracle Answers 500 authorizer.txt
     check "Kafka's names of certificates" oracle Names 1500 principal_names.tsv
-    check "Kafka answers $questions questions" kafka "$HERE/authorizer/Answers.java" $((questions / 1000))
+    check "Kafka answers $questions questions" kafka "$COMPAT/authorizer/Answers.java" $((questions / 1000))
     cp "$WORK/out" "$WORK/answers"
     check "the same answers" expect "^$questions questions" env AUTHORIZER_ANSWERS="$WORK/answers" \
         cargo test --locked --workspace --test golden -- --nocapture random_questions
 }
 
-# oracle CLASS COUNT FILE: the class prints what is in tests/golden/FILE.
+# oracle CLASS COUNT FILE: the class prints what is in tests/it/golden/FILE.
 oracle() {
-    kafka -Dstdout.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8 -Dfile.encoding=UTF-8 "$HERE/authorizer/$1.java" "$2" | diff - "$ROOT/tests/golden/$3"
+    kafka -Dstdout.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8 -Dfile.encoding=UTF-8 "$COMPAT/authorizer/$1.java" "$2" | diff - "$ROOT/tests/it/golden/$3"
 }

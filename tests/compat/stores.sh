@@ -20,7 +20,7 @@ install_store() {
         rclone) [ -x "$CACHE/bin/rclone" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/rclone/rclone@v1.76.0 ;;
         moto) install_moto ;;
         s3rver) install_node_client s3rver ;;
-        s3mock | s3proxy) [ -e "$modules/complete" ] || (cd "$HERE/$1" && mvn -q -B dependency:copy-dependencies -DoutputDirectory="$modules" && touch "$modules/complete") ;;
+        s3mock | s3proxy) [ -e "$modules/complete" ] || (cd "$COMPAT/$1" && mvn -q -B dependency:copy-dependencies -DoutputDirectory="$modules" && touch "$modules/complete") ;;
         *) return 1 ;;
     esac
 }
@@ -65,7 +65,7 @@ stop_store() {
 # What lies under segments/ in the bucket, and how many uploads nobody has finished: "objects uploads". A server that cannot
 # list uploads has none that could be seen.
 in_store() {
-    STORE_KEY=$STORE_KEY STORE_SECRET=$STORE_SECRET "$CACHE/moto/bin/python" "$HERE/bucket.py" "http://127.0.0.1:$STORE_PORT" strandline
+    STORE_KEY=$STORE_KEY STORE_SECRET=$STORE_SECRET "$CACHE/moto/bin/python" "$COMPAT/bucket.py" "http://127.0.0.1:$STORE_PORT" strandline
 }
 
 is_empty() {

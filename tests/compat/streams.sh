@@ -33,7 +33,7 @@ suite_smoke() {
             check "smoke: instance $name runs" wait_for grep -q -- '-> RUNNING' "$WORK/smoke-$name.log"
         done
         wait_for midnight_is_far
-        launch smoke-driver jvm -cp "$CACHE/streams/*" "$HERE/ecosystem/Smoke.java" "$BOOTSTRAP" "$guarantee" "$WORK/smoke-idle"
+        launch smoke-driver jvm -cp "$CACHE/streams/*" "$COMPAT/ecosystem/Smoke.java" "$BOOTSTRAP" "$guarantee" "$WORK/smoke-idle"
         check "smoke: records are processed" wait_for reaches "$BOOTSTRAP" echo 500
         check "smoke: kill -9 of node 2" not stop_node 2 KILL
         check "smoke: more records are processed" wait_for reaches "$BOOTSTRAP" echo 1500
@@ -73,7 +73,7 @@ is_idle() {
 }
 
 build_words() {
-    install_jars streams streams && mkdir -p "$WORK/classes" && javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$HERE/ecosystem/Words.java"
+    install_jars streams streams && mkdir -p "$WORK/classes" && javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$COMPAT/ecosystem/Words.java"
 }
 
 suite_words() {

@@ -21,7 +21,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"
     copied_while_brokers_die
     transactions_are_shown
     check "transactions: the clients of Python are installed" install_python_clients
-    check "transactions: confluent-kafka-python and librdkafka" values env PYTHONPATH="$HERE/newest" "$CACHE/python-newest/bin/python" "$HERE/transactions/confluent.py" "$BOOTSTRAP"
+    check "transactions: confluent-kafka-python and librdkafka" values env PYTHONPATH="$COMPAT/newest" "$CACHE/python-newest/bin/python" "$COMPAT/transactions/confluent.py" "$BOOTSTRAP"
     is_named transactions && transactions_by_tools
     for node in 1 2 3; do
         check "transactions: node $node stops when it is asked to" stop_node $node
@@ -157,7 +157,7 @@ transactions_by_tools() {
     check "producer-perf-test --transactional-id" expect '20000 records sent' kafka $T.ProducerPerformance "${at[@]}" --topic perf --num-records 20000 --record-size 100 --throughput -1 --transactional-id perf --transaction-duration-ms 50
     check "console consumer --isolation-level read_committed" says 'Processed a total of 20000 messages' kafka $T.consumer.ConsoleConsumer "${at[@]}" --topic perf --from-beginning --isolation-level read_committed --timeout-ms 5000 --formatter-property print.value=false
 
-    launch open "$python" "$HERE/transactions/open.py" "$BOOTSTRAP" open left-open
+    launch open "$python" "$COMPAT/transactions/open.py" "$BOOTSTRAP" open left-open
     check "transactions: one is open" wait_for grep -q '^open$' "$WORK/open.log"
     check "transactions list shows it" expect '^left-open [123] [0-9]+ Ongoing' spaced kafka $T.TransactionsCommand "${at[@]}" list
     check "transactions list --duration-filter leaves it out" lacks 'left-open' kafka $T.TransactionsCommand "${at[@]}" list --duration-filter 3600000
@@ -187,9 +187,9 @@ suite_hanging() {
     # The first question for a coordinator creates its topic.
     check "no coordinator knows the id" says 'could not be found' kafka $T.TransactionsCommand "${at[@]}" describe --transactional-id hangs
     # With verification, KIP-890, no transaction can hang.
-    check "a batch without a transaction is refused" wait_for expect '^error (48|49)$' python3 "$HERE/transactions/hang.py" "127.0.0.1:${CLIENT_PORTS[1]}" hanging
+    check "a batch without a transaction is refused" wait_for expect '^error (48|49)$' python3 "$COMPAT/transactions/hang.py" "127.0.0.1:${CLIENT_PORTS[1]}" hanging
     check "verification is switched off" kafka kafka.admin.ConfigCommand "${at[@]}" --alter --entity-type brokers --entity-default --add-config transaction.partition.verification.enable=false
-    check "then it is taken" wait_for expect '^error 0$' python3 "$HERE/transactions/hang.py" "127.0.0.1:${CLIENT_PORTS[1]}" hanging
+    check "then it is taken" wait_for expect '^error 0$' python3 "$COMPAT/transactions/hang.py" "127.0.0.1:${CLIENT_PORTS[1]}" hanging
     echo later | kcat -b "$BOOTSTRAP" -P -t hanging -p 0 -X acks=all
     check "verification is switched on" kafka kafka.admin.ConfigCommand "${at[@]}" --alter --entity-type brokers --entity-default --delete-config transaction.partition.verification.enable
     check "a later record is held back" [ -z "$(committed_values hanging 0)" ]

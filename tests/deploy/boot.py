@@ -20,6 +20,7 @@ from pathlib import Path
 import boto3
 import botocore.config
 import yaml
+from processes import launch_minio
 
 WORK, PACKAGE, MINIO = map(Path, sys.argv[1:])
 ROOT = WORK / "root"
@@ -182,9 +183,7 @@ def main(cleanup):
 
     run("ip", "link", "set", "lo", "up")
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", 9001), Aws).serve_forever, daemon=True).start()
-    root_user = {"MINIO_ROOT_USER": "strandline", "MINIO_ROOT_PASSWORD": "strandline-secret", "MINIO_UPDATE": "off", "HOME": str(WORK)}
-    command = [MINIO, "server", "--quiet", "--address", "127.0.0.1:9000", WORK / "minio"]
-    minio = cleanup.enter_context(subprocess.Popen(command, env=root_user))
+    minio = cleanup.enter_context(launch_minio(MINIO, "127.0.0.1:9000", WORK / "minio"))
     cleanup.callback(minio.kill)
     boot("ssm-agent")
     boot("broker", "404")

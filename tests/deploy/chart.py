@@ -11,12 +11,12 @@ import shutil
 import ssl
 import subprocess
 import tempfile
-import time
 import unittest
 
 import kubernetes_validate
 import pods
 import yaml
+from processes import launch_minio, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "config/helm/strandline"
@@ -47,10 +47,7 @@ def render(values):
 
 
 def eventually(what, condition):
-    deadline = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.2)
+    wait_for(what, condition, 90)
 
 
 class Manifests(unittest.TestCase):
@@ -174,9 +171,7 @@ class Nodes(unittest.TestCase):
         self.assertRegex(listed, rf"{pods.NODE_ADDRESS} +31090")
 
     def test_a_secured_tiered_cluster_grows_restarts_and_shrinks(self):
-        keys = {"MINIO_ROOT_USER": "strandline", "MINIO_ROOT_PASSWORD": "strandline-secret", "HOME": str(self.directory)}
-        store = [os.environ["MINIO"], "server", "--quiet", "--address", f"{pods.NODE_ADDRESS}:9000", self.directory / "minio"]
-        minio = subprocess.Popen(store, env=keys, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        minio = launch_minio(os.environ["MINIO"], f"{pods.NODE_ADDRESS}:9000", self.directory / "minio")
         self.addCleanup(lambda: (minio.kill(), minio.wait()))
         pod = self.install(FULL)
         http = ("--http", f"https://{pod.host}:9644", *ADMIN)

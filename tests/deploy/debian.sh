@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Debian roots for the deployment tests. Needs tests/compat/lib.sh.
+# Debian roots for the deployment tests. Needs tests/harness/lib.sh.
 
 # make_root DIRECTORY [PACKAGE]: Debian 12 without documentation, as its slim image is, and with a package; made once.
 make_root() {

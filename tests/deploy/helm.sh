@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installs Helm for the linter and the chart's tests. Needs tests/cache.sh.
+# Installs Helm for the linter and the chart's tests. Needs tests/harness/cache.sh.
 
 # helm_program: prints the path of Helm.
 helm_program() {

@@ -13,9 +13,9 @@ pub struct GoldenFrame {
     pub response: Bytes,
 }
 
-/// All recorded exchanges of `tests/golden`.
+/// All recorded exchanges of `tests/fixtures/frames`.
 pub fn frames() -> Vec<GoldenFrame> {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/golden");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frames");
     let mut files: Vec<_> = std::fs::read_dir(directory)
         .expect("the recorded frames are there")
         .map(|entry| entry.expect("a directory entry").path())

@@ -10,6 +10,7 @@ mod kill;
 mod logs;
 pub mod numbered;
 pub mod page_cache;
+mod process;
 mod requests;
 mod s3;
 mod shared_tier;
@@ -20,9 +21,10 @@ pub use cluster::{PartitionState, TestCluster};
 pub use forwarder::Forwarder;
 pub use isolation::in_own_process;
 pub use logs::logged;
+pub use process::{BrokerProcess, Signal};
 pub use requests::{
     commit_of, frame, produce_idempotently, produce_of, topic_name, unlimited_fetch,
 };
 pub use s3::{Fault, S3Server};
 pub use shared_tier::SharedTier;
-pub use wait::eventually;
+pub use wait::{PATIENCE, eventually, eventually_blocking, within, within_blocking};

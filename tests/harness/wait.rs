@@ -1,22 +1,54 @@
 //! Waiting for a condition, never for a time.
 
-use std::future::Future;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long anything in a test may take before it counts as never.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks again until `condition` answers; panics with `what` when it never does.
-pub async fn eventually<T, F>(what: &str, mut condition: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Option<T>>,
-{
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+/// Repeats `attempt` until it gives a value. The error names `what`.
+pub async fn within<T>(
+    limit: Duration,
+    what: &str,
+    mut attempt: impl AsyncFnMut() -> Option<T>,
+) -> Result<T, String> {
+    let began = tokio::time::Instant::now();
     loop {
-        if let Some(value) = condition().await {
-            return value;
+        match attempt().await {
+            Some(value) => return Ok(value),
+            None if began.elapsed() > limit => return Err(format!("not within {limit:?}: {what}")),
+            None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
-        assert!(tokio::time::Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// As [`within`], without a runtime.
+pub fn within_blocking<T>(
+    limit: Duration,
+    what: &str,
+    mut attempt: impl FnMut() -> Option<T>,
+) -> Result<T, String> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Some(value) => return Ok(value),
+            None if began.elapsed() > limit => return Err(format!("not within {limit:?}: {what}")),
+            None => std::thread::sleep(
+                (began.elapsed() / 10).clamp(Duration::from_millis(2), Duration::from_millis(50)),
+            ),
+        }
+    }
+}
+
+/// Panics unless `attempt` gives a value within [`PATIENCE`].
+pub async fn eventually<T, F: Future<Output = Option<T>>>(
+    what: &str,
+    mut attempt: impl FnMut() -> F,
+) -> T {
+    within(PATIENCE, what, async || attempt().await)
+        .await
+        .unwrap()
+}
+
+pub fn eventually_blocking<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
+    within_blocking(PATIENCE, what, attempt).unwrap()
 }

@@ -11,7 +11,6 @@ mod network;
 mod recovery;
 mod remote;
 mod replica;
-#[path = "../security/mod.rs"]
 mod security;
 mod server;
 

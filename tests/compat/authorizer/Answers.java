@@ -1,5 +1,5 @@
 // What Kafka's StandardAuthorizer answers to random questions about random entries. A line is a block of questions: a hash of its
-// answers. tests/golden/authorizer.rs makes the same entries and questions from the same seeds.
+// answers. tests/it/golden/authorizer.rs makes the same entries and questions from the same seeds.
 //
 // Usage: java -cp 'kafka/*' Answers.java BLOCKS >answers
 import java.net.InetAddress;

@@ -2,7 +2,7 @@
 """Compressed record batches of every form that a client may send, right and wrong, for Kafka's verdict on each.
 
 Usage: forms.py            writes one line for each form: name, then the batch in hexadecimal
-       forms.py VERDICTS   joins Kafka's verdicts (name, then `read` or `refused`) to tests/golden/compressed/batches.jsonl
+       forms.py VERDICTS   joins Kafka's verdicts (name, then `read` or `refused`) to tests/fixtures/compressed-batches.jsonl
 
 The frames are put together by hand from blocks that hold their bytes as they are, so this needs no library of a codec.
 """
@@ -269,7 +269,7 @@ def main():
             print(f"{name}\t{batch.hex()}")
         return
     verdicts = dict(line.rstrip("\n").split("\t")[:2] for line in open(sys.argv[1]))
-    out = Path(__file__).resolve().parents[2] / "golden/compressed/batches.jsonl"
+    out = Path(__file__).resolve().parents[2] / "fixtures/compressed-batches.jsonl"
     out.parent.mkdir(exist_ok=True)
     with out.open("w") as file:
         for name, batch in forms:

@@ -80,5 +80,5 @@ is_past_the_snapshot() {
 events_are_the_table() {
     kcat -b "$BOOTSTRAP" -C -t "$1" -o beginning -e -q -Z -f '%k\t%s\n' >"$WORK/events"
     sql "SELECT row_to_json(r) FROM (SELECT id, name, price::text, note FROM products ORDER BY id) r" >"$WORK/rows"
-    python3 "$HERE/ecosystem/changes.py" "$WORK/events" "$WORK/rows" 2000 1501 1200 515
+    python3 "$COMPAT/ecosystem/changes.py" "$WORK/events" "$WORK/rows" 2000 1501 1200 515
 }

@@ -27,7 +27,7 @@ start_registry() {
 }
 
 schemas() {
-    expect '^all values are right$' timeout 180 "$CACHE/python-registry/bin/python" "$HERE/ecosystem/schemas.py" "$1" "$BOOTSTRAP" "http://127.0.0.1:$2/apis/ccompat/v7"
+    expect '^all values are right$' timeout 180 "$CACHE/python-registry/bin/python" "$COMPAT/ecosystem/schemas.py" "$1" "$BOOTSTRAP" "http://127.0.0.1:$2/apis/ccompat/v7"
 }
 
 job_registry() {

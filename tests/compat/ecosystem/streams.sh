@@ -24,7 +24,7 @@ markers() {
 # counted TOPIC WHICH BEGIN LINES: the last count of each word is the true one.
 counted() {
     kcat -b "$BOOTSTRAP" -C -t "$1" -o beginning -e -q -f '%k %s\n' | awk '{last[$1] = $2} END {for (w in last) print w, last[w]}' | LC_ALL=C sort >"$WORK/counted"
-    python3 "$HERE/ecosystem/words.py" "$2" "$3" "$4" | LC_ALL=C sort >"$WORK/true"
+    python3 "$COMPAT/ecosystem/words.py" "$2" "$3" "$4" | LC_ALL=C sort >"$WORK/true"
     diff "$WORK/true" "$WORK/counted" | head -n 20
     cmp "$WORK/true" "$WORK/counted"
 }
@@ -33,7 +33,7 @@ job_streams() {
     local begin=$((($(date +%s) - 7200) * 1000))
     install_jars streams streams || { echo "FAILED  streams: its jars could not be had"; return 1; }
     mkdir "$WORK/classes"
-    check "streams: the program is compiled" javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$HERE/ecosystem/Words.java"
+    check "streams: the program is compiled" javac -cp "$CACHE/streams/*" -d "$WORK/classes" "$COMPAT/ecosystem/Words.java"
     check "streams: words-lines" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --create --topic words-lines --partitions 4
     words_are_counted words at_least_once "$begin" 0 30000 50000
     # Begins with all lines of the first application.

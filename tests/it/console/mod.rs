@@ -1,4 +1,4 @@
-//! The console's API. `tests/security/console.rs` has its access rules, and `tests/console` its pages.
+//! The console's API. `tests/it/security/console.rs` has its access rules, and `tests/system/console` its pages.
 
 mod groups;
 mod partitions;

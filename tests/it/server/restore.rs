@@ -69,7 +69,7 @@ fn contents(broker: &TestBroker) -> BTreeMap<PathBuf, Vec<u8>> {
 fn bucket_of(archive: &str) -> TestBroker {
     let broker = TestBroker::prepare_tiered(&[("log.retention.ms", "1")]);
     let archive = format!(
-        "{}/golden/formats/{archive}.tar.gz",
+        "{}/fixtures/formats/{archive}.tar.gz",
         env!("CARGO_MANIFEST_DIR")
     );
     let status = std::process::Command::new("tar")

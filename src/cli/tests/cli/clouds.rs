@@ -1,5 +1,5 @@
 //! The binary reaches `gs://` and `az://`, and says what to change when a store rejects it.
-//! `tests/clouds/run` takes a topic through both.
+//! `tests/run clouds` takes a topic through both.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

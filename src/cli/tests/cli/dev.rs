@@ -1,61 +1,24 @@
 //! `strandline dev` as a developer meets it: the binary of this build.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use strandline_client::Client;
+use strandline_tests::BrokerProcess;
 use strandline_wire::batch::RecordToWrite;
 use strandline_wire::compression::Compression;
 use strandline_wire::special_timestamp::EARLIEST;
 
-/// Killed when the test ends, however it does.
-pub struct Dev {
-    child: Child,
-    /// Stays open: a process that cannot print ends.
-    told: BufReader<ChildStdout>,
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
+use crate::node::BINARY;
 
 /// Starts it on ports that are free; returns the address for clients.
-pub fn start(data: &std::path::Path) -> (Dev, String) {
+pub fn start(data: &std::path::Path) -> (BrokerProcess, String) {
     start_with(data, &[])
 }
 
-fn start_with(data: &std::path::Path, flags: &[&str]) -> (Dev, String) {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_strandline"))
-        .args([
-            "dev",
-            "--listen",
-            "127.0.0.1:0",
-            "--http",
-            "127.0.0.1:0",
-            "--data",
-        ])
-        .arg(data)
-        .args(flags)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let told = BufReader::new(child.stdout.take().unwrap());
-    let mut dev = Dev { child, told };
-    loop {
-        let mut line = String::new();
-        let read = dev.told.read_line(&mut line).unwrap();
-        assert!(read > 0, "it ended before it was ready");
-        if let Some((_, rest)) = line.split_once("Kafka clients on ") {
-            let address = rest.split([',', ' ']).next().unwrap();
-            return (dev, address.to_owned());
-        }
-    }
+fn start_with(data: &std::path::Path, flags: &[&str]) -> (BrokerProcess, String) {
+    let (process, [address, _]) = BrokerProcess::dev(BINARY, data, flags);
+    (process, address)
 }
 
 /// Records of an import are as old as their timestamps say.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
+use strandline_tests::BrokerProcess;
 use tempfile::TempDir;
 
 use crate::node::eventually;
@@ -13,15 +14,9 @@ const CLUSTER: &str = "q1Sh3rWmT0aVn5cXk8LzPw";
 
 /// Three nodes. Their `controller.quorum.bootstrap.servers` names the first `named` of them.
 struct Cluster {
-    running: BTreeMap<i32, Child>,
+    running: BTreeMap<i32, BrokerProcess>,
     directory: TempDir,
     host: String,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        (1..=3).for_each(|id| self.kill(id));
-    }
 }
 
 /// The standard output, if the command has succeeded.
@@ -108,21 +103,14 @@ impl Cluster {
     }
 
     fn launch(&mut self, id: i32) {
-        let log = fs::File::create(self.path(id, "log")).unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_strandline"))
-            .args(["server", &self.config(id)])
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn();
-        self.running.insert(id, child.unwrap());
+        let log = self.path(id, "log");
+        fs::write(&log, "").unwrap();
+        let process = BrokerProcess::server(crate::node::BINARY, self.config(id), &log);
+        self.running.insert(id, process.unwrap());
     }
 
     fn kill(&mut self, id: i32) {
-        if let Some(mut child) = self.running.remove(&id) {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.running.remove(&id);
     }
 
     /// Kills the founder and removes these of its directories.
@@ -136,7 +124,7 @@ impl Cluster {
     /// The node's log, once it has exited with an error.
     fn failure(&mut self, id: i32) -> String {
         let child = self.running.get_mut(&id).unwrap();
-        assert!(!eventually("the node exits", || child.try_wait().unwrap()).success());
+        assert!(!eventually("the node exits", || child.exit_status()).success());
         fs::read_to_string(self.path(id, "log")).unwrap()
     }
 

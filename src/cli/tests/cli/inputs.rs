@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::dev::{Dev, start};
+use crate::dev::start;
 
 /// A `dev` broker with the topic `t`, and a directory for input files.
 pub struct Scratch {
-    _dev: Dev,
+    _dev: strandline_tests::BrokerProcess,
     pub address: String,
     pub directory: TempDir,
 }

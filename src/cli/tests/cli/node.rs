@@ -2,40 +2,21 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
 
+pub use strandline_tests::eventually_blocking as eventually;
+use strandline_tests::{BrokerProcess, PATIENCE};
 use tempfile::TempDir;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_strandline");
 
-pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 pub struct Node {
+    process: Option<BrokerProcess>,
     directory: TempDir,
     /// A loopback address that no other test has.
     pub host: String,
     pub variables: Vec<(String, String)>,
-    child: Option<Child>,
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
 }
 
 impl Node {
@@ -50,7 +31,7 @@ impl Node {
                 NODES.fetch_add(1, Ordering::Relaxed)
             ),
             variables: Vec::new(),
-            child: None,
+            process: None,
         };
         node.configure("");
         node
@@ -109,14 +90,11 @@ impl Node {
 
     /// Starts the server from a shell that runs `setup` first.
     pub fn launch_after(&mut self, setup: &str) {
-        let log = fs::File::create(self.path("log")).unwrap();
+        fs::write(self.path("log"), "").unwrap();
         let script = format!("{setup}; exec \"$0\" server server.properties");
         let mut command = self.command("/bin/sh");
-        command
-            .args(["-c", &script, BINARY])
-            .stdout(log.try_clone().unwrap())
-            .stderr(log);
-        self.child = Some(command.spawn().unwrap());
+        command.args(["-c", &script, BINARY]);
+        self.process = Some(BrokerProcess::spawn(&mut command, &self.path("log")).unwrap());
     }
 
     pub fn log(&self) -> String {
@@ -124,12 +102,8 @@ impl Node {
     }
 
     pub fn wait_for_log(&mut self, text: &str) {
-        eventually(text, || {
-            let ended = self.child.as_mut().unwrap().try_wait().unwrap();
-            let log = self.log();
-            assert!(ended.is_none() || log.contains(text), "{log}");
-            log.contains(text).then_some(())
-        });
+        let process = self.process.as_mut().unwrap();
+        process.wait_for_line(text, PATIENCE).unwrap();
     }
 
     pub fn start(&mut self) {
@@ -138,7 +112,7 @@ impl Node {
     }
 
     pub fn signal(&self, name: &str) {
-        let kill = format!("kill -{name} {}", self.child.as_ref().unwrap().id());
+        let kill = format!("kill -{name} {}", self.process.as_ref().unwrap().id());
         assert!(
             Command::new("/bin/sh")
                 .args(["-c", &kill])
@@ -150,8 +124,7 @@ impl Node {
 
     /// The log, once the process has ended; an error if it has failed.
     pub fn exit(&mut self) -> Result<String, String> {
-        let child = self.child.as_mut().unwrap();
-        let status = eventually("the process ends", || child.try_wait().unwrap());
+        let status = self.process.as_mut().unwrap().wait(PATIENCE).unwrap();
         if status.success() {
             Ok(self.log())
         } else {

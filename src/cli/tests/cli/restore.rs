@@ -10,7 +10,7 @@ fn a_restore_that_is_killed_again_and_again_ends_with_every_record() {
     let mut node = Node::new();
     let archive = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../tests/golden/formats/level-2.tar.gz"
+        "/../../tests/fixtures/formats/level-2.tar.gz"
     );
     assert!(
         Command::new("tar")

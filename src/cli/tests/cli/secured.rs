@@ -4,9 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
+use strandline_tests::{BrokerProcess, PATIENCE};
 use tempfile::TempDir;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -16,19 +16,10 @@ const AUTHORIZER: &str =
 /// A node's directory. In properties and variables, `$DIR` is that directory, `$FIXTURES` has key
 /// stores, and `$A`, `$B` and `$C` are free addresses.
 struct Node {
+    process: Option<BrokerProcess>,
     directory: TempDir,
     addresses: [String; 3],
     variables: Vec<(String, String)>,
-    process: Option<Child>,
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
 }
 
 impl Node {
@@ -52,7 +43,7 @@ impl Node {
     }
 
     fn expand(&self, text: &str) -> String {
-        let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/security/fixtures");
+        let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/tls");
         let [a, b, c] = &self.addresses;
         let text = text
             .replace("$DIR", self.directory.path().to_str().unwrap())
@@ -92,13 +83,9 @@ impl Node {
 
     fn start(&mut self) {
         self.check().unwrap();
-        let log = fs::File::create(self.directory.path().join("log")).unwrap();
-        self.process = Some(
-            self.command("server $DIR/server.properties")
-                .stderr(log)
-                .spawn()
-                .unwrap(),
-        );
+        let mut command = self.command("server $DIR/server.properties");
+        let log = self.write("log", "");
+        self.process = Some(BrokerProcess::spawn(&mut command, &log).unwrap());
         self.await_line(" started ");
     }
 
@@ -106,12 +93,9 @@ impl Node {
         fs::read_to_string(self.directory.path().join("log")).unwrap()
     }
 
-    fn await_line(&self, part: &str) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !self.log().contains(part) {
-            assert!(Instant::now() < deadline, "no {part}: {}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+    fn await_line(&mut self, part: &str) {
+        let process = self.process.as_mut().unwrap();
+        process.wait_for_line(part, PATIENCE).unwrap();
     }
 
     /// Whether a tool with these properties can list the topics. An admitted client gets a minute.

@@ -2,21 +2,12 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
+use strandline_tests::{BrokerProcess, PATIENCE, within_blocking};
 
 const CLUSTER: &str = "JUSaAtN0RCepjQzuBHThYw";
 
 /// Killed when the test ends, however it does.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 fn strandline(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_strandline"));
     let command = command.args(arguments).stdin(Stdio::null());
@@ -54,25 +45,19 @@ fn properties(directory: &Path, port: u16, controllers: &str) -> String {
 }
 
 /// Starts the process and waits until `alice` can create and list topics.
-fn serve(directory: &Path, config: &str, port: u16, topic: &str) -> Running {
-    let log = std::fs::File::create(directory.join("log")).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_strandline"));
-    let command = command.args(["server", config]).stdin(Stdio::null());
-    let child = command
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .unwrap();
-    let mut running = Running(child);
+fn serve(directory: &Path, config: &str, port: u16, topic: &str) -> BrokerProcess {
+    let mut running =
+        BrokerProcess::server(crate::node::BINARY, config, &directory.join("log")).unwrap();
     let client = directory.join("alice.properties");
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nrequest.timeout.ms=2000\n\
                  default.api.timeout.ms=2000\nsasl.jaas.config=a.ScramLoginModule required username=\"alice\" \
                  password=\"alice-secret\";\n";
     std::fs::write(&client, login).unwrap();
     let (client, address) = (client.display().to_string(), format!("127.0.0.1:{port}"));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let (is_made, text) = told(&strandline(&[
+    let mut text = String::new();
+    let created = within_blocking(PATIENCE, "a new topic", || {
+        let is_made;
+        (is_made, text) = told(&strandline(&[
             "kafka-topics",
             "--bootstrap-server",
             &address,
@@ -82,14 +67,11 @@ fn serve(directory: &Path, config: &str, port: u16, topic: &str) -> Running {
             "--topic",
             topic,
         ]));
-        if is_made {
-            return running;
-        }
-        let log = std::fs::read_to_string(directory.join("log")).unwrap();
-        assert!(running.0.try_wait().unwrap().is_none(), "{log}");
-        assert!(Instant::now() < deadline, "{text}\n{log}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        assert!(running.exit_status().is_none(), "{}", running.log());
+        is_made.then_some(())
+    });
+    assert!(created.is_ok(), "{text}\n{}", running.log());
+    running
 }
 
 #[test]

@@ -1,18 +1,19 @@
 //! No released name disappears: commands, flags, settings, routes, JSON fields, metric names,
-//! Terraform variables and chart values. `tests/golden/surface.txt` lists the names.
+//! Terraform variables and chart values. `tests/fixtures/surface.txt` lists the names.
 //!
 //! At a release, `ADD_SURFACE_OF=path/to/strandline` adds the names of that binary to the list.
 //! New routes and aliases are added by hand before that.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use strandline_tests::BrokerProcess;
 
 type Names = BTreeSet<String>;
 
@@ -132,42 +133,20 @@ fn add_chart_values(names: &mut Names) {
 /// `strandline dev`, with a topic that has remote segments and a consumer group.
 struct Broker<'a> {
     binary: &'a Path,
-    process: Child,
+    _process: BrokerProcess,
     bootstrap: String,
     http: String,
 }
 
 impl<'a> Broker<'a> {
     fn start(binary: &'a Path, data: &Path) -> Self {
-        let process = Command::new(binary)
-            .args([
-                "dev",
-                "--listen",
-                "127.0.0.1:0",
-                "--http",
-                "127.0.0.1:0",
-                "--data",
-            ])
-            .arg(data)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut broker = Self {
+        let (process, [bootstrap, http]) = BrokerProcess::dev(binary, data, &[]);
+        let broker = Self {
             binary,
-            process,
-            bootstrap: String::new(),
-            http: String::new(),
+            _process: process,
+            bootstrap,
+            http,
         };
-        let mut line = String::new();
-        let mut stdout = BufReader::new(broker.process.stdout.as_mut().unwrap());
-        stdout.read_line(&mut line).unwrap();
-        let mut addresses = line.split("127.0.0.1:").skip(1).map(|after| {
-            let port: String = after.chars().take_while(char::is_ascii_digit).collect();
-            format!("127.0.0.1:{port}")
-        });
-        broker.bootstrap = addresses.next().expect(&line);
-        broker.http = addresses.next().expect(&line);
         broker.run(&format!(
             "demo --bytes 4000000 --bootstrap {}",
             broker.bootstrap
@@ -278,13 +257,6 @@ fn add_bucket_commands(names: &mut Names, binary: &Path, data: &Path) {
     }
 }
 
-impl Drop for Broker<'_> {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
-    }
-}
-
 fn surface(binary: &Path, released: &Names) -> Names {
     let scratch = tempfile::tempdir().unwrap();
     let mut names = Names::new();
@@ -303,7 +275,7 @@ fn surface(binary: &Path, released: &Names) -> Names {
 
 #[test]
 fn no_released_name_disappears() {
-    let list = repository().join("tests/golden/surface.txt");
+    let list = repository().join("tests/fixtures/surface.txt");
     let text = fs::read_to_string(&list).unwrap();
     let mut released: Names = text.lines().map(str::to_owned).collect();
     if let Some(release) = std::env::var_os("ADD_SURFACE_OF") {

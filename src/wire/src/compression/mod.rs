@@ -1,7 +1,7 @@
 //! The five codecs of a record batch, a block at a time, with a limit on the output.
 //!
 //! A broker must take exactly the forms that Java's consumers can read: what it takes beside them kills every Java consumer
-//! of the topic, and what it refuses loses a producer. `tests/golden/compressed/batches.jsonl` has Kafka's verdict on each form.
+//! of the topic, and what it refuses loses a producer. `tests/fixtures/compressed-batches.jsonl` has Kafka's verdict on each form.
 
 mod gzip;
 mod lz4;

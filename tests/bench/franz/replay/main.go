@@ -1,4 +1,4 @@
-// Command replay is tests/cost/replay.py with franz-go.
+// Command replay is tests/system/cost/replay.py with franz-go.
 package main
 
 import (

@@ -1,4 +1,4 @@
-//! Data of every released level, as tests/golden/formats keeps them, opened by this release. An archive never changes.
+//! Data of every released level, as tests/fixtures/formats keeps them, opened by this release. An archive never changes.
 
 mod groups;
 mod level_3;
@@ -24,7 +24,7 @@ const POSITION: i64 = 777;
 
 fn archive(level: i16) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    root.join(format!("golden/formats/level-{level}.tar.gz"))
+    root.join(format!("fixtures/formats/level-{level}.tar.gz"))
 }
 
 fn tar(arguments: &[&str], archive: &Path, directory: &Path) {

@@ -1,9 +1,8 @@
 //! Writes the archive that `level_3` describes, with the binary of a release:
 //!
-//! `STRANDLINE_FREEZE=$(tests/upgrade/release VERSION) cargo test --workspace --test it freeze_a -- --ignored`
+//! `STRANDLINE_FREEZE=$(tests/harness/release VERSION) cargo test --workspace --test it freeze_a -- --ignored`
 
 use std::net::TcpListener;
-use std::process::{Child, Command};
 
 use strandline_client::{ClientOptions, Cluster, commit_offsets};
 use strandline_tests::http_get;
@@ -22,16 +21,9 @@ const KEPT: (&str, &str) = ("retention.ms", "-1");
 
 /// A process that gets SIGKILL when this value is dropped.
 struct ReleasedBroker {
-    process: Child,
+    _process: strandline_tests::BrokerProcess,
     address: String,
     http: String,
-}
-
-impl Drop for ReleasedBroker {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
 }
 
 impl ReleasedBroker {
@@ -48,13 +40,9 @@ impl ReleasedBroker {
             .map(|(key, value)| format!("{key}={value}\n"));
         let file = prepared.path().join("server.properties");
         std::fs::write(&file, lines.collect::<String>()).unwrap();
-        let process = Command::new(binary)
-            .arg("server")
-            .arg(file)
-            .spawn()
-            .unwrap();
+        let log = tempfile::NamedTempFile::new().unwrap();
         Self {
-            process,
+            _process: strandline_tests::BrokerProcess::server(binary, file, log.path()).unwrap(),
             address,
             http,
         }

@@ -1,6 +1,6 @@
 //! Data that the broker of release 9169f6b wrote, opened by this release.
 //!
-//! tests/golden/formats/freeze-9169f6b wrote the archives, and `expected` describes their contents.
+//! tests/fixtures/formats/freeze-9169f6b wrote the archives, and `expected` describes their contents.
 
 mod damage;
 mod expected;
@@ -28,7 +28,7 @@ const FILES: [&str; 3] = ["log", "vote", "snapshot"];
 
 /// Unpacks an archive: each node's `log` into its directory, and the bucket to `remote`.
 fn unpack(ending: &str, nodes: &[&Path], remote: &Path) {
-    let name = format!("golden/formats/9169f6b-{}-{ending}.tar.gz", nodes.len());
+    let name = format!("fixtures/formats/9169f6b-{}-{ending}.tar.gz", nodes.len());
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     let unpacked = TempDir::new().unwrap();
     let mut tar = Command::new("tar");

@@ -1,0 +1,30 @@
+# shellcheck shell=bash
+# Runs the Python cases of tests/system, each with MinIO in private namespaces. Needs lib.sh.
+VENV=$CACHE/python-recovery
+PYTHON=$VENV/bin/python
+install_minio || exit 1
+[ -e "$VENV/complete" ] || { python3 -m venv "$VENV" && "$VENV/bin/pip" install -q confluent-kafka boto3 && touch "$VENV/complete"; } || exit 1
+GIVEN_STRANDLINE=${STRANDLINE:-} GIVEN_LOAD=${LOAD:-}
+export MINIO=$CACHE/bin/minio STRANDLINE=${STRANDLINE:-$ROOT/target/debug/strandline} LOAD=${LOAD:-$ROOT/target/debug/load}
+
+# run_case FILE [ARGUMENT]…
+run_case() {
+    # The end of a PID namespace ends all its processes.
+    check "$*" timeout "${CASE_SECONDS:-3000}" unshare --net --mount --uts --pid --fork --kill-child --mount-proc \
+        "$PYTHON" "$ROOT/tests/system/$1.py" "$WORK/case" "${@:2}"
+    grep '^measured: ' "$WORK/out" | sed 's/^/        /'
+    rm -rf "$WORK/case"
+}
+
+# Runs a case with optimised binaries.
+run_benchmark() {
+    local strandline load
+    strandline=$("$ROOT/tests/bench/binary" strandline "$GIVEN_STRANDLINE") || exit 1
+    load=$("$ROOT/tests/bench/binary" load "$GIVEN_LOAD") || exit 1
+    STRANDLINE=$strandline LOAD=$load run_case "$@"
+}
+
+end_cases() {
+    echo "$1: $PASSED passed, $FAILED failed"
+    [ "$FAILED" -eq 0 ] && [ "$PASSED" -gt 0 ]
+}
