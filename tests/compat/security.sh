@@ -217,7 +217,7 @@ suite_authorizer() {
         cargo test --locked --workspace --test golden -- --nocapture random_questions
 }
 
-# oracle CLASS COUNT FILE: the class prints what is in tests/it/golden/FILE.
+# oracle CLASS COUNT FILE: the class prints what is in tests/fixtures/FILE.
 oracle() {
     kafka -Dstdout.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8 -Dfile.encoding=UTF-8 "$COMPAT/authorizer/$1.java" "$2" | diff - "$ROOT/tests/it/golden/$3"
 }

@@ -176,6 +176,35 @@ async fn a_task_of_the_whole_cluster_runs_on_the_first_active_broker() {
     eventually("broker 2 balances", || has_run(&cluster, 2, "balancing")).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
+    let s3 = S3Server::start().await;
+    let points = ("strandline.remote.restore.point.interval.ms", "100");
+    let broker = TestBroker::start_on_s3(&s3.endpoint(), &[points]).await;
+    let is_set = async |metric: &str, task: &str| {
+        let page = broker.http_get("/metrics").await;
+        let name = format!("strandline_task_{metric}{{task=\"{task}\"}} ");
+        let value = page.lines().find_map(|line| line.strip_prefix(&name));
+        (value.expect(task) != "0").then_some(())
+    };
+    let success = "last_success_timestamp_seconds";
+    let tasks =
+        "uploads restore-points remote-compaction segment-merging garbage-collection checkpoints";
+    for task in tasks.split(' ') {
+        eventually(task, || is_set(success, task)).await;
+    }
+    assert_eq!(is_set(success, "scrub").await, None);
+    assert_eq!(is_set("failures_total", "uploads").await, None);
+
+    s3.accept_only("another key");
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &TIERED).await.unwrap();
+    produce(&mut client, "t", 300, 10_000).await;
+    for task in ["uploads", "restore-points"] {
+        eventually(task, || is_set("failures_total", task)).await;
+    }
+}
+
 /// The sum of the samples of a page that begin so.
 pub(crate) fn sample(page: &str, begins: &str) -> u64 {
     let values = page.lines().filter_map(|line| line.strip_prefix(begins));

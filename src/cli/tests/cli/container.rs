@@ -1,5 +1,5 @@
 //! The server as a container's main process: signals, Kubernetes' variables, and `check` beside a start.
-//! `tests/namespaces` has the cases that need root.
+//! `tests/run namespaces` has the cases that need root.
 
 use std::fs;
 

@@ -37,6 +37,9 @@ fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
         let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
         assert!(log.lines().any(has_all), "{parts:?} in\n{log}");
     }
+    // A shard may append the records of one client on the thread of another.
+    let mut appends = log.lines().filter(|line| line.contains("appended"));
+    assert!(appends.all(|line| !line.contains("connection{")), "{log}");
 }
 
 #[test]
