@@ -18,9 +18,8 @@ use strandline_types::acl::{
 };
 use strandline_wire::{ErrorCode, StrBytes};
 
-use super::{Call, submit_error, text};
-
-type Failure = (ErrorCode, String);
+use super::failure::{Failure, WithError, invalid_request};
+use super::{Call, text};
 
 /// Kafka's number for any value of a filter.
 const ANY: i8 = 1;
@@ -96,20 +95,12 @@ pub async fn describe_acls(
     };
     let filter = match is_on(call).and_then(|()| filter(&asked)) {
         Ok(filter) => filter,
-        Err((code, reason)) => {
-            return m::DescribeAclsResponse::default()
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason)));
-        }
+        Err(failure) => return m::DescribeAclsResponse::default().with_failure(failure),
     };
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let mut resources: BTreeMap<&ResourcePattern, Vec<AclDescription>> = BTreeMap::new();
-    for acl in image
-        .security
-        .acls()
-        .iter()
-        .filter(|acl| filter.matches(acl))
-    {
+    let acls = image.security.acls().iter();
+    for acl in acls.filter(|acl| filter.matches(acl)) {
         let described = AclDescription::default()
             .with_principal(text(acl.principal.clone()))
             .with_host(text(acl.host.clone()))
@@ -131,58 +122,43 @@ pub async fn describe_acls(
 
 /// An entry that a client wants, checked as Kafka checks it.
 fn wanted(asked: &AclCreation) -> Result<Acl, Failure> {
-    fn known<T>(found: Option<T>, what: &str, code: i8) -> Result<T, Failure> {
-        found.ok_or_else(|| (ErrorCode::InvalidRequest, format!("Invalid {what} {code}")))
+    fn known<T>(code: i8, of: fn(i8) -> Option<T>, what: &str) -> Result<T, Failure> {
+        of(code).ok_or_else(|| (ErrorCode::InvalidRequest, format!("Invalid {what} {code}")))
     }
-    let invalid = |reason: String| Err((ErrorCode::InvalidRequest, reason));
-    let resource_type = asked.resource_type;
-    let resource_type = known(
-        ResourceType::from_code(resource_type),
-        "resourceType",
-        resource_type,
-    )?;
+    let resource_type = known(asked.resource_type, ResourceType::from_code, "resourceType")?;
     let name = asked.resource_name.to_string();
     if resource_type == ResourceType::Cluster && name != CLUSTER_NAME {
-        return invalid(format!(
+        return invalid_request(format!(
             "The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
         ));
     }
     if name.is_empty() {
-        return invalid("Invalid empty resource name".into());
+        return invalid_request("Invalid empty resource name");
     }
     let principal = asked.principal.to_string();
     if Principal::parse(&principal).is_none() {
-        return invalid(format!(
+        return invalid_request(format!(
             "Could not parse principal from `{principal}` (no colon is present separating the principal type from the principal name)"
         ));
     }
     let pattern_type = asked.resource_pattern_type;
-    let (operation, permission) = (asked.operation, asked.permission_type);
+    let permission = asked.permission_type;
     Ok(Acl {
         pattern: ResourcePattern {
             resource_type,
             name,
-            pattern_type: known(
-                PatternType::from_code(pattern_type),
-                "patternType",
-                pattern_type,
-            )?,
+            pattern_type: known(pattern_type, PatternType::from_code, "patternType")?,
         },
         principal,
         host: asked.host.to_string(),
-        operation: known(AclOperation::from_code(operation), "operation", operation)?,
-        permission: known(
-            AclPermission::from_code(permission),
-            "permissionType",
-            permission,
-        )?,
+        operation: known(asked.operation, AclOperation::from_code, "operation")?,
+        permission: known(permission, AclPermission::from_code, "permissionType")?,
     })
 }
 
 /// Commits a change of entries, and waits until it counts for the next request.
 async fn put_in_force(call: &Call, command: Command) -> Result<Answer, Failure> {
-    let submitted = call.services.node.submit(command, false).await;
-    let change = submitted.map_err(|error| submit_error(&error))?;
+    let change = call.submit(command, false).await?;
     if !call.services.wait_until_applied().await {
         let reason = "The change is committed, but not yet in force on this broker.";
         return Err((ErrorCode::RequestTimedOut, reason.to_owned()));
@@ -202,15 +178,9 @@ pub async fn create_acls(call: &Call, request: m::CreateAclsRequest) -> m::Creat
             .await
             .map(drop)
     };
-    let results = checked.into_iter().map(|entry| {
-        let answer = AclCreationResult::default();
-        match entry.map(|_| ()).and(created.clone()) {
-            Ok(()) => answer.with_error_message(None),
-            Err((code, reason)) => answer
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason))),
-        }
-    });
+    let results = checked
+        .into_iter()
+        .map(|entry| AclCreationResult::default().with_outcome(entry.and(created.clone())));
     m::CreateAclsResponse::default().with_results(results.collect())
 }
 

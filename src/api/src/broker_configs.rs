@@ -11,10 +11,9 @@ use strandline_node::security::{CHECKED, SecurityChange};
 use strandline_types::BrokerId;
 use strandline_wire::ErrorCode;
 
-use super::{Call, submit_error};
+use super::Call;
+use super::failure::{Failure, invalid_request};
 use strandline_services::cluster::cordon::report_cordon;
-
-type Failure = (ErrorCode, String);
 
 /// `command` alters or replaces the settings of the broker `id`, or those of all brokers.
 pub(crate) async fn commit(
@@ -24,21 +23,11 @@ pub(crate) async fn commit(
     validate_only: bool,
 ) -> Result<(), Failure> {
     let services = &call.services;
-    let submit = async |command, validate_only| {
-        services
-            .node
-            .submit(command, validate_only)
-            .await
-            .map_err(|e| submit_error(&e))
-    };
     let _turn = services.dynamic_security.changing.lock().await;
     let resource = ConfigResource::Broker(id);
-    let before = services.node.quorum.image().configs(&resource).clone();
-    let after = submit(command.clone(), true)
-        .await?
-        .image
-        .configs(&resource)
-        .clone();
+    let before = call.image().configs(&resource).clone();
+    let proposed = call.submit(command.clone(), true).await?.image;
+    let after = proposed.configs(&resource).clone();
     let change = SecurityChange {
         set: keys_set(&command, &before),
         before,
@@ -59,11 +48,11 @@ pub(crate) async fn commit(
     if changes_cordon
         && let Some(reason) = cordoned.and_then(|value| mismatch(value, &node.settings.log_dirs))
     {
-        return Err((ErrorCode::InvalidRequest, reason));
+        return invalid_request(reason);
     }
     if !change.touches_security() || !is_own {
         check_other_broker(call, id, &change)?;
-        submit(command, validate_only).await?;
+        call.submit(command, validate_only).await?;
         if changes_cordon && !validate_only {
             services.wait_until_applied().await;
             report_cordon(node).await.map_err(|error| {
@@ -88,7 +77,8 @@ pub(crate) async fn commit(
         .await
         .expect("validation does not panic")
         .map_err(rejected)?;
-    submit(with_checked(command, checked), validate_only).await?;
+    call.submit(with_checked(command, checked), validate_only)
+        .await?;
     if !validate_only {
         change.accept(security);
         services.wait_until_applied().await;
@@ -129,19 +119,13 @@ fn check_other_broker(
     let Some(id) = id.filter(|_| change.touches_security()) else {
         return Ok(());
     };
-    let is_live = call
-        .services
-        .node
-        .quorum
-        .image()
-        .live_brokers()
-        .any(|broker| broker.id == id);
+    let is_live = call.image().live_brokers().any(|broker| broker.id == id);
     if is_live || !change.set.is_empty() {
         let own = call.services.node.id();
         let reason = format!(
             "Unexpected broker id, expected {own}, but received {id}: only broker {id} can validate its security settings"
         );
-        return Err((ErrorCode::InvalidRequest, reason));
+        return invalid_request(reason);
     }
     Ok(())
 }

@@ -119,7 +119,7 @@ fn cold_entries(
     partition: &Partition,
     view: &LogView,
 ) -> Vec<RemoteLogSegmentMetadata> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let Some(log) = image.remote_log(partition.id()) else {
         return Vec::new();
     };

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
+use strandline_metadata::controller::Command;
+use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_node::limits::memory::{Budget, Held, RequestMemory};
 use strandline_node::limits::quotas::{QuotaKind, Spender};
 use strandline_node::limits::request_meter::RequestMeter;
 use strandline_node::security::peer::Peer;
 use strandline_node::telemetry::disconnects::{Cause, Disconnect, RequestedApi};
+use strandline_quorum::Change;
 use strandline_types::acl::AclOperation;
 use strandline_wire::api::codec_version;
 use strandline_wire::frame::{finish_response, start_response};
@@ -17,9 +20,10 @@ use strandline_wire::primitive::{DecodeError, Writer};
 use strandline_wire::produce::TopicKey;
 use strandline_wire::{ApiId, ErrorCode, StrBytes};
 
-use super::Services;
 use super::access::Rights;
 use super::error_codes::ErrorCodes;
+use super::failure::Failure;
+use super::{Services, submit_error};
 use crate::response::Answer;
 
 /// A request, with the services that its handler needs to answer.
@@ -38,6 +42,30 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// The cluster's metadata at this moment.
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.services.node.quorum.image()
+    }
+
+    /// Commits a change of the metadata, or only validates it.
+    pub(crate) async fn submit(
+        &self,
+        command: Command,
+        validate_only: bool,
+    ) -> Result<Change, Failure> {
+        let submitted = self.services.node.submit(command, validate_only).await;
+        submitted.map_err(|error| submit_error(&error))
+    }
+
+    /// Host and port of a broker for clients of this request's listener.
+    pub(crate) fn advertised_endpoint(&self, broker: &BrokerImage) -> Option<(String, i32)> {
+        let advertised = self.services.listeners.advertised.load();
+        let own = (broker.id.0 == self.services.node.id()).then_some(&**advertised);
+        let mut listeners = own.unwrap_or(&broker.listeners).iter();
+        let endpoint = listeners.find(|l| l.name == *self.peer.listener)?;
+        Some((endpoint.host.clone(), i32::from(endpoint.port)))
+    }
+
     /// Whether the client may do something with a topic. Requests that are decoded by hand ask for each partition.
     pub(crate) fn authorize(
         &self,

@@ -57,7 +57,7 @@ pub async fn api_versions(call: &Call, request: m::ApiVersionsRequest) -> m::Api
             .with_min_version(levels.min)
             .with_max_version(levels.max)
     });
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let finalized = image.features().map(|(name, level)| {
         FinalizedFeatureKey::default()
             .with_name(text(name))
@@ -141,7 +141,7 @@ pub async fn describe_cluster(
 ) -> m::DescribeClusterResponse {
     const BROKERS: i8 = 1;
     const CONTROLLERS: i8 = 2;
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let response = m::DescribeClusterResponse::default()
         .with_endpoint_type(request.endpoint_type)
         .with_cluster_id(text(image.cluster_id.clone().unwrap_or_default()))
@@ -169,9 +169,7 @@ pub async fn describe_cluster(
         .values()
         .filter(|b| !b.fenced || request.include_fenced_brokers);
     let brokers = shown.filter_map(|broker| {
-        let (host, port) = call
-            .services
-            .advertised_endpoint(broker, &call.peer.listener)?;
+        let (host, port) = call.advertised_endpoint(broker)?;
         let described = DescribeClusterBroker::default()
             .with_broker_id(m::BrokerId(broker.id.0))
             .with_host(text(host))

@@ -19,9 +19,10 @@ use strandline_types::redact_setting;
 use strandline_types::{BrokerId, validate_topic_name};
 use strandline_wire::ErrorCode;
 
+use super::failure::{Failure, WithError, invalid_request};
 use super::internal_topics::{refuse_changes, refuse_replacement};
 use super::message::AnswerRoom;
-use super::{Call, submit_error, text, times_named};
+use super::{Call, text, times_named};
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -32,7 +33,6 @@ const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 /// `DYNAMIC_BROKER_LOGGER_CONFIG`
 const BROKER_LOGGER_SOURCE: i8 = 6;
 
-type Failure = (ErrorCode, String);
 /// An entry with its key. The key of a single listener is longer than the name of its definition.
 type Named = (String, ConfigEntry);
 
@@ -55,12 +55,7 @@ pub async fn describe_configs(
         let answer = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        let failed = |(code, reason): Failure| {
-            answer
-                .clone()
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason)))
-        };
+        let failed = |failure: Failure| answer.clone().with_failure(failure);
         let too_large = || (ErrorCode::InvalidRequest, AnswerRoom::reason());
         let found = if room.is_spent() {
             Err(too_large())
@@ -115,12 +110,11 @@ fn of_broker(config: &BrokerConfig) -> impl Iterator<Item = Named> {
 }
 
 fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Failure> {
-    let invalid = |reason: String| Err((ErrorCode::InvalidRequest, reason));
     match resource_type {
         TOPIC => {
             validate_topic_name(name)
                 .map_err(|e| (ErrorCode::InvalidTopicException, e.to_string()))?;
-            let image = call.services.node.quorum.image();
+            let image = call.image();
             if image.topic(name).is_none() {
                 // Kafka has no text for a topic that is not there.
                 return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
@@ -147,20 +141,16 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
                 })
                 .collect())
         }
-        BROKER => match name.parse::<i32>() {
-            Ok(id) if id == call.services.node.id() => {
-                Ok(of_broker(&call.services.node.config()).collect())
-            }
-            Ok(id) => invalid(format!(
-                "Unexpected broker id, expected {} or empty string, but received {id}",
-                call.services.node.id()
+        BROKER => match (broker_id(name)?, call.services.node.id()) {
+            (id, own) if id == own => Ok(of_broker(&call.services.node.config()).collect()),
+            (id, own) => invalid_request(format!(
+                "Unexpected broker id, expected {own} or empty string, but received {id}"
             )),
-            Err(_) => invalid(format!("Broker id must be an integer, but it is: {name}")),
         },
         CLIENT_METRICS if name.is_empty() => {
-            invalid("Client metrics subscription name must not be empty".into())
+            invalid_request("Client metrics subscription name must not be empty")
         }
-        GROUP if name.is_empty() => invalid("Group name must not be empty".into()),
+        GROUP if name.is_empty() => invalid_request("Group name must not be empty"),
         CLIENT_METRICS | GROUP => {
             let (resource, defs, source): (_, Vec<_>, _) = if resource_type == GROUP {
                 let resource = ConfigResource::Group(name.to_owned());
@@ -170,7 +160,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
                 let defs = client_metrics_defs().collect();
                 (resource, defs, ConfigSource::DynamicClientMetrics)
             };
-            let image = call.services.node.quorum.image();
+            let image = call.image();
             let (own, broker) = (image.configs(&resource), call.services.node.config());
             let described = defs
                 .into_iter()
@@ -181,7 +171,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
             check_own_logger(call, name)?;
             Ok(Vec::new())
         }
-        other => invalid(format!("Unsupported resource type: {other}")),
+        other => invalid_request(format!("Unsupported resource type: {other}")),
     }
 }
 
@@ -224,45 +214,28 @@ fn resource(call: &Call, resource_type: i8, name: &str) -> Result<ConfigResource
         // The controller checks the name.
         TOPIC => Ok(ConfigResource::Topic(name.to_owned())),
         BROKER if name.is_empty() => Ok(ConfigResource::Broker(None)),
-        BROKER => match name.parse::<i32>() {
-            Ok(id)
-                if call
-                    .services
-                    .node
-                    .quorum
-                    .image()
-                    .brokers
-                    .contains_key(&BrokerId(id)) =>
-            {
-                Ok(ConfigResource::Broker(Some(BrokerId(id))))
-            }
-            Ok(id) => Err((ErrorCode::InvalidRequest, format!("No such broker: {id}"))),
-            Err(_) => Err((
-                ErrorCode::InvalidRequest,
-                format!("Broker id must be an integer, but it is: {name}"),
-            )),
+        BROKER => match BrokerId(broker_id(name)?) {
+            id if call.image().brokers.contains_key(&id) => Ok(ConfigResource::Broker(Some(id))),
+            BrokerId(id) => invalid_request(format!("No such broker: {id}")),
         },
         CLIENT_METRICS => Ok(ConfigResource::ClientMetrics(name.to_owned())),
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
-        other => Err((
-            ErrorCode::InvalidRequest,
-            format!("Unsupported resource type: {other}"),
-        )),
+        other => invalid_request(format!("Unsupported resource type: {other}")),
     }
+}
+
+fn broker_id(name: &str) -> Result<i32, Failure> {
+    name.parse()
+        .or_else(|_| invalid_request(format!("Broker id must be an integer, but it is: {name}")))
 }
 
 /// The loggers of a broker are its own.
 fn check_own_logger(call: &Call, name: &str) -> Result<(), Failure> {
     let own = call.services.node.id();
-    match name.parse::<i32>() {
-        Ok(id) if id == own => Ok(()),
-        Ok(id) => Err((
-            ErrorCode::InvalidRequest,
-            format!("Unexpected broker id, expected {own} but received {id}"),
-        )),
-        Err(_) => Err((
-            ErrorCode::InvalidRequest,
-            format!("Broker id must be an integer, but it is: {name}"),
+    match broker_id(name)? {
+        id if id == own => Ok(()),
+        id => invalid_request(format!(
+            "Unexpected broker id, expected {own} but received {id}"
         )),
     }
 }
@@ -297,7 +270,7 @@ fn alter_loggers(
             ConfigOperation::Append | ConfigOperation::Subtract => {
                 let reason =
                     "APPEND and SUBTRACT operations are not allowed for the BROKER_LOGGER resource";
-                return Err((ErrorCode::InvalidRequest, reason.into()));
+                return invalid_request(reason);
             }
         };
         levels.push((change.key.clone(), level));
@@ -315,27 +288,41 @@ fn check_form<'a>(
     named: usize,
     configs: impl Iterator<Item = (&'a str, bool)>,
 ) -> Result<(), Failure> {
-    let invalid = |reason: String| Err((ErrorCode::InvalidRequest, reason));
     if named > 1 {
-        return invalid("Each resource must appear at most once.".into());
+        return invalid_request("Each resource must appear at most once.");
     }
-    let (mut seen, mut without) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut without = Vec::new();
     for (key, lacks_value) in configs {
         if !seen.insert(key) {
-            return invalid("Error due to duplicate config keys".into());
+            return invalid_request("Error due to duplicate config keys");
         }
         if lacks_value {
             without.push(key);
         }
     }
     if without.is_empty() {
-        Ok(())
-    } else {
-        invalid(format!(
-            "Null value not supported for : {}",
-            without.join(", ")
-        ))
+        return Ok(());
     }
+    let keys = without.join(", ");
+    invalid_request(format!("Null value not supported for : {keys}"))
+}
+
+fn change(
+    asked: &m::incremental_alter_configs_request::AlterableConfig,
+) -> Result<ConfigChange, Failure> {
+    let operation = match asked.config_operation {
+        0 => ConfigOperation::Set,
+        1 => ConfigOperation::Delete,
+        2 => ConfigOperation::Append,
+        3 => ConfigOperation::Subtract,
+        other => return invalid_request(format!("Unknown operation type {other}.")),
+    };
+    Ok(ConfigChange {
+        key: asked.name.to_string(),
+        operation,
+        value: asked.value.as_ref().map(ToString::to_string),
+    })
 }
 
 pub async fn incremental_alter_configs(
@@ -346,65 +333,28 @@ pub async fn incremental_alter_configs(
     let named = request.resources.iter();
     let named = times_named(named.map(|r| (r.resource_type, r.resource_name.clone())));
     for asked in request.resources {
-        let (kind, name) = (asked.resource_type, &asked.resource_name);
+        let kind = asked.resource_type;
+        let name = &asked.resource_name;
         let times = named.get(&(kind, name.clone())).copied();
         let keys = asked.configs.iter();
-        let keys = keys.map(|c| {
-            (
-                c.name.as_str(),
-                c.value.is_none() && c.config_operation != 1,
-            )
-        });
+        let keys = keys.map(|c| (&*c.name, c.value.is_none() && c.config_operation != 1));
         let form = check_form(times.unwrap_or_default(), keys);
-        let changes: Result<Vec<ConfigChange>, Failure> = asked
-            .configs
-            .iter()
-            .map(|c| {
-                let operation = match c.config_operation {
-                    0 => ConfigOperation::Set,
-                    1 => ConfigOperation::Delete,
-                    2 => ConfigOperation::Append,
-                    3 => ConfigOperation::Subtract,
-                    other => {
-                        return Err((
-                            ErrorCode::InvalidRequest,
-                            format!("Unknown operation type {other}."),
-                        ));
-                    }
-                };
-                let value = c.value.as_ref().map(ToString::to_string);
-                Ok(ConfigChange {
-                    key: c.name.to_string(),
-                    operation,
-                    value,
-                })
-            })
-            .collect();
-        let result = match form.and(changes) {
-            Err(failure) => Err(failure),
-            Ok(changes) if kind == BROKER_LOGGER => {
-                alter_loggers(call, name, &changes, request.validate_only)
+        let altering = async {
+            form?;
+            let changes: Vec<_> = asked.configs.iter().map(change).collect::<Result<_, _>>()?;
+            if kind == BROKER_LOGGER {
+                return alter_loggers(call, name, &changes, request.validate_only);
             }
-            Ok(changes) => {
-                async {
-                    let resource = resource(call, kind, name)?;
-                    refuse_changes(&resource, &changes)?;
-                    let command = Command::AlterConfigs { resource, changes };
-                    commit(call, request.validate_only, command).await
-                }
-                .await
-            }
+            let resource = resource(call, kind, name)?;
+            refuse_changes(&resource, &changes)?;
+            let command = Command::AlterConfigs { resource, changes };
+            commit(call, request.validate_only, command).await
         };
-        let (code, reason) = result
-            .err()
-            .map_or((ErrorCode::None, None), |(c, r)| (c, Some(text(r))));
-        responses.push(
-            IncrementalResponse::default()
-                .with_resource_type(asked.resource_type)
-                .with_resource_name(asked.resource_name)
-                .with_error_code(code.code())
-                .with_error_message(reason),
-        );
+        let answer = IncrementalResponse::default()
+            .with_outcome(altering.await)
+            .with_resource_type(kind)
+            .with_resource_name(asked.resource_name);
+        responses.push(answer);
     }
     call.services.wait_until_applied().await;
     m::IncrementalAlterConfigsResponse::default().with_responses(responses)
@@ -418,36 +368,29 @@ pub async fn alter_configs(
     let named = request.resources.iter();
     let named = times_named(named.map(|r| (r.resource_type, r.resource_name.clone())));
     for asked in request.resources {
-        let (kind, name) = (asked.resource_type, &asked.resource_name);
+        let kind = asked.resource_type;
+        let name = &asked.resource_name;
         let times = named.get(&(kind, name.clone())).copied();
         let keys = asked.configs.iter();
         let keys = keys.map(|c| (c.name.as_str(), c.value.is_none()));
         let form = check_form(times.unwrap_or_default(), keys);
-        let after: BTreeMap<String, String> = asked
+        let configs: BTreeMap<String, String> = asked
             .configs
             .iter()
             .filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())))
             .collect();
-        let result = async {
-            let resource = form.and_then(|()| resource(call, kind, name))?;
-            refuse_replacement(&resource, &after)?;
-            let command = Command::ReplaceConfigs {
-                resource,
-                configs: after,
-            };
+        let replacing = async {
+            form?;
+            let resource = resource(call, kind, name)?;
+            refuse_replacement(&resource, &configs)?;
+            let command = Command::ReplaceConfigs { resource, configs };
             commit(call, request.validate_only, command).await
-        }
-        .await;
-        let (code, reason) = result
-            .err()
-            .map_or((ErrorCode::None, None), |(c, r)| (c, Some(text(r))));
-        responses.push(
-            AlterConfigsResourceResponse::default()
-                .with_resource_type(asked.resource_type)
-                .with_resource_name(asked.resource_name)
-                .with_error_code(code.code())
-                .with_error_message(reason),
-        );
+        };
+        let answer = AlterConfigsResourceResponse::default()
+            .with_outcome(replacing.await)
+            .with_resource_type(kind)
+            .with_resource_name(asked.resource_name);
+        responses.push(answer);
     }
     call.services.wait_until_applied().await;
     m::AlterConfigsResponse::default().with_responses(responses)
@@ -477,8 +420,7 @@ async fn commit(call: &Call, validate_only: bool, command: Command) -> Result<()
         _ => None,
     };
     selectors.map_or(Ok(()), super::telemetry::check_patterns)?;
-    let submitted = call.services.node.submit(command, validate_only).await;
-    submitted.map(|_| ()).map_err(|e| submit_error(&e))
+    call.submit(command, validate_only).await.map(drop)
 }
 
 pub async fn list_config_resources(
@@ -490,7 +432,7 @@ pub async fn list_config_resources(
         return m::ListConfigResourcesResponse::default()
             .with_error_code(ErrorCode::UnsupportedVersion.code());
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let asked = |kind: i8| {
         if call.version == 0 {
             kind == CLIENT_METRICS

@@ -11,17 +11,17 @@ use kafka_protocol::messages::describe_delegation_token_response::{
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::Command;
 use strandline_node::runtime::clock::now_ms;
-use strandline_quorum::SubmitError;
 use strandline_security::authorizer::Resource;
 use strandline_security::delegation::TokenSecret;
 use strandline_security::{ANONYMOUS, Principal};
-use strandline_types::acl::{AclOperation, ResourceType};
+use strandline_types::acl::AclOperation::{self, CreateTokens, Describe, DescribeTokens};
+use strandline_types::acl::ResourceType;
 use strandline_types::base64_id;
 use strandline_types::delegation_token::DelegationToken;
 use strandline_wire::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
-use super::{Call, submit_error, text};
+use super::{Call, text};
 
 /// The only type that a renewer may have.
 const USER: &str = "User";
@@ -50,10 +50,11 @@ fn parts(principal: &str) -> (StrBytes, StrBytes) {
     (text(kind.to_owned()), text(name.to_owned()))
 }
 
-fn refused(error: &SubmitError) -> ErrorCode {
-    match submit_error(error).0 {
-        ErrorCode::ResourceNotFound => ErrorCode::DelegationTokenNotFound,
-        code => code,
+async fn submit(call: &Call, command: Command) -> Result<(), ErrorCode> {
+    match call.submit(command, false).await {
+        Ok(_) => Ok(()),
+        Err((ErrorCode::ResourceNotFound, _)) => Err(ErrorCode::DelegationTokenNotFound),
+        Err((code, _)) => Err(code),
     }
 }
 
@@ -106,7 +107,7 @@ async fn create(
     if Principal::parse(&owner).is_none() || !owner.starts_with("User:") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
-    if owner != requester && !may(call, AclOperation::CreateTokens, ResourceType::User, &owner) {
+    if owner != requester && !may(call, CreateTokens, ResourceType::User, &owner) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     if request.renewers.iter().any(|r| *r.principal_type != *USER) {
@@ -149,15 +150,13 @@ fn new_id() -> String {
 }
 
 async fn put(call: &Call, token: DelegationToken, is_new: bool) -> Result<(), ErrorCode> {
-    let command = Command::PutDelegationToken { token, is_new };
-    let submitted = call.services.node.submit(command, false).await;
-    submitted.map(drop).map_err(|error| refused(&error))
+    submit(call, Command::PutDelegationToken { token, is_new }).await
 }
 
 /// The token with this HMAC, if it is the client's to change.
 fn own_token(call: &Call, hmac: &[u8]) -> Result<DelegationToken, ErrorCode> {
     let secret = secret(call)?;
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let mut tokens = image.security.delegation_tokens().values();
     let token = tokens.find(|token| secret.is_hmac_of(&token.id, hmac));
     let token = token.ok_or(ErrorCode::DelegationTokenNotFound)?;
@@ -187,25 +186,18 @@ pub async fn renew_delegation_token(
     call: &Call,
     request: m::RenewDelegationTokenRequest,
 ) -> m::RenewDelegationTokenResponse {
+    let config = call.services.node.config();
     let period_ms = match request.renew_period_ms {
         wish if wish > 0 => wish,
-        _ => call
-            .services
-            .node
-            .config()
-            .number_of(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS),
+        _ => config.number_of(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS),
     };
     let renewed = match own_token(call, &request.hmac) {
         Ok(token) => move_end(call, token, period_ms).await,
         Err(code) => Err(code),
     };
-    let answer = m::RenewDelegationTokenResponse::default();
-    match renewed {
-        Ok(ends_at_ms) => answer.with_expiry_timestamp_ms(ends_at_ms),
-        Err(code) => answer
-            .with_error_code(code.code())
-            .with_expiry_timestamp_ms(-1),
-    }
+    m::RenewDelegationTokenResponse::default()
+        .with_error_code(renewed.err().map_or(0, ErrorCode::code))
+        .with_expiry_timestamp_ms(renewed.unwrap_or(-1))
 }
 
 pub async fn expire_delegation_token(
@@ -217,19 +209,14 @@ pub async fn expire_delegation_token(
         // At once.
         Ok(token) if period_ms < 0 => {
             let command = Command::RemoveDelegationTokens(vec![token.id]);
-            let removed = call.services.node.submit(command, false).await;
-            removed.map(|_| now_ms()).map_err(|error| refused(&error))
+            submit(call, command).await.map(|()| now_ms())
         }
         Ok(token) => move_end(call, token, period_ms).await,
         Err(code) => Err(code),
     };
-    let answer = m::ExpireDelegationTokenResponse::default();
-    match ended {
-        Ok(ends_at_ms) => answer.with_expiry_timestamp_ms(ends_at_ms),
-        Err(code) => answer
-            .with_error_code(code.code())
-            .with_expiry_timestamp_ms(-1),
-    }
+    m::ExpireDelegationTokenResponse::default()
+        .with_error_code(ended.err().map_or(0, ErrorCode::code))
+        .with_expiry_timestamp_ms(ended.unwrap_or(-1))
 }
 
 pub async fn describe_delegation_token(
@@ -248,7 +235,7 @@ pub async fn describe_delegation_token(
         let names = names.map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
         names.collect::<Vec<String>>()
     });
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let is_shown = |token: &&DelegationToken| {
         let is_asked = owners.as_ref();
         let is_asked = is_asked.is_none_or(|owners| owners.iter().any(|owner| token.is_of(owner)));
@@ -262,16 +249,8 @@ pub async fn describe_delegation_token(
         };
         is_asked
             && (token.is_of(call.peer.principal.as_str())
-                || sees(
-                    AclOperation::Describe,
-                    ResourceType::DelegationToken,
-                    &token.id,
-                )
-                || sees(
-                    AclOperation::DescribeTokens,
-                    ResourceType::User,
-                    &token.owner,
-                ))
+                || sees(Describe, ResourceType::DelegationToken, &token.id)
+                || sees(DescribeTokens, ResourceType::User, &token.owner))
     };
     let tokens = image.security.delegation_tokens().values();
     let tokens = tokens.filter(|token| token.ends_at_ms >= now_ms());

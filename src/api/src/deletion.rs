@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
-use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
-use super::text;
+use super::failure::{WithError, invalid_request};
 
 /// A topic as the request names it. With a name, the id is nil.
 pub type Named = (Option<m::TopicName>, Uuid);
@@ -18,13 +17,10 @@ pub type Named = (Option<m::TopicName>, Uuid);
 pub fn named(request: m::DeleteTopicsRequest) -> (Vec<Named>, Vec<DeletableTopicResult>) {
     let mut refused = Vec::new();
     let mut refuse = |(name, id): Named, reason: &'static str| {
-        refused.push(
-            DeletableTopicResult::default()
-                .with_name(name)
-                .with_topic_id(id)
-                .with_error_code(ErrorCode::InvalidRequest.code())
-                .with_error_message(Some(text(reason))),
-        );
+        let answer = DeletableTopicResult::default()
+            .with_name(name)
+            .with_topic_id(id);
+        refused.push(answer.with_outcome(invalid_request(reason)));
     };
     let by_name = request.topic_names.into_iter();
     let by_name = by_name.map(|name| (Some(name), Uuid::nil()));
@@ -57,6 +53,7 @@ mod tests {
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 
     use super::*;
+    use crate::text;
 
     #[test]
     fn a_topic_is_deleted_by_its_name_or_by_its_id_and_once() {

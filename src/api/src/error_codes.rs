@@ -10,170 +10,112 @@ pub(crate) trait ErrorCodes {
     fn each_code(&self, note: &mut dyn FnMut(i16));
 }
 
+/// For each response, the paths to its codes. A path names nested lists, and then a field.
 macro_rules! codes {
-    ($($response:ty: |$answer:ident, $note:ident| $body:expr;)*) => {
+    ($($response:ty: $($($path:ident).+),+;)*) => {
         $(impl ErrorCodes for $response {
-            fn each_code(&self, $note: &mut dyn FnMut(i16)) {
-                let $answer = self;
-                $body
+            fn each_code(&self, note: &mut dyn FnMut(i16)) {
+                $(each!(note, self, $($path).+);)+
             }
         })*
     };
 }
 
-/// Calls `note` with the code of each part of a list.
+/// Calls `note` with each code at the end of a path.
 macro_rules! each {
-    ($note:ident, $list:expr) => {
-        $list.iter().for_each(|part| $note(part.error_code))
+    ($note:ident, $part:expr, $code:ident) => {
+        $note($part.$code)
     };
-    ($note:ident, $list:expr, $parts:ident) => {
-        $list
-            .iter()
-            .flat_map(|part| &part.$parts)
-            .for_each(|part| $note(part.error_code))
+    ($note:ident, $part:expr, $list:ident.$($rest:ident).+) => {
+        for part in &$part.$list {
+            each!($note, part, $($rest).+);
+        }
     };
 }
 
 codes! {
-    m::AddOffsetsToTxnResponse: |answer, note| note(answer.error_code);
-    m::AddPartitionsToTxnResponse: |answer, note| {
-        note(answer.error_code);
-        let transactions = answer.results_by_transaction.iter();
-        let topics = transactions.flat_map(|result| &result.topic_results);
-        let topics = topics.chain(&answer.results_by_topic_v3_and_below);
-        let partitions = topics.flat_map(|topic| &topic.results_by_partition);
-        partitions.for_each(|partition| note(partition.partition_error_code));
-    };
-    m::AddRaftVoterResponse: |answer, note| note(answer.error_code);
-    m::AlterClientQuotasResponse: |answer, note| each!(note, answer.entries);
-    m::AlterConfigsResponse: |answer, note| each!(note, answer.responses);
-    m::AlterPartitionReassignmentsResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.responses, partitions);
-    };
-    m::AlterUserScramCredentialsResponse: |answer, note| each!(note, answer.results);
-    m::AlterReplicaLogDirsResponse: |answer, note| each!(note, answer.results, partitions);
-    m::ApiVersionsResponse: |answer, note| note(answer.error_code);
-    m::ConsumerGroupDescribeResponse: |answer, note| each!(note, answer.groups);
-    m::ConsumerGroupHeartbeatResponse: |answer, note| note(answer.error_code);
-    m::CreateAclsResponse: |answer, note| each!(note, answer.results);
-    m::CreateDelegationTokenResponse: |answer, note| note(answer.error_code);
-    m::CreatePartitionsResponse: |answer, note| each!(note, answer.results);
-    m::CreateTopicsResponse: |answer, note| each!(note, answer.topics);
-    m::DeleteAclsResponse: |answer, note| each!(note, answer.filter_results);
-    m::DeleteGroupsResponse: |answer, note| each!(note, answer.results);
-    m::DeleteRecordsResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::DeleteTopicsResponse: |answer, note| each!(note, answer.responses);
-    m::DescribeAclsResponse: |answer, note| note(answer.error_code);
-    m::DescribeClientQuotasResponse: |answer, note| note(answer.error_code);
-    m::DescribeClusterResponse: |answer, note| note(answer.error_code);
-    m::DescribeConfigsResponse: |answer, note| each!(note, answer.results);
-    m::DescribeDelegationTokenResponse: |answer, note| note(answer.error_code);
-    m::DescribeGroupsResponse: |answer, note| each!(note, answer.groups);
-    m::DescribeLogDirsResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.results);
-    };
-    m::DescribeProducersResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::DescribeQuorumResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.topics, partitions);
-    };
-    m::DescribeTopicPartitionsResponse: |answer, note| {
-        each!(note, answer.topics);
-        each!(note, answer.topics, partitions);
-    };
-    m::DescribeTransactionsResponse: |answer, note| each!(note, answer.transaction_states);
-    m::DescribeUserScramCredentialsResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.results);
-    };
-    m::ElectLeadersResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.replica_election_results, partition_result);
-    };
-    m::EndTxnResponse: |answer, note| note(answer.error_code);
-    m::ExpireDelegationTokenResponse: |answer, note| note(answer.error_code);
-    m::FindCoordinatorResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.coordinators);
-    };
-    m::HeartbeatResponse: |answer, note| note(answer.error_code);
-    m::IncrementalAlterConfigsResponse: |answer, note| each!(note, answer.responses);
-    m::InitProducerIdResponse: |answer, note| note(answer.error_code);
-    m::JoinGroupResponse: |answer, note| note(answer.error_code);
-    m::LeaveGroupResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.members);
-    };
-    m::ListConfigResourcesResponse: |answer, note| note(answer.error_code);
-    m::ListGroupsResponse: |answer, note| note(answer.error_code);
-    m::ListOffsetsResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::ListPartitionReassignmentsResponse: |answer, note| note(answer.error_code);
-    m::ListTransactionsResponse: |answer, note| note(answer.error_code);
-    m::MetadataResponse: |answer, note| {
-        each!(note, answer.topics);
-        each!(note, answer.topics, partitions);
-    };
-    m::OffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::OffsetDeleteResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.topics, partitions);
-    };
-    m::OffsetFetchResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.topics, partitions);
-        each!(note, answer.groups);
-        answer
-            .groups
-            .iter()
-            .for_each(|group| each!(note, group.topics, partitions));
-    };
-    m::OffsetForLeaderEpochResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::RemoveRaftVoterResponse: |answer, note| note(answer.error_code);
-    m::RenewDelegationTokenResponse: |answer, note| note(answer.error_code);
-    m::SaslAuthenticateResponse: |answer, note| note(answer.error_code);
-    m::SaslHandshakeResponse: |answer, note| note(answer.error_code);
-    m::SyncGroupResponse: |answer, note| note(answer.error_code);
-    m::TxnOffsetCommitResponse: |answer, note| each!(note, answer.topics, partitions);
-    m::UnregisterBrokerResponse: |answer, note| note(answer.error_code);
-    m::UpdateFeaturesResponse: |answer, note| note(answer.error_code);
-    m::WriteTxnMarkersResponse: |answer, note| {
-        let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
-        let partitions = topics.flat_map(|topic| &topic.partitions);
-        partitions.for_each(|partition| note(partition.error_code));
-    };
-    m::GetTelemetrySubscriptionsResponse: |answer, note| note(answer.error_code);
-    m::PushTelemetryResponse: |answer, note| note(answer.error_code);
-    m::ShareGroupHeartbeatResponse: |answer, note| note(answer.error_code);
-    m::ShareGroupDescribeResponse: |answer, note| each!(note, answer.groups);
-    m::AlterShareGroupOffsetsResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.responses, partitions);
-    };
-    m::DeleteShareGroupOffsetsResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.responses);
-    };
-    share::DescribeShareGroupOffsetsResponse: |answer, note| {
-        each!(note, answer.groups);
-        answer.groups.iter().for_each(|group| each!(note, group.topics, partitions));
-    };
-    share::ShareAcknowledgeResponse: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.topics, partitions);
-    };
-    super::share::ShareFetchReply: |answer, note| {
-        note(answer.error_code);
-        each!(note, answer.topics, partitions);
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.for_each(|partition| note(partition.acknowledge_error_code));
-    };
-    StateResponse<state::InitializeResult>: |answer, note| each!(note, answer.results, partitions);
-    StateResponse<state::ReadResult>: |answer, note| each!(note, answer.results, partitions);
-    StateResponse<state::WriteResult>: |answer, note| each!(note, answer.results, partitions);
-    StateResponse<state::DeleteResult>: |answer, note| each!(note, answer.results, partitions);
-    StateResponse<state::SummaryResult>: |answer, note| each!(note, answer.results, partitions);
-    streams::StreamsGroupDescribeResponse: |answer, note| each!(note, answer.groups);
-    streams::StreamsGroupHeartbeatResponse: |answer, note| note(answer.error_code);
+    m::AddOffsetsToTxnResponse: error_code;
+    m::AddPartitionsToTxnResponse:
+        error_code,
+        results_by_transaction.topic_results.results_by_partition.partition_error_code,
+        results_by_topic_v3_and_below.results_by_partition.partition_error_code;
+    m::AddRaftVoterResponse: error_code;
+    m::AlterClientQuotasResponse: entries.error_code;
+    m::AlterConfigsResponse: responses.error_code;
+    m::AlterPartitionReassignmentsResponse: error_code, responses.partitions.error_code;
+    m::AlterUserScramCredentialsResponse: results.error_code;
+    m::AlterReplicaLogDirsResponse: results.partitions.error_code;
+    m::ApiVersionsResponse: error_code;
+    m::ConsumerGroupDescribeResponse: groups.error_code;
+    m::ConsumerGroupHeartbeatResponse: error_code;
+    m::CreateAclsResponse: results.error_code;
+    m::CreateDelegationTokenResponse: error_code;
+    m::CreatePartitionsResponse: results.error_code;
+    m::CreateTopicsResponse: topics.error_code;
+    m::DeleteAclsResponse: filter_results.error_code;
+    m::DeleteGroupsResponse: results.error_code;
+    m::DeleteRecordsResponse: topics.partitions.error_code;
+    m::DeleteTopicsResponse: responses.error_code;
+    m::DescribeAclsResponse: error_code;
+    m::DescribeClientQuotasResponse: error_code;
+    m::DescribeClusterResponse: error_code;
+    m::DescribeConfigsResponse: results.error_code;
+    m::DescribeDelegationTokenResponse: error_code;
+    m::DescribeGroupsResponse: groups.error_code;
+    m::DescribeLogDirsResponse: error_code, results.error_code;
+    m::DescribeProducersResponse: topics.partitions.error_code;
+    m::DescribeQuorumResponse: error_code, topics.partitions.error_code;
+    m::DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
+    m::DescribeTransactionsResponse: transaction_states.error_code;
+    m::DescribeUserScramCredentialsResponse: error_code, results.error_code;
+    m::ElectLeadersResponse: error_code, replica_election_results.partition_result.error_code;
+    m::EndTxnResponse: error_code;
+    m::ExpireDelegationTokenResponse: error_code;
+    m::FindCoordinatorResponse: error_code, coordinators.error_code;
+    m::HeartbeatResponse: error_code;
+    m::IncrementalAlterConfigsResponse: responses.error_code;
+    m::InitProducerIdResponse: error_code;
+    m::JoinGroupResponse: error_code;
+    m::LeaveGroupResponse: error_code, members.error_code;
+    m::ListConfigResourcesResponse: error_code;
+    m::ListGroupsResponse: error_code;
+    m::ListOffsetsResponse: topics.partitions.error_code;
+    m::ListPartitionReassignmentsResponse: error_code;
+    m::ListTransactionsResponse: error_code;
+    m::MetadataResponse: topics.error_code, topics.partitions.error_code;
+    m::OffsetCommitResponse: topics.partitions.error_code;
+    m::OffsetDeleteResponse: error_code, topics.partitions.error_code;
+    m::OffsetFetchResponse:
+        error_code,
+        topics.partitions.error_code,
+        groups.error_code,
+        groups.topics.partitions.error_code;
+    m::OffsetForLeaderEpochResponse: topics.partitions.error_code;
+    m::RemoveRaftVoterResponse: error_code;
+    m::RenewDelegationTokenResponse: error_code;
+    m::SaslAuthenticateResponse: error_code;
+    m::SaslHandshakeResponse: error_code;
+    m::SyncGroupResponse: error_code;
+    m::TxnOffsetCommitResponse: topics.partitions.error_code;
+    m::UnregisterBrokerResponse: error_code;
+    m::UpdateFeaturesResponse: error_code;
+    m::WriteTxnMarkersResponse: markers.topics.partitions.error_code;
+    m::GetTelemetrySubscriptionsResponse: error_code;
+    m::PushTelemetryResponse: error_code;
+    m::ShareGroupHeartbeatResponse: error_code;
+    m::ShareGroupDescribeResponse: groups.error_code;
+    m::AlterShareGroupOffsetsResponse: error_code, responses.partitions.error_code;
+    m::DeleteShareGroupOffsetsResponse: error_code, responses.error_code;
+    share::DescribeShareGroupOffsetsResponse:
+        groups.error_code, groups.topics.partitions.error_code;
+    share::ShareAcknowledgeResponse: error_code, topics.partitions.error_code;
+    super::share::ShareFetchReply:
+        error_code, topics.partitions.error_code, topics.partitions.acknowledge_error_code;
+    StateResponse<state::InitializeResult>: results.partitions.error_code;
+    StateResponse<state::ReadResult>: results.partitions.error_code;
+    StateResponse<state::WriteResult>: results.partitions.error_code;
+    StateResponse<state::DeleteResult>: results.partitions.error_code;
+    StateResponse<state::SummaryResult>: results.partitions.error_code;
+    streams::StreamsGroupDescribeResponse: groups.error_code;
+    streams::StreamsGroupHeartbeatResponse: error_code;
 }

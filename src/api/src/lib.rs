@@ -15,6 +15,7 @@ mod configs;
 mod delegation_tokens;
 mod deletion;
 mod error_codes;
+mod failure;
 mod fetch;
 pub mod fetch_session;
 pub mod forwarding;
@@ -102,9 +103,9 @@ impl RequestHandler {
         peer: &Peer,
         frame: RequestFrame,
     ) -> Result<PendingResponse, DecodeError> {
-        let (services, started) = (&self.0, Instant::now());
-        let found = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
-        let (api, handler) = (found, found.handler);
+        let services = &self.0;
+        let started = Instant::now();
+        let api = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
         let authorizer = services.authorization.current();
         let rights = authorizer.map(|authorizer| Rights {
             authorizer,
@@ -135,10 +136,10 @@ impl RequestHandler {
             }
             return Err(DecodeError::Unsupported);
         }
-        let (key, metrics) = (api.key, services.node.metrics.clone());
+        let metrics = services.node.metrics.clone();
         let meter = call.meter.clone();
         let beginning = async {
-            match handler {
+            match api.handler {
                 Handler::Produce => produce::begin(call, frame.body).await,
                 Handler::Fetch => fetch::begin(call, frame.body).await,
                 Handler::WithRecords(begin) => {
@@ -147,11 +148,11 @@ impl RequestHandler {
                 }
                 Handler::Message(begin) => {
                     let elements = check_request(frame.api_key, frame.api_version, &frame.body)?;
-                    message::begin(call, frame.body, elements, begin, found.changes_nothing).await
+                    message::begin(call, frame.body, elements, begin, api.changes_nothing).await
                 }
             }
         };
-        let span = tracing::debug_span!("request", api = ?key, version = frame.api_version, correlation_id = frame.correlation_id);
+        let span = tracing::debug_span!("request", api = ?api.key, version = frame.api_version, correlation_id = frame.correlation_id);
         let beginning = beginning.instrument(span.clone());
         let pending = match meter {
             None => beginning.await?,
@@ -165,7 +166,7 @@ impl RequestHandler {
             .inspect(move |_| {
                 let elapsed = started.elapsed();
                 tracing::trace!(?elapsed, "the request is complete");
-                metrics.request_done(key, elapsed);
+                metrics.request_done(api.key, elapsed);
             })
             .instrument(span)
             .boxed())

@@ -30,13 +30,9 @@ use strandline_wire::special_timestamp::{
 use super::Call;
 use super::by_timestamp::{NOTHING, OffsetAndTimestamp, find_max_timestamp, find_timestamp};
 use super::fetch::check_epoch;
-use super::look_up::find_led;
+use super::look_up::{find_led, topic_key};
 
 const READ_COMMITTED: i8 = 1;
-
-fn topic_key(name: &m::TopicName) -> TopicKey {
-    TopicKey::Name(name.0.as_bytes().to_vec().into())
-}
 
 /// Partitions that another broker may lead by now.
 type Stale = BTreeSet<TopicIdPartition>;
@@ -203,7 +199,7 @@ async fn lookup(
     } else {
         view.high_watermark
     };
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let remote = image.remote_log(partition.id());
     let tiered = partition.config().remote_storage_enable || remote.is_some();
     let highest_remote = remote.map_or(-1, |log| last_copied_offset(log, &view));

@@ -32,13 +32,8 @@ pub async fn describe_log_dirs(
     let table = call.services.partitions.table();
     let dirs = &call.services.partitions.log_dirs;
     let results = dirs.dirs.iter().enumerate().map(|(index, dir)| {
-        let answer =
-            DescribeLogDirsResult::default().with_log_dir(text(dir.path.display().to_string()));
         if dirs.is_failed(index) {
-            return answer
-                .with_error_code(ErrorCode::KafkaStorageError.code())
-                .with_total_bytes(-1)
-                .with_usable_bytes(-1);
+            return offline(&dir.path);
         }
         let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
         for partition in table.values() {
@@ -73,19 +68,22 @@ pub async fn describe_log_dirs(
                 .with_name(m::TopicName(text(name)))
                 .with_partitions(partitions)
         });
-        answer
+        DescribeLogDirsResult::default()
+            .with_log_dir(text(dir.path.display().to_string()))
             .with_topics(topics.collect())
             .with_total_bytes(dir.space.total_bytes() as i64)
             .with_usable_bytes(dir.space.available_bytes() as i64)
     });
-    let absent = dirs.absent.iter().map(|dir| {
-        DescribeLogDirsResult::default()
-            .with_log_dir(text(dir.path.display().to_string()))
-            .with_error_code(ErrorCode::KafkaStorageError.code())
-            .with_total_bytes(-1)
-            .with_usable_bytes(-1)
-    });
+    let absent = dirs.absent.iter().map(|dir| offline(&dir.path));
     m::DescribeLogDirsResponse::default().with_results(results.chain(absent).collect())
+}
+
+fn offline(path: &Path) -> DescribeLogDirsResult {
+    DescribeLogDirsResult::default()
+        .with_log_dir(text(path.display().to_string()))
+        .with_error_code(ErrorCode::KafkaStorageError.code())
+        .with_total_bytes(-1)
+        .with_usable_bytes(-1)
 }
 
 pub fn encode_with_cordons(
@@ -135,13 +133,8 @@ fn move_replica(call: &Call, topic: &str, partition: i32, path: &str) -> ErrorCo
     let here = manager.get(topic, partition);
     let config = call.services.node.config();
     let is_new = here.as_ref().is_none_or(|here| here.log_dir() != target);
-    if is_new
-        && manager
-            .log_dirs
-            .dirs
-            .get(target)
-            .is_some_and(|dir| is_cordoned(&config, &dir.path))
-    {
+    let dir = manager.log_dirs.dirs.get(target);
+    if is_new && dir.is_some_and(|dir| is_cordoned(&config, &dir.path)) {
         return ErrorCode::InvalidReplicaAssignment;
     }
     if let Some(here) = here {
@@ -150,7 +143,7 @@ fn move_replica(call: &Call, topic: &str, partition: i32, path: &str) -> ErrorCo
             .err()
             .unwrap_or(ErrorCode::None);
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let known = image.topic(topic);
     if known.is_none_or(|t| !t.partitions.contains_key(&partition)) {
         return ErrorCode::UnknownTopicOrPartition;

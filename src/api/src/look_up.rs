@@ -9,9 +9,13 @@ use strandline_wire::produce::TopicKey;
 
 use super::Call;
 
+pub(crate) fn topic_key(name: &str) -> TopicKey {
+    TopicKey::Name(name.as_bytes().to_vec().into())
+}
+
 /// The partition that a request means, as this broker knows it.
 pub(crate) fn find(call: &Call, topic: &TopicKey, index: i32) -> Result<Arc<Partition>, ErrorCode> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let (topic, unknown) = match topic {
         TopicKey::Name(_) => (
             topic.name().and_then(|name| image.topic(name)),
@@ -52,7 +56,7 @@ pub(crate) fn find_led(
 
 /// Leader and epoch of a partition as the metadata has them, for a client that came to the wrong broker (KIP-951).
 pub(crate) fn current_leader(call: &Call, topic: &TopicKey, index: i32) -> Option<(i32, i32)> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let topic = match topic {
         TopicKey::Name(_) => image.topic(topic.name()?),
         TopicKey::Id(id) => image.topic_by_id(TopicId(*id)),

@@ -15,12 +15,11 @@ use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
 use strandline_security::authorizer::Resource;
 use strandline_types::{BrokerId, TopicId, is_internal_topic, validate_topic_name};
 use strandline_wire::ErrorCode;
-use uuid::Uuid;
 
 use super::changes::Changes;
 use super::{Call, operations, text};
 
-fn ids(brokers: &[BrokerId]) -> Vec<m::BrokerId> {
+pub(crate) fn ids(brokers: &[BrokerId]) -> Vec<m::BrokerId> {
     brokers.iter().map(|b| m::BrokerId(b.0)).collect()
 }
 
@@ -32,20 +31,16 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
     let mut topics = Vec::new();
     let operations_asked = request.include_topic_authorized_operations;
     if everything {
-        let image = call.services.node.quorum.image();
-        topics.extend(
-            image
-                .topics()
-                .filter(|topic| call.sees_topic(&topic.name))
-                .map(|t| known_topic(call, t, operations_asked)),
-        );
+        let image = call.image();
+        let seen = image.topics().filter(|topic| call.sees_topic(&topic.name));
+        topics.extend(seen.map(|topic| known_topic(call, topic, operations_asked)));
     } else {
         let may_create = call.version < 4 || request.allow_auto_topic_creation;
         for asked in chosen(request.topics.unwrap_or_default()) {
             topics.push(asked_topic(call, asked, may_create, operations_asked).await);
         }
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let cluster_operations = if request.include_cluster_authorized_operations {
         call.operations(Resource::CLUSTER)
     } else {
@@ -61,46 +56,30 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
 
 /// Topics of a request, each once. As in Kafka, one id makes it a request by ids: names beside ids are ignored. (Kafka's
 /// AdminClient sends an empty name with each id.)
-fn chosen(topics: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
+fn chosen(mut topics: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());
     let mut seen = BTreeSet::new();
-    let mut chosen = Vec::new();
-    for topic in topics {
-        if by_id && topic.topic_id.is_nil() {
-            continue;
+    topics.retain_mut(|topic| {
+        if by_id {
+            topic.name = None;
         }
-        let name = topic.name.filter(|_| !by_id);
-        if seen.insert((topic.topic_id, name.clone())) {
-            chosen.push(topic_by(topic.topic_id, name));
-        }
-    }
-    chosen
-}
-
-fn topic_by(id: Uuid, name: Option<m::TopicName>) -> MetadataRequestTopic {
-    MetadataRequestTopic::default()
-        .with_topic_id(id)
-        .with_name(name)
+        let is_ignored = by_id && topic.topic_id.is_nil();
+        !is_ignored && seen.insert((topic.topic_id, topic.name.clone()))
+    });
+    topics
 }
 
 fn brokers(call: &Call, image: &ClusterImage) -> Vec<MetadataResponseBroker> {
-    let endpoint = |broker| {
-        call.services
-            .advertised_endpoint(broker, &call.peer.listener)
-    };
-    image
-        .live_brokers()
-        .filter_map(|broker| {
-            let (host, port) = endpoint(broker)?;
-            Some(
-                MetadataResponseBroker::default()
-                    .with_node_id(m::BrokerId(broker.id.0))
-                    .with_host(text(host))
-                    .with_port(port)
-                    .with_rack(broker.rack.clone().map(text)),
-            )
-        })
-        .collect()
+    let brokers = image.live_brokers().filter_map(|broker| {
+        let (host, port) = call.advertised_endpoint(broker)?;
+        let described = MetadataResponseBroker::default()
+            .with_node_id(m::BrokerId(broker.id.0))
+            .with_host(text(host))
+            .with_port(port)
+            .with_rack(broker.rack.clone().map(text));
+        Some(described)
+    });
+    brokers.collect()
 }
 
 async fn asked_topic(
@@ -120,7 +99,7 @@ async fn asked_topic(
             })
     };
     let Some(name) = &asked.name else {
-        let image = call.services.node.quorum.image();
+        let image = call.image();
         return match image.topic_by_id(TopicId(asked.topic_id)) {
             Some(topic) if call.sees_topic(&topic.name) => {
                 known_topic(call, topic, operations_asked)
@@ -131,14 +110,9 @@ async fn asked_topic(
     if validate_topic_name(name).is_err() {
         return failed(ErrorCode::InvalidTopicException);
     }
-    if call.services.node.quorum.image().topic(name).is_none() {
-        if !(may_create
-            && call
-                .services
-                .node
-                .config()
-                .is_on(keys::AUTO_CREATE_TOPICS_ENABLE))
-        {
+    if call.image().topic(name).is_none() {
+        let config = call.services.node.config();
+        if !(may_create && config.is_on(keys::AUTO_CREATE_TOPICS_ENABLE)) {
             return failed(ErrorCode::UnknownTopicOrPartition);
         }
         if let Err(code) = call.services.topics.create_automatically(name).await {
@@ -146,7 +120,7 @@ async fn asked_topic(
         }
         Changes::note_created(call, name);
     }
-    match call.services.node.quorum.image().topic(name) {
+    match call.image().topic(name) {
         Some(topic) => known_topic(call, topic, operations_asked),
         None => failed(ErrorCode::UnknownTopicOrPartition),
     }
@@ -182,7 +156,7 @@ fn shown_operations(call: &Call, topic: &str, asked: bool) -> i32 {
 
 /// Replicas that cannot be read: their broker is fenced, or their disk has failed.
 fn offline(call: &Call, partition: &PartitionImage) -> Vec<m::BrokerId> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let is_offline = |id: &&BrokerId| {
         partition.offline_replicas.contains(id)
             || image.brokers.get(*id).is_none_or(|broker| broker.fenced)
@@ -226,7 +200,7 @@ pub async fn describe_topic_partitions(
     request: m::DescribeTopicPartitionsRequest,
 ) -> m::DescribeTopicPartitionsResponse {
     const MOST_PARTITIONS: i32 = 2000;
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let mut names: Vec<String> = if request.topics.is_empty() {
         let seen = image.topics().filter(|topic| call.sees_topic(&topic.name));
         seen.map(|topic| topic.name.to_string()).collect()
@@ -330,11 +304,5 @@ fn described(
         .with_offline_replicas(offline(call, partition))
         // Empty lists, not null: Kafka's Java client cannot read null here.
         .with_eligible_leader_replicas(Some(ids(&partition.eligible_leader_replicas)))
-        .with_last_known_elr(Some(
-            partition
-                .last_known_leader
-                .map(|l| m::BrokerId(l.0))
-                .into_iter()
-                .collect(),
-        ))
+        .with_last_known_elr(Some(ids(partition.last_known_leader.as_slice())))
 }

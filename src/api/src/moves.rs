@@ -15,7 +15,10 @@ use strandline_metadata::controller::{Answer, Command, ElectionKind, Reassignmen
 use strandline_types::{BrokerId, TopicPartition};
 use strandline_wire::ErrorCode;
 
-use super::{Call, refusal_code, submit_error, text};
+use super::failure::WithError;
+use super::metadata::ids;
+use super::topics::broker_ids;
+use super::{Call, refusal_code, text};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -54,7 +57,7 @@ pub async fn elect_leaders(
     let names: Vec<String> = if let Some(asked) = &request.topic_partitions {
         asked.iter().map(|t| t.topic.to_string()).collect()
     } else {
-        let image = call.services.node.quorum.image();
+        let image = call.image();
         image.topics().map(|t| t.name.to_string()).collect()
     };
     let mut topics: BTreeMap<String, Vec<PartitionResult>> =
@@ -69,12 +72,12 @@ pub async fn elect_leaders(
         all.collect::<Vec<_>>()
     });
     let command = Command::ElectLeaders { kind, partitions };
-    let elections = match call.services.node.submit(command, false).await {
+    let elections = match call.submit(command, false).await {
         Ok(change) => match change.answer {
             Answer::Elections(elections) => elections,
             _ => return refused(ErrorCode::UnknownServerError),
         },
-        Err(error) => return refused(submit_error(&error).0),
+        Err((code, _)) => return refused(code),
     };
     call.services.wait_until_applied().await;
     for (tp, result) in elections {
@@ -104,7 +107,7 @@ pub async fn alter_partition_reassignments(
     let keeps_factor = call.version >= 1 && !request.allow_replication_factor_change;
     let response = m::AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(!keeps_factor);
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let changes_factor = |topic: &str, partition: i32, replicas: Option<usize>| {
         let state = image
             .topic(topic)
@@ -128,12 +131,9 @@ pub async fn alter_partition_reassignments(
                 && wanted.iter().all(known)
                 && changes_factor(&name, partition.partition_index, replicas);
             if !refused {
-                let replicas = partition
-                    .replicas
-                    .map(|r| r.into_iter().map(|b| BrokerId(b.0)).collect());
                 wishes.push(Reassignment {
                     partition: TopicPartition::new(name.as_str(), partition.partition_index),
-                    replicas,
+                    replicas: partition.replicas.as_deref().map(broker_ids),
                 });
             }
             partitions.push((partition.partition_index, refused));
@@ -141,17 +141,12 @@ pub async fn alter_partition_reassignments(
         asked.push((topic.name, partitions));
     }
     let command = Command::AlterReassignments(wishes);
-    let results = match call.services.node.submit(command, false).await {
+    let results = match call.submit(command, false).await {
         Ok(change) => match change.answer {
             Answer::Results(results) => results,
             _ => Vec::new(),
         },
-        Err(error) => {
-            let (code, reason) = submit_error(&error);
-            return response
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason)));
-        }
+        Err(failure) => return response.with_failure(failure),
     };
     call.services.wait_until_applied().await;
     let mut results = results.into_iter();
@@ -183,7 +178,7 @@ pub async fn list_partition_reassignments(
     call: &Call,
     request: m::ListPartitionReassignmentsRequest,
 ) -> m::ListPartitionReassignmentsResponse {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let asked: Option<BTreeMap<String, Vec<i32>>> = request.topics.map(|topics| {
         topics
             .into_iter()
@@ -195,7 +190,6 @@ pub async fn list_partition_reassignments(
             .as_ref()
             .is_none_or(|a| a.get(topic).is_some_and(|p| p.contains(&partition)))
     };
-    let ids = |ids: &[BrokerId]| ids.iter().map(|b| m::BrokerId(b.0)).collect::<Vec<_>>();
     let described = |(index, p): (&i32, &std::sync::Arc<PartitionImage>)| {
         OngoingPartitionReassignment::default()
             .with_partition_index(*index)
@@ -226,14 +220,6 @@ pub async fn unregister_broker(
     request: m::UnregisterBrokerRequest,
 ) -> m::UnregisterBrokerResponse {
     let command = Command::UnregisterBroker(BrokerId(request.broker_id.0));
-    let response = m::UnregisterBrokerResponse::default();
-    match call.services.node.submit(command, false).await {
-        Ok(_) => response.with_error_message(None),
-        Err(error) => {
-            let (code, reason) = submit_error(&error);
-            response
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason)))
-        }
-    }
+    let outcome = call.submit(command, false).await.map(drop);
+    m::UnregisterBrokerResponse::default().with_outcome(outcome)
 }

@@ -11,6 +11,7 @@ use strandline_metadata::METADATA_TOPIC;
 use strandline_quorum::{MemberProgress, VoterChange, VoterRefusal};
 use strandline_wire::ErrorCode;
 
+use super::failure::{Failure, WithError};
 use super::{Call, text};
 
 /// `RemoveRaftVoter` names no time-out of its own.
@@ -103,10 +104,8 @@ pub async fn add_raft_voter(
         votes: true,
         timeout,
     };
-    let (code, message) = change_voter(call, request.cluster_id.as_deref(), change).await;
-    m::AddRaftVoterResponse::default()
-        .with_error_code(code.code())
-        .with_error_message(message.map(text))
+    let outcome = change_voter(call, request.cluster_id.as_deref(), change).await;
+    m::AddRaftVoterResponse::default().with_outcome(outcome)
 }
 
 pub async fn remove_raft_voter(
@@ -119,26 +118,24 @@ pub async fn remove_raft_voter(
         votes: false,
         timeout: REMOVE_TIMEOUT,
     };
-    let (code, message) = change_voter(call, request.cluster_id.as_deref(), change).await;
-    m::RemoveRaftVoterResponse::default()
-        .with_error_code(code.code())
-        .with_error_message(message.map(text))
+    let outcome = change_voter(call, request.cluster_id.as_deref(), change).await;
+    m::RemoveRaftVoterResponse::default().with_outcome(outcome)
 }
 
 async fn change_voter(
     call: &Call,
     cluster_id: Option<&str>,
     change: VoterChange,
-) -> (ErrorCode, Option<String>) {
+) -> Result<(), Failure> {
     let quorum = &call.services.node.quorum;
     let image = quorum.image();
     let own = image.cluster_id.as_deref().unwrap_or_default();
     if let Some(given) = cluster_id.filter(|given| *given != own) {
         let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
-        return (ErrorCode::InconsistentClusterId, Some(message));
+        return Err((ErrorCode::InconsistentClusterId, message));
     }
     let Err(refusal) = quorum.change_voter(change).await else {
-        return (ErrorCode::None, None);
+        return Ok(());
     };
     let code = match &refusal {
         VoterRefusal::Duplicate(_) => ErrorCode::DuplicateVoter,
@@ -147,5 +144,5 @@ async fn change_voter(
         VoterRefusal::TimedOut(_) => ErrorCode::RequestTimedOut,
         VoterRefusal::NotLeader => ErrorCode::NotLeaderOrFollower,
     };
-    (code, Some(refusal.to_string()))
+    Err((code, refusal.to_string()))
 }

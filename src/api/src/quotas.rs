@@ -15,7 +15,8 @@ use strandline_metadata::quota::{INVALID_ENTITY, QuotaEntity, QuotaName};
 use strandline_wire::ErrorCode;
 use thiserror::Error;
 
-use super::{Call, submit_error, text};
+use super::failure::{Failure, WithError, invalid_request};
+use super::{Call, text};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -45,17 +46,16 @@ fn matches(component: &ComponentData, part: &QuotaName) -> bool {
 }
 
 /// Kafka's checks of a filter, in its order.
-fn check_filter(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
-    let invalid = |reason: String| Err((ErrorCode::InvalidRequest, reason));
+fn check_filter(components: &[ComponentData]) -> Result<(), Failure> {
     let mut seen = BTreeSet::new();
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() {
-            return invalid("Invalid empty entity type.".into());
+            return invalid_request("Invalid empty entity type.");
         }
         if !seen.insert(kind) {
             let reason = format!("Entity type {kind} cannot appear more than once in the filter.");
-            return invalid(reason);
+            return invalid_request(reason);
         }
         if ![USER, CLIENT_ID, IP].contains(&kind) {
             let reason = format!("Unsupported entity type {kind}");
@@ -65,18 +65,18 @@ fn check_filter(components: &[ComponentData]) -> Result<(), (ErrorCode, String)>
             (EXACT, Some(_)) | (DEFAULT | SPECIFIED, None) => {}
             (EXACT, None) => {
                 let reason = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
-                return invalid(reason.into());
+                return invalid_request(reason);
             }
             (DEFAULT | SPECIFIED, Some(_)) => {
                 let reason = "Request specified a match string for a match type that has none.";
-                return invalid(reason.into());
+                return invalid_request(reason);
             }
-            (other, _) => return invalid(format!("Unknown match type {other}")),
+            (other, _) => return invalid_request(format!("Unknown match type {other}")),
         }
     }
     if seen.len() > 1 && seen.contains(IP) {
         let reason = "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.";
-        return invalid(reason.into());
+        return invalid_request(reason);
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ pub async fn describe_client_quotas(
             .with_error_message(Some(text(reason)))
             .with_entries(None);
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let mut entries = Vec::new();
     for (entity, keys) in image.quotas().iter() {
         let parts = parts(entity);
@@ -179,7 +179,7 @@ pub async fn alter_client_quotas(
     let mut entries = Vec::new();
     for entry in request.entries {
         let result = match owner(&entry.entity) {
-            Err(invalid) => Err((ErrorCode::InvalidRequest, invalid.to_string())),
+            Err(invalid) => invalid_request(invalid.to_string()),
             Ok(entity) => {
                 let changes = entry.ops.iter().map(|op| QuotaChange {
                     entity: entity.clone(),
@@ -187,31 +187,28 @@ pub async fn alter_client_quotas(
                     rate: (!op.remove).then_some(op.value),
                 });
                 let command = Command::AlterQuotas(changes.collect());
-                let submitted = call
-                    .services
-                    .node
-                    .submit(command, request.validate_only)
-                    .await;
-                submitted.map(|_| ()).map_err(|e| submit_error(&e))
+                call.submit(command, request.validate_only).await.map(drop)
             }
         };
-        let (code, reason) = result
-            .err()
-            .map_or((ErrorCode::None, None), |(c, r)| (c, Some(text(r))));
-        let owner = entry.entity.into_iter().map(|part| {
-            AlteredEntity::default()
-                .with_entity_type(part.entity_type)
-                .with_entity_name(part.entity_name)
-        });
-        entries.push(
-            AlteredEntry::default()
-                .with_error_code(code.code())
-                .with_error_message(reason)
-                .with_entity(owner.collect()),
-        );
+        entries.push(altered(&entry, result));
     }
     call.services.wait_until_applied().await;
     m::AlterClientQuotasResponse::default().with_entries(entries)
+}
+
+/// The response to one entry of `AlterClientQuotas`.
+pub(crate) fn altered(
+    entry: &m::alter_client_quotas_request::EntryData,
+    outcome: Result<(), Failure>,
+) -> AlteredEntry {
+    let owner = entry.entity.iter().map(|part| {
+        AlteredEntity::default()
+            .with_entity_type(part.entity_type.clone())
+            .with_entity_name(part.entity_name.clone())
+    });
+    AlteredEntry::default()
+        .with_outcome(outcome)
+        .with_entity(owner.collect())
 }
 
 #[cfg(test)]

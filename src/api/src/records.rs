@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Call;
 use super::internal_topics::{Act, refuse};
-use super::look_up::find_led;
+use super::look_up::{find_led, topic_key};
 
 /// Means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
@@ -33,7 +33,7 @@ pub async fn delete_records(
         .into_iter()
         .filter(|t| !t.partitions.is_empty())
     {
-        let key = TopicKey::Name(topic.name.0.as_bytes().to_vec().into());
+        let key = topic_key(&topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
             let deletion = begin_deletion(call, &key, asked.partition_index, asked.offset).await;
@@ -71,7 +71,8 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
     if !partition.config().cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let (leader_epoch, view) = (partition.leader_epoch(), partition.view());
+    let leader_epoch = partition.leader_epoch();
+    let view = partition.view();
     let high_watermark = view.high_watermark;
     let to = if offset == HIGH_WATERMARK {
         high_watermark
@@ -88,13 +89,8 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
             partition,
             leader_epoch,
         };
-        if may_be_committed
-            || !call
-                .services
-                .leadership
-                .still_leads(claim, Freshness::Now)
-                .await
-        {
+        let leadership = &call.services.leadership;
+        if may_be_committed || !leadership.still_leads(claim, Freshness::Now).await {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return Err(ErrorCode::OffsetOutOfRange);

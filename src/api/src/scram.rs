@@ -12,9 +12,8 @@ use strandline_security::sasl::scram::credential;
 use strandline_types::scram::ScramMechanism;
 use strandline_wire::{ErrorCode, StrBytes};
 
-use super::{Call, refusal_code, submit_error, text, times_named};
-
-type Failure = (ErrorCode, String);
+use super::failure::{Failure, WithError};
+use super::{Call, refusal_code, text, times_named};
 
 fn unnamed() -> Failure {
     let reason = "Username must not be empty";
@@ -25,16 +24,10 @@ pub async fn describe_user_scram_credentials(
     call: &Call,
     request: m::DescribeUserScramCredentialsRequest,
 ) -> m::DescribeUserScramCredentialsResponse {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let known = image.security.scram();
-    let asked: Vec<StrBytes> = request
-        .users
-        .into_iter()
-        .flatten()
-        .map(|u| u.name)
-        .collect();
-    let times = times_named(asked.iter().cloned());
-    let names: Vec<StrBytes> = if asked.is_empty() {
+    let times = times_named(request.users.into_iter().flatten().map(|user| user.name));
+    let names: Vec<StrBytes> = if times.is_empty() {
         known.keys().cloned().map(text).collect()
     } else {
         times.keys().cloned().collect()
@@ -58,11 +51,8 @@ pub async fn describe_user_scram_credentials(
             Some((ErrorCode::ResourceNotFound, reason))
         };
         let result = DescribeUserScramCredentialsResult::default();
-        if let Some((code, reason)) = failure {
-            return result
-                .with_user(user)
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason)));
+        if let Some(failure) = failure {
+            return result.with_user(user).with_failure(failure);
         }
         let credentials = known.get(user.as_str()).into_iter().flatten();
         let infos = credentials.map(|(mechanism, credential)| {
@@ -136,18 +126,11 @@ pub async fn alter_user_scram_credentials(
     let decided = if changes.is_empty() {
         Ok(Vec::new())
     } else {
-        match call
-            .services
-            .node
-            .submit(Command::AlterScram(changes), false)
-            .await
-        {
-            Ok(change) => match change.answer {
-                Answer::Results(results) => Ok(results),
-                _ => Err((ErrorCode::UnknownServerError, String::new())),
-            },
-            Err(error) => Err(submit_error(&error)),
-        }
+        let submitted = call.submit(Command::AlterScram(changes), false).await;
+        submitted.and_then(|change| match change.answer {
+            Answer::Results(results) => Ok(results),
+            _ => Err((ErrorCode::UnknownServerError, String::new())),
+        })
     };
     for (number, user) in users.into_iter().enumerate() {
         let failure = match &decided {
@@ -163,12 +146,7 @@ pub async fn alter_user_scram_credentials(
     }
     let results = outcomes.into_iter().map(|(user, outcome)| {
         let result = AlterUserScramCredentialsResult::default().with_user(text(user));
-        match outcome {
-            Ok(()) => result.with_error_message(None),
-            Err((code, reason)) => result
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason))),
-        }
+        result.with_outcome(outcome)
     });
     m::AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use strandline_metadata::BrokerImage;
 use strandline_node::Node;
 use strandline_node::limits::memory::Memory;
 use strandline_node::limits::quotas::ClientQuotas;
@@ -51,21 +50,6 @@ pub struct Services {
 }
 
 impl Services {
-    /// Host and port of a broker for clients of `listener`.
-    pub(crate) fn advertised_endpoint(
-        &self,
-        broker: &BrokerImage,
-        listener: &str,
-    ) -> Option<(String, i32)> {
-        let advertised = self.listeners.advertised.load();
-        let own = (broker.id.0 == self.node.id()).then_some(&**advertised);
-        let endpoint = own
-            .unwrap_or(&broker.listeners)
-            .iter()
-            .find(|l| l.name == listener)?;
-        Some((endpoint.host.clone(), i32::from(endpoint.port)))
-    }
-
     /// Waits until this broker acts on everything that was committed before the call; `false` after a deadline.
     pub(crate) async fn wait_until_applied(&self) -> bool {
         wait_until_current(&self.node, &self.partitions).await

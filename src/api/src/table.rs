@@ -23,7 +23,7 @@ use super::{
     acls, cluster, configs, delegation_tokens, groups, list_offsets, log_dirs, metadata, moves,
     quorum, quotas, records, sasl, scram, share, telemetry, topics, transactions,
 };
-use crate::response::{Answer, PendingResponse};
+use crate::response::Answer;
 
 /// One API.
 pub(crate) struct Api {
@@ -119,7 +119,7 @@ macro_rules! message {
 
 /// The same, with one version that `kafka-protocol` does not know, and that is decoded and encoded by hand.
 macro_rules! message_with {
-    ($handler:path, $version:path, $decode:expr, with_call $encode:expr) => {
+    ($handler:path, $version:path, $decode:expr, $encode:expr) => {
         Handler::Message(|call, body| {
             Ok(if call.version == $version {
                 answer!(
@@ -135,15 +135,31 @@ macro_rules! message_with {
             })
         })
     };
-    ($handler:path, $version:path, $decode:expr, $encode:path) => {
-        message_with!(
-            $handler,
-            $version,
-            $decode,
-            with_call | _,
-            writer,
-            response | $encode(writer, response)
-        )
+}
+
+/// A handler whose answer has no throttle time.
+macro_rules! without_throttle {
+    ($handler:path) => {
+        without_throttle!($handler, Call::decode)
+    };
+    ($handler:path, $decode:path) => {
+        Handler::Message(|call, body| {
+            let mut request = for_handler(&$handler, $decode(&call, body)?);
+            let verdict = match &call.rights {
+                Some(rights) => Guarded::guard(&mut request, rights),
+                None => Verdict::Granted,
+            };
+            Ok(async move {
+                let response = match verdict {
+                    Verdict::Refused(response) => *response,
+                    _ => $handler(&call, request).await,
+                };
+                call.spend_time();
+                call.count_errors(&response);
+                call.respond(&response)
+            }
+            .boxed())
+        })
     };
 }
 
@@ -158,7 +174,7 @@ static TABLE: &[Api] = &[
             groups::offset_commit,
             BY_ID,
             |_: &Call, body| by_topic_id::decode_offset_commit(&mut Reader::new(body)),
-            by_topic_id::encode_offset_commit
+            |_, writer, response| by_topic_id::encode_offset_commit(writer, response)
         ),
     ),
     query(
@@ -167,7 +183,7 @@ static TABLE: &[Api] = &[
             groups::offset_fetch,
             BY_ID,
             |_: &Call, body| by_topic_id::decode_offset_fetch(&mut Reader::new(body)),
-            by_topic_id::encode_offset_fetch
+            |_, writer, response| by_topic_id::encode_offset_fetch(writer, response)
         ),
     ),
     query(ApiKey::FindCoordinator, message!(groups::find_coordinator)),
@@ -177,7 +193,10 @@ static TABLE: &[Api] = &[
     api(ApiKey::SyncGroup, message!(groups::sync_group)),
     query(ApiKey::DescribeGroups, message!(groups::describe_groups)),
     query(ApiKey::ListGroups, message!(groups::list_groups)),
-    query(ApiKey::SaslHandshake, Handler::Message(sasl_handshake)),
+    query(
+        ApiKey::SaslHandshake,
+        without_throttle!(sasl::sasl_handshake),
+    ),
     api(ApiKey::ApiVersions, message!(cluster::api_versions)),
     api(ApiKey::CreateTopics, message!(topics::create_topics)),
     api(ApiKey::DeleteTopics, message!(topics::delete_topics)),
@@ -199,7 +218,10 @@ static TABLE: &[Api] = &[
         message!(transactions::add_offsets_to_txn),
     ),
     api(ApiKey::EndTxn, message!(transactions::end_txn)),
-    api(ApiKey::WriteTxnMarkers, Handler::Message(write_txn_markers)),
+    api(
+        ApiKey::WriteTxnMarkers,
+        without_throttle!(transactions::write_txn_markers, decode_markers),
+    ),
     api(
         ApiKey::TxnOffsetCommit,
         message!(transactions::txn_offset_commit),
@@ -219,12 +241,12 @@ static TABLE: &[Api] = &[
             log_dirs::describe_log_dirs,
             CORDONED,
             Call::decode,
-            with_call log_dirs::encode_with_cordons
+            log_dirs::encode_with_cordons
         ),
     ),
     query(
         ApiKey::SaslAuthenticate,
-        Handler::Message(sasl_authenticate),
+        without_throttle!(sasl::sasl_authenticate),
     ),
     api(
         ApiKey::CreatePartitions,
@@ -277,7 +299,10 @@ static TABLE: &[Api] = &[
         ApiKey::AlterUserScramCredentials,
         message!(scram::alter_user_scram_credentials),
     ),
-    query(ApiKey::DescribeQuorum, Handler::Message(describe_quorum)),
+    query(
+        ApiKey::DescribeQuorum,
+        without_throttle!(quorum::describe_quorum),
+    ),
     api(ApiKey::UpdateFeatures, message!(cluster::update_features)),
     query(ApiKey::DescribeCluster, message!(cluster::describe_cluster)),
     query(
@@ -338,23 +363,23 @@ static TABLE: &[Api] = &[
     api(ApiKey::RemoveRaftVoter, message!(quorum::remove_raft_voter)),
     api(
         ApiKey::InitializeShareGroupState,
-        Handler::Message(initialize_share_state),
+        without_throttle!(share::initialize_state),
     ),
     api(
         ApiKey::ReadShareGroupState,
-        Handler::Message(read_share_state),
+        without_throttle!(share::read_state),
     ),
     api(
         ApiKey::WriteShareGroupState,
-        Handler::Message(write_share_state),
+        without_throttle!(share::write_state),
     ),
     api(
         ApiKey::DeleteShareGroupState,
-        Handler::Message(delete_share_state),
+        without_throttle!(share::delete_state),
     ),
     query(
         ApiKey::ReadShareGroupStateSummary,
-        Handler::Message(read_share_state_summary),
+        without_throttle!(share::read_state_summary),
     ),
     row(
         ApiId::StreamsGroupHeartbeat,
@@ -387,32 +412,6 @@ fn respond_with_records(call: &Call, reply: &share::ShareFetchReply) -> Answer {
     Answer::Frame(finish_response(writer, parts))
 }
 
-/// A handler whose answer has no throttle time.
-macro_rules! without_throttle {
-    ($name:ident, $handler:path) => {
-        without_throttle!($name, $handler, Call::decode);
-    };
-    ($name:ident, $handler:path, $decode:path) => {
-        fn $name(call: Call, body: Bytes) -> Result<PendingResponse, DecodeError> {
-            let mut request = for_handler(&$handler, $decode(&call, body)?);
-            let verdict = match &call.rights {
-                Some(rights) => Guarded::guard(&mut request, rights),
-                None => Verdict::Granted,
-            };
-            Ok(async move {
-                let response = match verdict {
-                    Verdict::Refused(response) => *response,
-                    _ => $handler(&call, request).await,
-                };
-                call.spend_time();
-                call.count_errors(&response);
-                call.respond(&response)
-            }
-            .boxed())
-        }
-    };
-}
-
 /// Version 2 is decoded by hand.
 fn decode_markers(call: &Call, body: Bytes) -> Result<WriteTxnMarkersRequest, DecodeError> {
     if call.version >= txn_markers::WITH_TRANSACTION_VERSION {
@@ -421,20 +420,6 @@ fn decode_markers(call: &Call, body: Bytes) -> Result<WriteTxnMarkersRequest, De
         call.decode(body)
     }
 }
-
-without_throttle!(
-    write_txn_markers,
-    transactions::write_txn_markers,
-    decode_markers
-);
-without_throttle!(initialize_share_state, share::initialize_state);
-without_throttle!(read_share_state, share::read_state);
-without_throttle!(write_share_state, share::write_state);
-without_throttle!(delete_share_state, share::delete_state);
-without_throttle!(read_share_state_summary, share::read_state_summary);
-without_throttle!(describe_quorum, quorum::describe_quorum);
-without_throttle!(sasl_handshake, sasl::sasl_handshake);
-without_throttle!(sasl_authenticate, sasl::sasl_authenticate);
 
 #[cfg(test)]
 mod tests {

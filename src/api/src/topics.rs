@@ -20,9 +20,10 @@ use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
 use super::deletion;
+use super::failure::{Failure, WithError, invalid_request};
 use super::internal_topics::{Act, refuse};
 use super::message::AnswerRoom;
-use super::{Call, submit_error, text, times_named};
+use super::{Call, text, times_named};
 
 pub async fn create_topics(
     call: &Call,
@@ -37,15 +38,15 @@ pub async fn create_topics(
         if !seen.insert(topic.name.to_string()) {
             continue;
         }
-        let mut result = if times.get(&topic.name).is_some_and(|n| *n > 1) {
-            let reason = "Duplicate topic name.".to_owned();
-            failed_topic(topic.name.clone(), ErrorCode::InvalidRequest, reason)
-        } else if call.version >= STRICT_CREATE && mutations.are_exceeded() {
-            let (code, reason) = MutationQuota::refusal();
-            failed_topic(topic.name.clone(), code, reason)
+        let name = topic.name.clone();
+        let created = if times.get(&name).is_some_and(|n| *n > 1) {
+            invalid_request("Duplicate topic name.")
+        } else if let Err(failure) = mutations.check(STRICT_CREATE) {
+            Err(failure)
         } else {
             create_one(call, topic, request.validate_only).await
         };
+        let mut result = created.unwrap_or_else(|failure| failed_topic(name, failure));
         if !request.validate_only && result.error_code == ErrorCode::None.code() {
             mutations.count(result.num_partitions);
         }
@@ -87,14 +88,13 @@ impl<'a> MutationQuota<'a> {
         quota
     }
 
-    /// Whether the client has exceeded its quota.
-    fn are_exceeded(&self) -> bool {
-        !self.wait.is_zero()
-    }
-
-    fn refusal() -> (ErrorCode, String) {
+    /// Fails if the client has exceeded its quota, from version `strict_since` on.
+    fn check(&self, strict_since: i16) -> Result<(), Failure> {
+        if self.call.version < strict_since || self.wait.is_zero() {
+            return Ok(());
+        }
         let reason = "The throttling quota has been exceeded.";
-        (ErrorCode::ThrottlingQuotaExceeded, reason.into())
+        Err((ErrorCode::ThrottlingQuotaExceeded, reason.into()))
     }
 
     fn count(&mut self, partitions: i32) {
@@ -110,7 +110,7 @@ impl<'a> MutationQuota<'a> {
     }
 }
 
-fn failed_topic(name: m::TopicName, code: ErrorCode, reason: String) -> CreatableTopicResult {
+pub(crate) fn failed_topic(name: m::TopicName, (code, reason): Failure) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name)
         .with_error_code(code.code())
@@ -124,11 +124,9 @@ async fn create_one(
     call: &Call,
     topic: m::create_topics_request::CreatableTopic,
     validate_only: bool,
-) -> CreatableTopicResult {
-    let name = topic.name.clone();
-    if let Err((code, reason)) = refuse(&name, Act::Create) {
-        return failed_topic(name, code, reason);
-    }
+) -> Result<CreatableTopicResult, Failure> {
+    let name = topic.name;
+    refuse(&name, Act::Create)?;
     let mut configs = BTreeMap::new();
     for config in topic.configs {
         let Some(value) = config.value else {
@@ -136,15 +134,15 @@ async fn create_one(
                 "Null value not supported for topic configs: {}",
                 config.name.as_str()
             );
-            return failed_topic(name, ErrorCode::InvalidConfig, reason);
+            return Err((ErrorCode::InvalidConfig, reason));
         };
         configs.insert(config.name.to_string(), value.to_string());
     }
     let mut assignments = BTreeMap::new();
     let mut twice = None;
     for given in topic.assignments {
-        let (index, replicas) = (given.partition_index, given.broker_ids);
-        let replicas = replicas.into_iter().map(|b| BrokerId(b.0)).collect();
+        let index = given.partition_index;
+        let replicas = broker_ids(&given.broker_ids);
         if assignments.insert(index, replicas).is_some() {
             twice.get_or_insert(index);
         }
@@ -157,35 +155,20 @@ async fn create_one(
         assignments,
         configs,
     };
-    let topic_name = new.name.clone();
     // A partition that is assigned twice is the last of Kafka's objections.
     let only_checked = validate_only || twice.is_some();
-    let decided = call
-        .services
-        .node
-        .submit(Command::CreateTopic(new), only_checked)
-        .await;
-    let image = match (decided, twice) {
-        (Ok(_), Some(index)) => {
-            let reason =
-                format!("Found multiple manual partition assignments for partition {index}");
-            return failed_topic(name, ErrorCode::InvalidReplicaAssignment, reason);
-        }
-        (Ok(change), None) => change.image,
-        (Err(error), _) => {
-            let (code, reason) = submit_error(&error);
-            return failed_topic(name, code, reason);
-        }
-    };
-    let Some(created) = image.topic(&topic_name) else {
-        return failed_topic(
-            name,
-            ErrorCode::UnknownTopicOrPartition,
-            "The topic was deleted meanwhile.".into(),
-        );
+    let command = Command::CreateTopic(new);
+    let image = call.submit(command, only_checked).await?.image;
+    if let Some(index) = twice {
+        let reason = format!("Found multiple manual partition assignments for partition {index}");
+        return Err((ErrorCode::InvalidReplicaAssignment, reason));
+    }
+    let Some(created) = image.topic(&name) else {
+        let reason = "The topic was deleted meanwhile.";
+        return Err((ErrorCode::UnknownTopicOrPartition, reason.into()));
     };
     let broker = call.services.node.config();
-    let overrides = image.topic_configs(&topic_name);
+    let overrides = image.topic_configs(&name);
     let shown = topic_defs().filter(|d| !d.internal).map(|def| {
         let entry = describe_topic(def, overrides, &broker);
         CreatableTopicConfigs::default()
@@ -199,13 +182,17 @@ async fn create_one(
         .values()
         .next()
         .map_or(-1, |p| p.replicas.len() as i16);
-    CreatableTopicResult::default()
+    Ok(CreatableTopicResult::default()
         .with_name(name)
         .with_topic_id(created.id.0)
         .with_error_message(None)
         .with_num_partitions(created.partitions.len() as i32)
         .with_replication_factor(replication_factor)
-        .with_configs(Some(shown.collect()))
+        .with_configs(Some(shown.collect())))
+}
+
+pub(crate) fn broker_ids(ids: &[m::BrokerId]) -> Vec<BrokerId> {
+    ids.iter().map(|id| BrokerId(id.0)).collect()
 }
 
 pub async fn delete_topics(
@@ -218,63 +205,38 @@ pub async fn delete_topics(
     let rights = call.rights.as_ref();
     let deletes_all = rights.is_none_or(|r| r.sees(AclOperation::Delete, Resource::CLUSTER));
     for (name, id) in named {
-        let image = call.services.node.quorum.image();
+        let image = call.image();
         let found = match &name {
             Some(name) => image.topic(name),
             None => image
                 .topic_by_id(TopicId(id))
                 .filter(|topic| deletes_all || call.sees_topic(&topic.name)),
         };
-        let unknown = if name.is_some() {
-            ErrorCode::UnknownTopicOrPartition
-        } else {
-            ErrorCode::UnknownTopicId
-        };
         let answer = DeletableTopicResult::default();
-        let Some(topic) = found.cloned() else {
-            let reason = if name.is_some() {
-                Refusal::UnknownTopic
-            } else {
-                Refusal::UnknownTopicId
+        let Some(topic) = found else {
+            let (code, reason) = match name {
+                Some(_) => (ErrorCode::UnknownTopicOrPartition, Refusal::UnknownTopic),
+                None => (ErrorCode::UnknownTopicId, Refusal::UnknownTopicId),
             };
-            results.push(
-                answer
-                    .with_name(name)
-                    .with_topic_id(id)
-                    .with_error_code(unknown.code())
-                    .with_error_message(Some(text(reason.to_string()))),
-            );
+            let answer = answer.with_name(name).with_topic_id(id);
+            results.push(answer.with_failure((code, reason.to_string())));
             continue;
+        };
+        let deleting = async {
+            if !enabled {
+                let reason = "Topic deletion is disabled.";
+                return Err((ErrorCode::TopicDeletionDisabled, reason.into()));
+            }
+            mutations.check(STRICT_DELETE)?;
+            refuse(&topic.name, Act::Delete)?;
+            call.submit(Command::DeleteTopic(topic.id), false).await?;
+            mutations.count(topic.partitions.len() as i32);
+            Ok(())
         };
         let answer = answer
             .with_name(Some(m::TopicName(text(topic.name.to_string()))))
             .with_topic_id(topic.id.0);
-        if !enabled {
-            results.push(
-                answer
-                    .with_error_code(ErrorCode::TopicDeletionDisabled.code())
-                    .with_error_message(Some(text("Topic deletion is disabled."))),
-            );
-            continue;
-        }
-        let deleted = if call.version >= STRICT_DELETE && mutations.are_exceeded() {
-            Err(MutationQuota::refusal())
-        } else if let Err(refused) = refuse(&topic.name, Act::Delete) {
-            Err(refused)
-        } else {
-            let command = Command::DeleteTopic(topic.id);
-            let submitted = call.services.node.submit(command, false).await;
-            submitted.map_err(|e| submit_error(&e))
-        };
-        results.push(match deleted {
-            Ok(_) => {
-                mutations.count(topic.partitions.len() as i32);
-                answer
-            }
-            Err((code, reason)) => answer
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason))),
-        });
+        results.push(answer.with_outcome(deleting.await));
     }
     call.services.wait_until_applied().await;
     m::DeleteTopicsResponse::default()
@@ -291,54 +253,34 @@ pub async fn create_partitions(
     let times = times_named(request.topics.iter().map(|t| t.name.clone()));
     for name in times.iter().filter(|(_, n)| **n > 1).map(|(name, _)| name) {
         let refused = CreatePartitionsTopicResult::default().with_name(name.clone());
-        results.push(
-            refused
-                .with_error_code(ErrorCode::InvalidRequest.code())
-                .with_error_message(Some(text("Duplicate topic name."))),
-        );
+        results.push(refused.with_outcome(invalid_request("Duplicate topic name.")));
     }
     let once = |name: &m::TopicName| times.get(name).is_none_or(|n| *n == 1);
     for topic in request.topics.into_iter().filter(|t| once(&t.name)) {
-        let image = call.services.node.quorum.image();
+        let image = call.image();
         let known = image.topic(&topic.name).map_or(0, |t| t.partitions.len());
-        let assignments = topic.assignments.map(|given| {
-            given
-                .into_iter()
-                .map(|a| a.broker_ids.into_iter().map(|b| BrokerId(b.0)).collect())
-                .collect()
-        });
+        let assignments = topic
+            .assignments
+            .map(|given| given.iter().map(|a| broker_ids(&a.broker_ids)).collect());
         let command = Command::CreatePartitions {
             topic: topic.name.to_string(),
             count: topic.count,
             assignments,
         };
-        let decided = if call.version >= STRICT_CREATE_PARTITIONS && mutations.are_exceeded() {
-            Err(MutationQuota::refusal())
-        } else if let Err(refused) = refuse(&topic.name, Act::AddPartitions) {
-            Err(refused)
-        } else {
-            let submitted = call
-                .services
-                .node
-                .submit(command, request.validate_only)
-                .await;
-            submitted.map_err(|e| submit_error(&e))
+        let creating = async {
+            mutations.check(STRICT_CREATE_PARTITIONS)?;
+            refuse(&topic.name, Act::AddPartitions)?;
+            call.submit(command, request.validate_only).await?;
+            if !request.validate_only {
+                mutations.count(topic.count - known as i32);
+            }
+            Ok(())
         };
         let answer = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
-        results.push(match decided {
-            Ok(_) => {
-                if !request.validate_only {
-                    mutations.count(topic.count - known as i32);
-                }
-                answer.with_error_message(None)
-            }
+        results.push(match creating.await {
             // Kafka has no text for a topic that is not there.
-            Err((ErrorCode::UnknownTopicOrPartition, _)) => answer
-                .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
-                .with_error_message(None),
-            Err((code, reason)) => answer
-                .with_error_code(code.code())
-                .with_error_message(Some(text(reason))),
+            Err((code @ ErrorCode::UnknownTopicOrPartition, _)) => answer.with_error(code, None),
+            outcome => answer.with_outcome(outcome),
         });
     }
     call.services.wait_until_applied().await;

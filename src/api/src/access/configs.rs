@@ -5,11 +5,13 @@ use kafka_protocol::messages::alter_configs_response as alter;
 use kafka_protocol::messages::describe_configs_response as describe;
 use kafka_protocol::messages::incremental_alter_configs_response as incremental;
 use strandline_types::acl::AclOperation::{self, AlterConfigs, DescribeConfigs};
-use strandline_wire::StrBytes;
+use strandline_wire::ErrorCode::{
+    self, ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+};
 
-use super::{CLUSTER, GROUP, Guarded, Rights, TOPIC, Verdict, take_refused};
+use super::{Rights, each_part};
 use crate::configs::{GROUP as GROUP_CONFIGS, TOPIC as TOPIC_CONFIGS};
-use crate::text;
+use crate::failure::WithError;
 
 fn may(rights: &Rights, operation: AclOperation, kind: i8, name: &str) -> bool {
     match kind {
@@ -19,38 +21,27 @@ fn may(rights: &Rights, operation: AclOperation, kind: i8, name: &str) -> bool {
     }
 }
 
-fn refusal(kind: i8) -> (i16, Option<StrBytes>) {
-    let (code, reason) = match kind {
-        TOPIC_CONFIGS => (TOPIC, "Topic authorization failed."),
-        GROUP_CONFIGS => (GROUP, "Group authorization failed."),
-        _ => (CLUSTER, "Cluster authorization failed."),
-    };
-    (code, Some(text(reason)))
+fn refusal(kind: i8) -> (ErrorCode, &'static str) {
+    match kind {
+        TOPIC_CONFIGS => (TopicAuthorizationFailed, "Topic authorization failed."),
+        GROUP_CONFIGS => (GroupAuthorizationFailed, "Group authorization failed."),
+        _ => (ClusterAuthorizationFailed, "Cluster authorization failed."),
+    }
 }
 
 macro_rules! resources {
-    ($($request:ident => $response:ident, $list:ident: $operation:expr, $refused:ty;)*) => {$(
-        impl Guarded for m::$request {
-            type Response = m::$response;
-
-            fn guard(&mut self, rights: &Rights) -> Verdict<m::$response> {
-                let refused = take_refused(&mut self.resources, |resource| {
-                    let (kind, name) = (resource.resource_type, &resource.resource_name);
-                    may(rights, $operation, kind, name)
-                });
-                Verdict::without(refused, |response: &mut Self::Response, refused| {
-                    response.$list.extend(refused.into_iter().map(|resource| {
-                        let (code, reason) = refusal(resource.resource_type);
-                        <$refused>::default()
-                            .with_error_code(code)
-                            .with_error_message(reason)
-                            .with_resource_type(resource.resource_type)
-                            .with_resource_name(resource.resource_name)
-                    }));
-                })
-            }
-        }
-    )*};
+    ($($request:ident => $response:ident, $list:ident: $operation:expr, $refused:ty;)*) => {
+        each_part! {$(
+            m::$request[resources] => m::$response[$list]:
+                |rights, asked| may(rights, $operation, asked.resource_type, &asked.resource_name),
+                |asked| {
+                    <$refused>::default()
+                        .with_failure(refusal(asked.resource_type))
+                        .with_resource_type(asked.resource_type)
+                        .with_resource_name(asked.resource_name)
+                };
+        )*}
+    };
 }
 
 resources! {

@@ -4,29 +4,44 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use strandline_security::authorizer::Resource;
-use strandline_types::acl::AclOperation::{ClusterAction, Delete, Describe, Read};
+use strandline_types::acl::AclOperation::{ClusterAction, Delete, Describe};
 use strandline_types::acl::ResourceType;
 use strandline_wire::ErrorCode;
 
-use super::{GROUP, Guarded, Rights, TRANSACTIONAL_ID, Verdict, take_refused};
-use crate::{operations, text};
+use super::{GROUP, Guarded, Rights, TRANSACTIONAL_ID, Verdict, each_part, heartbeat_error};
+use crate::groups::{no_coordinator, no_coordinator_of};
+use crate::operations;
 
-impl Guarded for m::DescribeGroupsRequest {
-    type Response = m::DescribeGroupsResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.groups, |group| rights.group(Describe, group));
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response.groups.extend(refused.into_iter().map(|group| {
-                DescribedGroup::default()
-                    .with_group_id(group)
-                    .with_error_code(GROUP)
-                    .with_authorized_operations(operations::NOT_ASKED)
-            }));
-        })
-    }
+each_part! {
+    m::DescribeGroupsRequest[groups] => m::DescribeGroupsResponse[groups]:
+        |rights, group| rights.group(Describe, group),
+        |group| {
+            DescribedGroup::default()
+                .with_group_id(group)
+                .with_error_code(GROUP)
+                .with_authorized_operations(operations::NOT_ASKED)
+        };
+    // The handler checks the topics of each group.
+    m::ConsumerGroupDescribeRequest[group_ids] => m::ConsumerGroupDescribeResponse[groups]:
+        |rights, group| rights.group(Describe, group),
+        |group| {
+            m::consumer_group_describe_response::DescribedGroup::default()
+                .with_group_id(group)
+                .with_error_code(GROUP)
+                .with_authorized_operations(operations::NOT_ASKED)
+        };
+    m::DeleteGroupsRequest[groups_names] => m::DeleteGroupsResponse[results]:
+        |rights, group| rights.group(Delete, group),
+        |group| DeletableGroupResult::default().with_group_id(group).with_error_code(GROUP);
+    m::DescribeTransactionsRequest[transactional_ids]
+        => m::DescribeTransactionsResponse[transaction_states]:
+        |rights, id| rights.transactional_id(Describe, id),
+        |id| {
+            TransactionState::default()
+                .with_transactional_id(id)
+                .with_error_code(TRANSACTIONAL_ID)
+        };
 }
 
 /// The handler filters the topics of a regular expression.
@@ -34,50 +49,10 @@ impl Guarded for m::ConsumerGroupHeartbeatRequest {
     type Response = m::ConsumerGroupHeartbeatResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let mut topics = self.subscribed_topic_names.iter().flatten();
-        let code = if !rights.group(Read, &self.group_id) {
-            GROUP
-        } else if !topics.all(|topic| rights.topic(Describe, topic)) {
-            ErrorCode::TopicAuthorizationFailed.code()
-        } else {
-            return Verdict::Granted;
-        };
-        Verdict::of(false, || {
-            Self::Response::default()
-                .with_error_code(code)
-                .with_assignment(None)
-        })
-    }
-}
-
-/// The handler checks the topics of each group.
-impl Guarded for m::ConsumerGroupDescribeRequest {
-    type Response = m::ConsumerGroupDescribeResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.group_ids, |group| rights.group(Describe, group));
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response.groups.extend(refused.into_iter().map(|group| {
-                m::consumer_group_describe_response::DescribedGroup::default()
-                    .with_group_id(group)
-                    .with_error_code(GROUP)
-                    .with_authorized_operations(operations::NOT_ASKED)
-            }));
-        })
-    }
-}
-
-impl Guarded for m::DeleteGroupsRequest {
-    type Response = m::DeleteGroupsResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.groups_names, |group| rights.group(Delete, group));
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response.results.extend(refused.into_iter().map(|group| {
-                DeletableGroupResult::default()
-                    .with_group_id(group)
-                    .with_error_code(GROUP)
-            }));
+        let topics = self.subscribed_topic_names.iter().flatten();
+        let error = heartbeat_error(rights, &self.group_id, topics.map(|name| name.as_str()));
+        Verdict::unless(error, |code| {
+            Self::Response::default().with_error_code(code)
         })
     }
 }
@@ -127,16 +102,8 @@ impl Guarded for m::FindCoordinatorRequest {
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
         let kind = self.key_type;
         if rights.version < 4 {
-            let Err(code) = may_find(rights, kind, &self.key) else {
-                return Verdict::Granted;
-            };
-            return Verdict::of(false, || {
-                Self::Response::default()
-                    .with_node_id(m::BrokerId(-1))
-                    .with_port(-1)
-                    .with_error_code(code.code())
-                    .with_error_message(Some(text(code.message())))
-            });
+            let error = may_find(rights, kind, &self.key).err();
+            return Verdict::unless(error, |code| no_coordinator((code, code.message().into())));
         }
         let mut refused = Vec::new();
         self.coordinator_keys.retain(|key| {
@@ -145,35 +112,10 @@ impl Guarded for m::FindCoordinatorRequest {
             found.is_ok()
         });
         Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response
-                .coordinators
-                .extend(refused.into_iter().map(|(key, code)| {
-                    Coordinator::default()
-                        .with_key(key)
-                        .with_node_id(m::BrokerId(-1))
-                        .with_port(-1)
-                        .with_error_code(code.code())
-                        .with_error_message(Some(text(code.message())))
-                }));
-        })
-    }
-}
-
-impl Guarded for m::DescribeTransactionsRequest {
-    type Response = m::DescribeTransactionsResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.transactional_ids, |id| {
-            rights.transactional_id(Describe, id)
-        });
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response
-                .transaction_states
-                .extend(refused.into_iter().map(|id| {
-                    TransactionState::default()
-                        .with_transactional_id(id)
-                        .with_error_code(TRANSACTIONAL_ID)
-                }));
+            for (key, code) in refused {
+                let refusal = no_coordinator_of(key, (code, code.message().into()));
+                response.coordinators.push(refusal);
+            }
         })
     }
 }

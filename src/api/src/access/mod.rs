@@ -15,6 +15,7 @@ mod topics;
 mod transactions;
 mod whole;
 
+use strandline_types::acl::AclOperation::{Describe, Read};
 use strandline_wire::ErrorCode;
 
 pub(crate) use rights::Rights;
@@ -30,12 +31,21 @@ pub(super) enum Verdict<R> {
 }
 
 impl<R> Verdict<R> {
+    fn refused(response: R) -> Self {
+        Self::Refused(Box::new(response))
+    }
+
     fn of(is_allowed: bool, refused: impl FnOnce() -> R) -> Self {
         if is_allowed {
             Self::Granted
         } else {
-            Self::Refused(Box::new(refused()))
+            Self::refused(refused())
         }
+    }
+
+    /// Refuses the request if a check has found an error.
+    fn unless<E>(error: Option<E>, refused: impl FnOnce(E) -> R) -> Self {
+        error.map(refused).map_or(Self::Granted, Self::refused)
     }
 
     /// Adds the answers to parts that were taken out, if there are any.
@@ -61,6 +71,39 @@ pub(super) trait Guarded {
 /// Takes the parts out of a list that are not allowed.
 fn take_refused<T>(parts: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) -> Vec<T> {
     parts.extract_if(.., |part| !is_allowed(part)).collect()
+}
+
+/// Guards of requests whose parts are allowed or refused one by one. A row has the list in the
+/// request, the list in the response, the rule for a part, and the response to a refused part.
+macro_rules! each_part {
+    ($($request:ty[$asked:ident] => $response:ty[$answered:ident]:
+        |$rights:ident, $part:ident| $rule:expr, $refusal:expr;)*) => {$(
+        impl super::Guarded for $request {
+            type Response = $response;
+
+            fn guard(&mut self, $rights: &Rights) -> super::Verdict<$response> {
+                let refused = super::take_refused(&mut self.$asked, |$part| $rule);
+                super::Verdict::without(refused, |response: &mut $response, refused| {
+                    response.$answered.extend(refused.into_iter().map($refusal));
+                })
+            }
+        }
+    )*};
+}
+use each_part;
+
+/// The error of a heartbeat whose client may not read the group, or not describe one of the topics.
+fn heartbeat_error<'a>(
+    rights: &Rights,
+    group: &str,
+    mut topics: impl Iterator<Item = &'a str>,
+) -> Option<i16> {
+    if !rights.group(Read, group) {
+        return Some(GROUP);
+    }
+    topics
+        .any(|topic| !rights.topic(Describe, topic))
+        .then_some(TOPIC)
 }
 
 const TOPIC: i16 = ErrorCode::TopicAuthorizationFailed.code();

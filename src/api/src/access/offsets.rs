@@ -1,15 +1,16 @@
 //! Positions of groups: a right for the group, and one for each topic.
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::offset_commit_response as offset_commit;
-use kafka_protocol::messages::offset_delete_response as offset_delete;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use kafka_protocol::messages::offset_commit_response::OffsetCommitResponseTopic;
 use kafka_protocol::messages::offset_fetch_response as offset_fetch;
 use strandline_types::TopicId;
 use strandline_types::acl::AclOperation::{self, Delete, Describe, Read};
+use strandline_wire::ErrorCode::{self, GroupAuthorizationFailed, TopicAuthorizationFailed};
 use strandline_wire::by_topic_id::{BY_ID, id_of};
-use strandline_wire::{ErrorCode, StrBytes};
 
-use super::{GROUP, Guarded, Rights, TOPIC, Verdict, take_refused};
+use super::{GROUP, Guarded, Rights, Verdict, take_refused};
+use crate::groups::{committed_topic, deleted_topic, failed_fetch, failed_group_fetch};
 
 /// A topic of `OffsetCommit` or `OffsetFetch`, whose name is an id from one version on.
 fn may_topic(rights: &Rights, operation: AclOperation, named: &str) -> bool {
@@ -28,18 +29,9 @@ fn sees_topic(rights: &Rights, named: &str) -> bool {
     found.is_some_and(|topic| rights.sees_topic(&topic.name))
 }
 
-fn refused_commit(
-    topic: m::offset_commit_request::OffsetCommitRequestTopic,
-    code: i16,
-) -> offset_commit::OffsetCommitResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| {
-        offset_commit::OffsetCommitResponsePartition::default()
-            .with_partition_index(partition.partition_index)
-            .with_error_code(code)
-    });
-    offset_commit::OffsetCommitResponseTopic::default()
-        .with_partitions(partitions.collect())
-        .with_name(topic.name)
+fn refused_commit(topic: OffsetCommitRequestTopic, code: ErrorCode) -> OffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(|p| (p.partition_index, code));
+    committed_topic(topic.name, partitions)
 }
 
 impl Guarded for m::OffsetCommitRequest {
@@ -48,15 +40,13 @@ impl Guarded for m::OffsetCommitRequest {
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
         if !rights.group(Read, &self.group_id) {
             let topics = std::mem::take(&mut self.topics).into_iter();
-            let topics = topics.map(|topic| refused_commit(topic, GROUP)).collect();
-            return Verdict::of(false, || Self::Response::default().with_topics(topics));
+            let topics = topics.map(|topic| refused_commit(topic, GroupAuthorizationFailed));
+            return Verdict::refused(Self::Response::default().with_topics(topics.collect()));
         }
         let refused = take_refused(&mut self.topics, |t| may_topic(rights, Read, &t.name));
         Verdict::without(refused, |response: &mut Self::Response, refused| {
-            let refused = refused
-                .into_iter()
-                .map(|topic| refused_commit(topic, TOPIC));
-            response.topics.extend(refused);
+            let refusal = |topic| refused_commit(topic, TopicAuthorizationFailed);
+            response.topics.extend(refused.into_iter().map(refusal));
         })
     }
 }
@@ -86,22 +76,10 @@ impl Guarded for m::OffsetFetchRequest {
                         .topics
                         .retain(|topic| sees_topic(&rights, &topic.name));
                 }
-                if group.error_code != ErrorCode::None.code() {
-                    continue;
+                if group.error_code == ErrorCode::None.code() {
+                    let refusal = |topic| failed_group_fetch(topic, TopicAuthorizationFailed);
+                    group.topics.extend(refused.into_iter().map(refusal));
                 }
-                group.topics.extend(refused.into_iter().map(|topic| {
-                    let partitions = topic.partition_indexes.iter().map(|partition| {
-                        offset_fetch::OffsetFetchResponsePartitions::default()
-                            .with_partition_index(*partition)
-                            .with_committed_offset(-1)
-                            .with_committed_leader_epoch(-1)
-                            .with_metadata(Some(StrBytes::default()))
-                            .with_error_code(TOPIC)
-                    });
-                    offset_fetch::OffsetFetchResponseTopics::default()
-                        .with_partitions(partitions.collect())
-                        .with_name(topic.name)
-                }));
             }
             let refused = refused.into_iter().map(|group| {
                 offset_fetch::OffsetFetchResponseGroup::default()
@@ -113,23 +91,6 @@ impl Guarded for m::OffsetFetchRequest {
     }
 }
 
-fn refused_topic(
-    topic: m::offset_fetch_request::OffsetFetchRequestTopic,
-    code: i16,
-) -> offset_fetch::OffsetFetchResponseTopic {
-    let partitions = topic.partition_indexes.iter().map(|partition| {
-        offset_fetch::OffsetFetchResponsePartition::default()
-            .with_partition_index(*partition)
-            .with_committed_offset(-1)
-            .with_committed_leader_epoch(-1)
-            .with_metadata(Some(StrBytes::default()))
-            .with_error_code(code)
-    });
-    offset_fetch::OffsetFetchResponseTopic::default()
-        .with_partitions(partitions.collect())
-        .with_name(topic.name)
-}
-
 fn guard_one(
     request: &mut m::OffsetFetchRequest,
     rights: &Rights,
@@ -137,12 +98,12 @@ fn guard_one(
     if !rights.group(Describe, &request.group_id) {
         let response = m::OffsetFetchResponse::default();
         if rights.version >= 2 {
-            return Verdict::of(false, || response.with_error_code(GROUP));
+            return Verdict::refused(response.with_error_code(GROUP));
         }
         // Version 1 has no error of its own; every partition carries it.
         let topics = request.topics.take().unwrap_or_default().into_iter();
-        let topics = topics.map(|topic| refused_topic(topic, GROUP)).collect();
-        return Verdict::of(false, || response.with_topics(topics));
+        let topics = topics.map(|topic| failed_fetch(topic, GroupAuthorizationFailed));
+        return Verdict::refused(response.with_topics(topics.collect()));
     }
     let Some(topics) = &mut request.topics else {
         let rights = rights.clone();
@@ -155,8 +116,8 @@ fn guard_one(
     let refused = take_refused(topics, |topic| may_topic(rights, Describe, &topic.name));
     Verdict::without(refused, |response: &mut m::OffsetFetchResponse, refused| {
         if response.error_code == ErrorCode::None.code() {
-            let refused = refused.into_iter().map(|topic| refused_topic(topic, TOPIC));
-            response.topics.extend(refused);
+            let refusal = |topic| failed_fetch(topic, TopicAuthorizationFailed);
+            response.topics.extend(refused.into_iter().map(refusal));
         }
     })
 }
@@ -166,23 +127,14 @@ impl Guarded for m::OffsetDeleteRequest {
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
         if !rights.group(Delete, &self.group_id) {
-            return Verdict::of(false, || Self::Response::default().with_error_code(GROUP));
+            return Verdict::refused(Self::Response::default().with_error_code(GROUP));
         }
         let refused = take_refused(&mut self.topics, |topic| rights.topic(Read, &topic.name));
         Verdict::without(refused, |response: &mut Self::Response, refused| {
-            if response.error_code != ErrorCode::None.code() {
-                return;
+            if response.error_code == ErrorCode::None.code() {
+                let refusal = |topic| deleted_topic(&topic, |_| TopicAuthorizationFailed);
+                response.topics.extend(refused.into_iter().map(refusal));
             }
-            response.topics.extend(refused.into_iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|partition| {
-                    offset_delete::OffsetDeleteResponsePartition::default()
-                        .with_partition_index(partition.partition_index)
-                        .with_error_code(TOPIC)
-                });
-                offset_delete::OffsetDeleteResponseTopic::default()
-                    .with_partitions(partitions.collect())
-                    .with_name(topic.name)
-            }));
         })
     }
 }

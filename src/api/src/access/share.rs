@@ -9,7 +9,7 @@ use strandline_wire::share::{
 };
 use strandline_wire::share_state::{self as state, StateRequest, StateResponse};
 
-use super::{CLUSTER, GROUP, Guarded, Rights, TOPIC, Verdict, take_refused};
+use super::{CLUSTER, GROUP, Guarded, Rights, Verdict, each_part, heartbeat_error};
 use crate::operations;
 use crate::share::ShareFetchReply;
 
@@ -17,54 +17,30 @@ impl Guarded for m::ShareGroupHeartbeatRequest {
     type Response = m::ShareGroupHeartbeatResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let mut topics = self.subscribed_topic_names.iter().flatten();
-        let code = if !rights.group(Read, &self.group_id) {
-            GROUP
-        } else if !topics.all(|topic| rights.topic(Describe, topic)) {
-            TOPIC
-        } else {
-            return Verdict::Granted;
+        let topics = self.subscribed_topic_names.iter().flatten();
+        let error = heartbeat_error(rights, &self.group_id, topics.map(|name| name.as_str()));
+        Verdict::unless(error, |code| {
+            Self::Response::default().with_error_code(code)
+        })
+    }
+}
+
+each_part! {
+    m::ShareGroupDescribeRequest[group_ids] => m::ShareGroupDescribeResponse[groups]:
+        |rights, group| rights.group(Describe, group),
+        |group| {
+            m::share_group_describe_response::DescribedGroup::default()
+                .with_group_id(group)
+                .with_error_code(GROUP)
+                .with_authorized_operations(operations::NOT_ASKED)
         };
-        Verdict::of(false, || {
-            Self::Response::default()
-                .with_error_code(code)
-                .with_assignment(None)
-        })
-    }
-}
-
-impl Guarded for m::ShareGroupDescribeRequest {
-    type Response = m::ShareGroupDescribeResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.group_ids, |group| rights.group(Describe, group));
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            response.groups.extend(refused.into_iter().map(|group| {
-                m::share_group_describe_response::DescribedGroup::default()
-                    .with_group_id(group)
-                    .with_error_code(GROUP)
-                    .with_authorized_operations(operations::NOT_ASKED)
-            }));
-        })
-    }
-}
-
-impl Guarded for DescribeShareGroupOffsetsRequest {
-    type Response = DescribeShareGroupOffsetsResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.groups, |group| {
-            rights.group(Describe, &group.group_id)
-        });
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            let refused = refused.into_iter().map(|group| group.group_id);
-            response.groups.extend(refused.map(|group_id| GroupOffsets {
-                group_id,
-                error_code: GROUP,
-                ..GroupOffsets::default()
-            }));
-        })
-    }
+    DescribeShareGroupOffsetsRequest[groups] => DescribeShareGroupOffsetsResponse[groups]:
+        |rights, group| rights.group(Describe, &group.group_id),
+        |group| GroupOffsets {
+            group_id: group.group_id,
+            error_code: GROUP,
+            ..GroupOffsets::default()
+        };
 }
 
 macro_rules! of_members {

@@ -2,7 +2,6 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_records_response as delete_records;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_producers_response as describe_producers;
@@ -18,7 +17,9 @@ use strandline_types::acl::AclOperation::{
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
-use super::{Guarded, Rights, TOPIC, Verdict, take_refused};
+use super::{Guarded, Rights, TOPIC, Verdict, each_part, take_refused};
+use crate::failure::WithError;
+use crate::topics::failed_topic;
 use crate::{operations, text};
 
 /// Lists of topics with partitions: the list, the name of a topic, the operation, the refusal of one topic, and optionally a rule that grants all.
@@ -39,7 +40,7 @@ macro_rules! topics {
                 // To some requests, no topic means every topic.
                 if self.$list.is_empty() && !refused.is_empty() {
                     let topics = refused.into_iter().map($refused).collect();
-                    return Verdict::of(false, || m::$response::default().with_topics(topics));
+                    return Verdict::refused(m::$response::default().with_topics(topics));
                 }
                 Verdict::without(refused, |response: &mut Self::Response, refused| {
                     response.topics.extend(refused.into_iter().map($refused));
@@ -141,34 +142,22 @@ impl Guarded for m::CreateTopicsRequest {
                 }
             }
             let refused = refused.into_iter().map(|topic| {
-                CreatableTopicResult::default()
-                    .with_name(topic.name)
-                    .with_error_code(TOPIC)
-                    .with_error_message(Some(text("Authorization failed.")))
-                    .with_num_partitions(-1)
-                    .with_replication_factor(-1)
-                    .with_configs(Some(Vec::new()))
+                let reason = "Authorization failed.".into();
+                failed_topic(topic.name, (ErrorCode::TopicAuthorizationFailed, reason))
             });
             response.topics.extend(refused);
         }))
     }
 }
 
-impl Guarded for m::CreatePartitionsRequest {
-    type Response = m::CreatePartitionsResponse;
-
-    fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let refused = take_refused(&mut self.topics, |topic| rights.topic(Alter, &topic.name));
-        Verdict::without(refused, |response: &mut Self::Response, refused| {
-            let refused = refused.into_iter().map(|topic| {
-                CreatePartitionsTopicResult::default()
-                    .with_name(topic.name)
-                    .with_error_code(TOPIC)
-                    .with_error_message(None)
-            });
-            response.results.extend(refused);
-        })
-    }
+each_part! {
+    m::CreatePartitionsRequest[topics] => m::CreatePartitionsResponse[results]:
+        |rights, topic| rights.topic(Alter, &topic.name),
+        |topic| {
+            CreatePartitionsTopicResult::default()
+                .with_name(topic.name)
+                .with_error(ErrorCode::TopicAuthorizationFailed, None)
+        };
 }
 
 /// Topics by name, or by id.

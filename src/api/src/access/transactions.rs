@@ -2,14 +2,11 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
-use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
-use kafka_protocol::messages::txn_offset_commit_response as txn_offset_commit;
-use kafka_protocol::messages::write_txn_markers_response as write_txn_markers;
 use strandline_types::acl::AclOperation::{Alter, ClusterAction, Read, Write};
 use strandline_wire::ErrorCode;
 
-use super::{CLUSTER, GROUP, Guarded, Rights, TOPIC, TRANSACTIONAL_ID, Verdict, take_refused};
-use crate::transactions::{refuse_partitions, topic_result};
+use super::{CLUSTER, Guarded, Rights, TRANSACTIONAL_ID, Verdict, take_refused};
+use crate::transactions::{commit_result, marker_results, refuse_partitions, topic_result};
 
 /// From this version on, brokers ask for their producers.
 const OF_BROKERS: i16 = 4;
@@ -40,10 +37,7 @@ impl Guarded for m::AddPartitionsToTxnRequest {
                     .unwrap_or_default(),
             )
         };
-        match refused {
-            Some(refused) => Verdict::Refused(Box::new(refused)),
-            None => Verdict::Granted,
-        }
+        refused.map_or(Verdict::Granted, Verdict::refused)
     }
 }
 
@@ -59,18 +53,22 @@ fn refused_transactions(request: &m::AddPartitionsToTxnRequest) -> Vec<AddPartit
     transactions.collect()
 }
 
+/// The error of a client that may not commit offsets of a group in a transaction.
+fn commit_error(rights: &Rights, transactional_id: &str, group: &str) -> Option<ErrorCode> {
+    if !rights.transactional_id(Write, transactional_id) {
+        return Some(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    (!rights.group(Read, group)).then_some(ErrorCode::GroupAuthorizationFailed)
+}
+
 impl Guarded for m::AddOffsetsToTxnRequest {
     type Response = m::AddOffsetsToTxnResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let code = if !rights.transactional_id(Write, &self.transactional_id) {
-            TRANSACTIONAL_ID
-        } else if !rights.group(Read, &self.group_id) {
-            GROUP
-        } else {
-            return Verdict::Granted;
-        };
-        Verdict::of(false, || Self::Response::default().with_error_code(code))
+        let error = commit_error(rights, &self.transactional_id, &self.group_id);
+        Verdict::unless(error, |code| {
+            Self::Response::default().with_error_code(code.code())
+        })
     }
 }
 
@@ -93,61 +91,23 @@ impl Guarded for m::WriteTxnMarkersRequest {
         // The markers of brokers are neither changes nor denials for the audit log.
         let is_allowed = rights.cluster_suffices(ClusterAction) || rights.cluster(Alter);
         Verdict::of(is_allowed, || {
-            let markers = self.markers.iter().map(|marker| {
-                let topics = marker.topics.iter().map(|topic| {
-                    let partitions = topic.partition_indexes.iter().map(|index| {
-                        write_txn_markers::WritableTxnMarkerPartitionResult::default()
-                            .with_partition_index(*index)
-                            .with_error_code(CLUSTER)
-                    });
-                    write_txn_markers::WritableTxnMarkerTopicResult::default()
-                        .with_name(topic.name.clone())
-                        .with_partitions(partitions.collect())
-                });
-                write_txn_markers::WritableTxnMarkerResult::default()
-                    .with_producer_id(marker.producer_id)
-                    .with_topics(topics.collect())
-            });
-            Self::Response::default().with_markers(markers.collect())
+            marker_results(self, || ErrorCode::ClusterAuthorizationFailed)
         })
     }
-}
-
-fn refused_commit(
-    topic: TxnOffsetCommitRequestTopic,
-    code: i16,
-) -> txn_offset_commit::TxnOffsetCommitResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| {
-        txn_offset_commit::TxnOffsetCommitResponsePartition::default()
-            .with_partition_index(partition.partition_index)
-            .with_error_code(code)
-    });
-    txn_offset_commit::TxnOffsetCommitResponseTopic::default()
-        .with_partitions(partitions.collect())
-        .with_name(topic.name)
 }
 
 impl Guarded for m::TxnOffsetCommitRequest {
     type Response = m::TxnOffsetCommitResponse;
 
     fn guard(&mut self, rights: &Rights) -> Verdict<Self::Response> {
-        let code = if !rights.transactional_id(Write, &self.transactional_id) {
-            Some(TRANSACTIONAL_ID)
-        } else if !rights.group(Read, &self.group_id) {
-            Some(GROUP)
-        } else {
-            None
-        };
-        if let Some(code) = code {
-            let topics = std::mem::take(&mut self.topics).into_iter();
-            let topics = topics.map(|topic| refused_commit(topic, code)).collect();
-            return Verdict::of(false, || Self::Response::default().with_topics(topics));
+        if let Some(code) = commit_error(rights, &self.transactional_id, &self.group_id) {
+            let topics = self.topics.iter().map(|t| commit_result(t, || code));
+            return Verdict::refused(Self::Response::default().with_topics(topics.collect()));
         }
         let refused = take_refused(&mut self.topics, |topic| rights.topic(Read, &topic.name));
         Verdict::without(refused, |response: &mut Self::Response, refused| {
-            let refused = refused.into_iter();
-            let refused = refused.map(|topic| refused_commit(topic, TOPIC));
-            response.topics.extend(refused);
+            let refusal = |topic| commit_result(topic, || ErrorCode::TopicAuthorizationFailed);
+            response.topics.extend(refused.iter().map(refusal));
         })
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::alter_client_quotas_response as alter_client_quotas;
 use kafka_protocol::messages::alter_replica_log_dirs_response as alter_replica_log_dirs;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -11,9 +10,10 @@ use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use strandline_types::acl::AclOperation::{
     Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use strandline_wire::StrBytes;
+use strandline_wire::{ErrorCode, StrBytes};
 
 use super::{CLUSTER, GROUP, Guarded, Rights, TRANSACTIONAL_ID, Verdict};
+use crate::quotas::altered;
 use crate::text;
 
 /// For each request the rule, and the answer where it is not met.
@@ -44,14 +44,12 @@ macro_rules! told {
     ($response:ident) => {
         |_, _| {
             let answer = m::$response::default().with_error_code(CLUSTER);
-            answer.with_error_message(Some(reason()))
+            answer.with_error_message(Some(text(REASON)))
         }
     };
 }
 
-fn reason() -> StrBytes {
-    text("Cluster authorization failed.")
-}
+const REASON: &str = "Cluster authorization failed.";
 
 whole! {
     // KIP-714 has no ACLs: a client is asked only for the metrics that an administrator has subscribed to.
@@ -114,23 +112,14 @@ whole! {
         |_, _| {
             m::DescribeClientQuotasResponse::default()
                 .with_error_code(CLUSTER)
-                .with_error_message(Some(reason()))
+                .with_error_message(Some(text(REASON)))
                 .with_entries(None)
         };
     AlterClientQuotasRequest => AlterClientQuotasResponse:
         |_, rights| rights.cluster(AlterConfigs),
         |request, _| {
-            let entries = request.entries.iter().map(|entry| {
-                let entity = entry.entity.iter().map(|part| {
-                    alter_client_quotas::EntityData::default()
-                        .with_entity_type(part.entity_type.clone())
-                        .with_entity_name(part.entity_name.clone())
-                });
-                alter_client_quotas::EntryData::default()
-                    .with_error_code(CLUSTER)
-                    .with_error_message(Some(reason()))
-                    .with_entity(entity.collect())
-            });
+            let failure = || (ErrorCode::ClusterAuthorizationFailed, REASON.into());
+            let entries = request.entries.iter().map(|entry| altered(entry, Err(failure())));
             m::AlterClientQuotasResponse::default().with_entries(entries.collect())
         };
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse:
@@ -145,7 +134,7 @@ whole! {
                 AlterUserScramCredentialsResult::default()
                     .with_user(user.clone())
                     .with_error_code(CLUSTER)
-                    .with_error_message(Some(reason()))
+                    .with_error_message(Some(text(REASON)))
             });
             m::AlterUserScramCredentialsResponse::default().with_results(results.collect())
         };
@@ -156,7 +145,7 @@ whole! {
         |request, _| {
             let refused = AclCreationResult::default()
                 .with_error_code(CLUSTER)
-                .with_error_message(Some(reason()));
+                .with_error_message(Some(text(REASON)));
             let results = vec![refused; request.creations.len()];
             m::CreateAclsResponse::default().with_results(results)
         };
@@ -165,7 +154,7 @@ whole! {
         |request, _| {
             let refused = DeleteAclsFilterResult::default()
                 .with_error_code(CLUSTER)
-                .with_error_message(Some(reason()));
+                .with_error_message(Some(text(REASON)));
             let results = vec![refused; request.filters.len()];
             m::DeleteAclsResponse::default().with_filter_results(results)
         };

@@ -93,7 +93,7 @@ pub(super) async fn read_remote(
     if !readings.iter().any(|r| r.remote) {
         return;
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     if !remote.has_begun() && call.client_id.as_str() == CONSOLE_CLIENT_ID {
         remote.0 = begin_search(call, readings);
     }

@@ -54,7 +54,7 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
 /// Waits for the memory of the partitions that a request names. A broker of the cluster does not wait behind clients: it
 /// would suspect its leader.
 async fn hold(call: &Call, request: &FetchRequest) -> Result<Option<Held>, Answer> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let sender = image.brokers.get(&BrokerId(request.replica_id));
     if sender.is_some_and(|broker| broker.epoch.0 == request.replica_epoch) {
         return Ok(None);

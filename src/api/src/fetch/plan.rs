@@ -167,7 +167,7 @@ fn nearest_replica(call: &Call, partition: &Partition, rack: &str) -> Option<Bro
     if !call.services.node.prefers_near_replicas() {
         return None;
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let is_here = |id: &BrokerId| {
         let broker = image.brokers.get(id);
         broker.is_some_and(|b| !b.fenced && b.rack.as_deref() == Some(rack))

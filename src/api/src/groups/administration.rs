@@ -32,11 +32,8 @@ pub async fn describe_groups(
             Ok(_) if room.is_spent() => Err(ErrorCode::InvalidRequest),
             Ok(partition) => {
                 let asked = id.to_string();
-                call.services
-                    .groups
-                    .running
-                    .query(partition, move |c| c.describe(&asked))
-                    .await
+                let running = &call.services.groups.running;
+                running.query(partition, move |c| c.describe(&asked)).await
             }
             Err(code) => Err(code),
         };

@@ -17,6 +17,7 @@ use strandline_wire::ErrorCode;
 use super::super::message::AnswerRoom;
 use super::super::{Call, operations, text};
 use super::{describe_modern, hidden_topics};
+use crate::failure::WithError;
 
 /// The version that tells the protocol of each member.
 const WITH_MEMBER_TYPE: i16 = 1;
@@ -31,18 +32,9 @@ pub async fn consumer_group_describe(
         let named = DescribedGroup::default()
             .with_group_id(id.clone())
             .with_authorized_operations(operations::NOT_ASKED);
-        let failed = |error: GroupError| {
-            let named = named.clone().with_error_code(error.code.code());
-            named.with_error_message(error.message.map(text))
-        };
-        let found = describe_modern(
-            call,
-            &id,
-            GroupType::Consumer,
-            &room,
-            GroupCoordinator::describe_consumer_group,
-        )
-        .await;
+        let failed = |error| named.clone().with_group_error(error);
+        let query = GroupCoordinator::describe_consumer_group;
+        let found = describe_modern(call, &id, GroupType::Consumer, &room, query).await;
         let group = match found.and_then(|group| described(call, named.clone(), group)) {
             Ok(group) if request.include_authorized_operations => {
                 group.with_authorized_operations(call.operations(Resource::group(&id)))
@@ -60,7 +52,7 @@ fn described(
     named: DescribedGroup,
     group: DescribedConsumerGroup,
 ) -> Result<DescribedGroup, GroupError> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let members: Vec<_> = group
         .members
         .into_iter()

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::super::{Call, text};
 use super::{home, optional, string};
+use crate::failure::WithError;
 
 /// From this version on, the client makes its member id (KIP-1082).
 const OWN_MEMBER_ID: i16 = 1;
@@ -41,10 +42,7 @@ pub async fn consumer_group_heartbeat(
                 .with_heartbeat_interval_ms(done.heartbeat_interval_ms)
                 .with_assignment(assignment)
         }
-        Err(error) => response
-            .with_error_code(error.code.code())
-            .with_error_message(error.message.map(text))
-            .with_assignment(None),
+        Err(error) => response.with_group_error(error).with_assignment(None),
     }
 }
 
@@ -83,22 +81,18 @@ async fn heartbeat(
     call: &Call,
     request: HeartbeatRequest,
 ) -> Result<HeartbeatResponse, GroupError> {
-    call.services
-        .groups
-        .cluster()
-        .check_enabled(GroupType::Consumer)?;
+    let groups = &call.services.groups;
+    groups.cluster().check_enabled(GroupType::Consumer)?;
     request.validate()?;
-    if let Some(pattern) = request
-        .pattern
-        .clone()
-        .filter(|pattern| !pattern.is_empty())
+    if let Some(pattern) = request.pattern.clone()
+        && !pattern.is_empty()
     {
         blocking(move || compile(&pattern).map(drop)).await?;
     }
     let group = request.group.clone();
     let command =
         move |c: &mut GroupCoordinator, token, now| c.consumer_heartbeat(token, &request, now);
-    let responded = call.services.groups.command(home(call, &group)?, command);
+    let responded = groups.command(home(call, &group)?, command);
     let mut response = match responded.await? {
         Response::ConsumerHeartbeat(result) => result?,
         _ => return Err(ErrorCode::UnknownServerError.into()),

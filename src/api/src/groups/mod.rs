@@ -8,16 +8,19 @@ mod membership;
 mod offsets;
 mod streams;
 
-use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Reply};
+use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Outcome, Reply, Token};
 use strandline_types::{Now, OFFSETS_TOPIC};
 use strandline_wire::{ErrorCode, StrBytes};
 
 pub use administration::{delete_groups, describe_groups, list_groups};
 pub use consumer_description::consumer_group_describe;
 pub use consumer_heartbeat::consumer_group_heartbeat;
-pub use find_coordinator::find_coordinator;
+pub use find_coordinator::{find_coordinator, no_coordinator, no_coordinator_of};
 pub use membership::{heartbeat, join_group, leave_group, sync_group};
-pub use offsets::{offset_commit, offset_delete, offset_fetch};
+pub use offsets::{
+    committed_topic, deleted_topic, failed_fetch, failed_group_fetch, offset_commit, offset_delete,
+    offset_fetch,
+};
 pub use streams::{streams_group_describe, streams_group_heartbeat};
 
 use super::Call;
@@ -26,7 +29,7 @@ use strandline_services::coordinators::partition_for;
 
 /// The partition that keeps a group; `NOT_COORDINATOR` where there is none.
 pub(crate) fn home(call: &Call, group: &str) -> Result<i32, ErrorCode> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let topic = image
         .topic(OFFSETS_TOPIC)
         .ok_or(ErrorCode::NotCoordinator)?;
@@ -41,11 +44,12 @@ pub(crate) async fn describe_modern<T: Send + 'static>(
     room: &AnswerRoom,
     describe: fn(&GroupCoordinator, &str) -> Option<T>,
 ) -> Result<T, GroupError> {
-    let (groups, id) = (&call.services.groups, group.to_owned());
+    let groups = &call.services.groups;
     groups.cluster().check_enabled(kind)?;
     if room.is_spent() {
         return Err(GroupError::invalid_request(AnswerRoom::reason()));
     }
+    let id = group.to_owned();
     let query = move |c: &GroupCoordinator| describe(c, &id).ok_or_else(|| c.not_found(&id, kind));
     groups.running.query(home(call, group)?, query).await?
 }
@@ -58,13 +62,7 @@ pub(crate) fn hidden_topics() -> GroupError {
 async fn ask(
     call: &Call,
     group: &str,
-    command: impl FnOnce(
-        &mut strandline_coordinator::GroupCoordinator,
-        strandline_coordinator::Token,
-        Now,
-    ) -> strandline_coordinator::Outcome
-    + Send
-    + 'static,
+    command: impl FnOnce(&mut GroupCoordinator, Token, Now) -> Outcome + Send + 'static,
 ) -> Result<Reply, ErrorCode> {
     call.services.groups.ask(home(call, group)?, command).await
 }

@@ -8,6 +8,9 @@ use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -18,8 +21,8 @@ use strandline_coordinator::{
 use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicId, TopicPartition};
+use strandline_wire::ErrorCode;
 use strandline_wire::by_topic_id::{BY_ID, id_of};
-use strandline_wire::{ErrorCode, StrBytes};
 
 use super::super::message::AnswerRoom;
 use super::super::{Call, text};
@@ -77,7 +80,7 @@ pub async fn offset_commit(
         instance_id: optional(request.group_instance_id.as_ref()),
         generation: request.generation_id_or_member_epoch,
     };
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let topics = Topics::of(call, &image);
     let now = now_ms();
     // Versions 2 to 4 may name a retention of their own.
@@ -101,17 +104,14 @@ pub async fn offset_commit(
             });
             partitions.push((p.partition_index, here.err()));
             if let Ok(found) = here {
+                let metadata = optional(p.committed_metadata.as_ref());
                 commits.push(CommitPartition {
                     topic: found.name.to_string(),
                     partition: p.partition_index,
                     offset: OffsetAndMetadata {
                         offset: p.committed_offset,
                         leader_epoch: p.committed_leader_epoch,
-                        metadata: p
-                            .committed_metadata
-                            .as_ref()
-                            .map(string)
-                            .unwrap_or_default(),
+                        metadata: metadata.unwrap_or_default(),
                         commit_timestamp_ms: now,
                         expire_timestamp_ms: expires,
                     },
@@ -120,7 +120,8 @@ pub async fn offset_commit(
         }
         known.push((topic.name, partitions));
     }
-    let (count, is_old) = (commits.len(), call.version < WITH_MEMBER_EPOCH);
+    let count = commits.len();
+    let is_old = call.version < WITH_MEMBER_EPOCH;
     let asked = group.clone();
     // Before version 9, clients do not know that a group may be missing.
     let known_to_client = |code| match code {
@@ -150,18 +151,26 @@ pub async fn offset_commit(
     .map(known_to_client);
     let topics = known.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(index, code)| {
-            let code = code
-                .or_else(|| decided.next())
-                .unwrap_or(ErrorCode::UnknownServerError);
-            OffsetCommitResponsePartition::default()
-                .with_partition_index(index)
-                .with_error_code(code.code())
+            let code = code.or_else(|| decided.next());
+            (index, code.unwrap_or(ErrorCode::UnknownServerError))
         });
-        OffsetCommitResponseTopic::default()
-            .with_name(name)
-            .with_partitions(partitions.collect())
+        committed_topic(name, partitions)
     });
     m::OffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+pub fn committed_topic(
+    name: m::TopicName,
+    partitions: impl Iterator<Item = (i32, ErrorCode)>,
+) -> OffsetCommitResponseTopic {
+    let partitions = partitions.map(|(index, code)| {
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(index)
+            .with_error_code(code.code())
+    });
+    OffsetCommitResponseTopic::default()
+        .with_name(name)
+        .with_partitions(partitions.collect())
 }
 
 /// Topics and partitions of one group in the order of the request; `None` asks for everything.
@@ -242,126 +251,130 @@ fn positions(
 }
 
 pub async fn offset_fetch(call: &Call, request: m::OffsetFetchRequest) -> m::OffsetFetchResponse {
-    let stable = request.require_stable;
     if call.version >= 8 {
-        let image = call.services.node.quorum.image();
-        let known = Topics::of(call, &image);
-        let mut groups = Vec::new();
-        let mut room = AnswerRoom::of(call);
-        for asked in request.groups {
-            // Topics whose ids nobody has are not asked for.
-            let mut unknown = Vec::new();
-            let wanted = asked.topics.map(|topics| {
-                let mut wanted = Vec::new();
-                for topic in topics {
-                    match known.find(&topic.name) {
-                        Err(code) if known.by_id => unknown.push((topic, code)),
-                        Ok(found) if known.by_id => {
-                            let name = m::TopicName(text(found.name.to_string()));
-                            wanted.push((name, topic.partition_indexes));
-                        }
-                        _ => wanted.push((topic.name, topic.partition_indexes)),
-                    }
-                }
-                wanted
-            });
-            let member = (optional(asked.member_id.as_ref()), asked.member_epoch);
-            let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id.clone());
-            groups.push(
-                match committed(call, &asked.group_id, member, wanted, stable, &mut room).await {
-                    Ok(found) => {
-                        let found = found.into_iter().filter_map(|(name, partitions)| {
-                            let partitions = partitions.into_iter().map(|(index, offset)| {
-                                let (code, offset, epoch, metadata) = parts(offset);
-                                OffsetFetchResponsePartitions::default()
-                                    .with_partition_index(index)
-                                    .with_error_code(code.code())
-                                    .with_committed_offset(offset)
-                                    .with_committed_leader_epoch(epoch)
-                                    .with_metadata(Some(text(metadata)))
-                            });
-                            let topic = OffsetFetchResponseTopics::default()
-                                .with_name(known.named(&name)?)
-                                .with_partitions(partitions.collect());
-                            Some(topic)
-                        });
-                        let unknown = unknown.into_iter().map(|(topic, code)| {
-                            let partitions = topic.partition_indexes.into_iter().map(|index| {
-                                OffsetFetchResponsePartitions::default()
-                                    .with_partition_index(index)
-                                    .with_committed_offset(-1)
-                                    .with_metadata(Some(StrBytes::default()))
-                                    .with_error_code(code.code())
-                            });
-                            OffsetFetchResponseTopics::default()
-                                .with_name(topic.name)
-                                .with_partitions(partitions.collect())
-                        });
-                        answer.with_topics(found.chain(unknown).collect())
-                    }
-                    Err(code) => answer.with_error_code(code.code()),
-                },
-            );
-        }
-        return m::OffsetFetchResponse::default().with_groups(groups);
+        return fetch_groups(call, request).await;
     }
-    let wanted = request.topics.map(|topics| {
-        topics
-            .into_iter()
-            .map(|t| (t.name, t.partition_indexes))
-            .collect::<Vec<_>>()
+    let wanted = request.topics.clone().map(|topics| {
+        let topics = topics.into_iter().map(|t| (t.name, t.partition_indexes));
+        topics.collect()
     });
+    let stable = request.require_stable;
     let mut room = AnswerRoom::of(call);
-    match committed(
+    let found = committed(
         call,
         &request.group_id,
         (None, -1),
-        wanted.clone(),
+        wanted,
         stable,
         &mut room,
-    )
-    .await
-    {
+    );
+    let response = m::OffsetFetchResponse::default();
+    match found.await {
         Ok(found) => {
-            let topics = found.into_iter().map(|(name, partitions)| {
-                let partitions = partitions.into_iter().map(|(index, offset)| {
-                    let (code, offset, epoch, metadata) = parts(offset);
-                    OffsetFetchResponsePartition::default()
-                        .with_partition_index(index)
-                        .with_error_code(code.code())
-                        .with_committed_offset(offset)
-                        .with_committed_leader_epoch(epoch)
-                        .with_metadata(Some(text(metadata)))
-                });
-                OffsetFetchResponseTopic::default()
-                    .with_name(name)
-                    .with_partitions(partitions.collect())
-            });
-            m::OffsetFetchResponse::default().with_topics(topics.collect())
+            let topics = found.into_iter().map(|(name, all)| fetched(name, all));
+            response.with_topics(topics.collect())
         }
-        Err(code) if call.version >= 2 => {
-            m::OffsetFetchResponse::default().with_error_code(code.code())
-        }
+        Err(code) if call.version >= 2 => response.with_error_code(code.code()),
         Err(code) => {
             // Version 1 has no error of its own; every partition carries it.
-            let topics = wanted
-                .unwrap_or_default()
-                .into_iter()
-                .map(|(name, partitions)| {
-                    let partitions = partitions.into_iter().map(|index| {
-                        OffsetFetchResponsePartition::default()
-                            .with_partition_index(index)
-                            .with_committed_offset(-1)
-                            .with_metadata(Some(StrBytes::default()))
-                            .with_error_code(code.code())
-                    });
-                    OffsetFetchResponseTopic::default()
-                        .with_name(name)
-                        .with_partitions(partitions.collect())
-                });
-            m::OffsetFetchResponse::default().with_topics(topics.collect())
+            let topics = request.topics.into_iter().flatten();
+            response.with_topics(topics.map(|topic| failed_fetch(topic, code)).collect())
         }
     }
+}
+
+/// From version 8 on, a request names several groups.
+async fn fetch_groups(call: &Call, request: m::OffsetFetchRequest) -> m::OffsetFetchResponse {
+    let stable = request.require_stable;
+    let image = call.image();
+    let known = Topics::of(call, &image);
+    let mut groups = Vec::new();
+    let mut room = AnswerRoom::of(call);
+    for asked in request.groups {
+        // Topics whose ids nobody has are not asked for.
+        let mut unknown = Vec::new();
+        let wanted = asked.topics.map(|topics| {
+            let mut wanted = Vec::new();
+            for topic in topics {
+                match known.find(&topic.name) {
+                    Err(code) if known.by_id => unknown.push((topic, code)),
+                    Ok(found) if known.by_id => {
+                        let name = m::TopicName(text(found.name.to_string()));
+                        wanted.push((name, topic.partition_indexes));
+                    }
+                    _ => wanted.push((topic.name, topic.partition_indexes)),
+                }
+            }
+            wanted
+        });
+        let member = (optional(asked.member_id.as_ref()), asked.member_epoch);
+        let found = committed(call, &asked.group_id, member, wanted, stable, &mut room).await;
+        let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id);
+        groups.push(match found {
+            Ok(found) => {
+                let found = found
+                    .into_iter()
+                    .filter_map(|(name, all)| Some(fetched_of_group(known.named(&name)?, all)));
+                let unknown = unknown
+                    .into_iter()
+                    .map(|(topic, code)| failed_group_fetch(topic, code));
+                answer.with_topics(found.chain(unknown).collect())
+            }
+            Err(code) => answer.with_error_code(code.code()),
+        });
+    }
+    m::OffsetFetchResponse::default().with_groups(groups)
+}
+
+/// A topic with one error for all of its partitions, up to version 7.
+pub fn failed_fetch(topic: OffsetFetchRequestTopic, code: ErrorCode) -> OffsetFetchResponseTopic {
+    let partitions = topic.partition_indexes.into_iter();
+    fetched(topic.name, partitions.map(|index| (index, Err(code))))
+}
+
+fn fetched(
+    name: m::TopicName,
+    partitions: impl IntoIterator<Item = (i32, Position)>,
+) -> OffsetFetchResponseTopic {
+    let partitions = partitions.into_iter().map(|(index, position)| {
+        let (code, offset, epoch, metadata) = parts(position);
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(index)
+            .with_error_code(code.code())
+            .with_committed_offset(offset)
+            .with_committed_leader_epoch(epoch)
+            .with_metadata(Some(text(metadata)))
+    });
+    OffsetFetchResponseTopic::default()
+        .with_name(name)
+        .with_partitions(partitions.collect())
+}
+
+/// The same as [`failed_fetch`], from version 8 on.
+pub fn failed_group_fetch(
+    topic: OffsetFetchRequestTopics,
+    code: ErrorCode,
+) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.into_iter();
+    fetched_of_group(topic.name, partitions.map(|index| (index, Err(code))))
+}
+
+fn fetched_of_group(
+    name: m::TopicName,
+    partitions: impl IntoIterator<Item = (i32, Position)>,
+) -> OffsetFetchResponseTopics {
+    let partitions = partitions.into_iter().map(|(index, position)| {
+        let (code, offset, epoch, metadata) = parts(position);
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(index)
+            .with_error_code(code.code())
+            .with_committed_offset(offset)
+            .with_committed_leader_epoch(epoch)
+            .with_metadata(Some(text(metadata)))
+    });
+    OffsetFetchResponseTopics::default()
+        .with_name(name)
+        .with_partitions(partitions.collect())
 }
 
 fn parts(position: Position) -> (ErrorCode, i64, i32, String) {
@@ -381,7 +394,7 @@ pub async fn offset_delete(
     if group.is_empty() {
         return refuse(ErrorCode::InvalidGroupId);
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let exists = |topic: &str, partition: i32| {
         let topic = image.topic(topic);
         topic.is_some_and(|t| t.partitions.contains_key(&partition))
@@ -410,20 +423,28 @@ pub async fn offset_delete(
         !topic.partitions.is_empty() || image.topic(&topic.name).is_none()
     };
     let topics = request.topics.into_iter().filter(answered).map(|topic| {
-        let partitions = topic.partitions.into_iter().map(|p| {
-            let code = if exists(&topic.name, p.partition_index) {
+        deleted_topic(&topic, |index| {
+            if exists(&topic.name, index) {
                 codes.next().unwrap_or(ErrorCode::UnknownServerError)
             } else {
                 ErrorCode::UnknownTopicOrPartition
-            };
-            OffsetDeleteResponsePartition::default()
-                .with_partition_index(p.partition_index)
-                .with_error_code(code.code())
-        });
-        let partitions = partitions.collect();
-        OffsetDeleteResponseTopic::default()
-            .with_name(topic.name)
-            .with_partitions(partitions)
+            }
+        })
     });
     m::OffsetDeleteResponse::default().with_topics(topics.collect())
+}
+
+/// `code` gives the error of a partition by its index.
+pub fn deleted_topic(
+    topic: &OffsetDeleteRequestTopic,
+    mut code: impl FnMut(i32) -> ErrorCode,
+) -> OffsetDeleteResponseTopic {
+    let partitions = topic.partitions.iter().map(|p| {
+        OffsetDeleteResponsePartition::default()
+            .with_partition_index(p.partition_index)
+            .with_error_code(code(p.partition_index).code())
+    });
+    OffsetDeleteResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
 }

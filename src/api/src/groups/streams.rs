@@ -67,11 +67,9 @@ async fn heartbeat(
 ) -> Result<Box<StreamsHeartbeat>, GroupError> {
     let groups = &call.services.groups;
     groups.cluster().check_enabled(GroupType::Streams)?;
-    request
-        .message
-        .topology
-        .as_ref()
-        .map_or(Ok(()), check_names)?;
+    if let Some(topology) = &request.message.topology {
+        check_names(topology)?;
+    }
     request.validate()?;
     let partition = home(call, &request.message.group_id)?;
     let command = move |coordinator: &mut GroupCoordinator, token, now| {
@@ -120,10 +118,8 @@ async fn create_internal_topics(
     mut topics: Vec<TopicInfo>,
 ) -> Result<(), CreationError> {
     topics.truncate(CREATED_AT_ONCE);
-    if let Some(rights) = call
-        .rights
-        .as_ref()
-        .filter(|rights| !rights.cluster_suffices(Create))
+    if let Some(rights) = &call.rights
+        && !rights.cluster_suffices(Create)
     {
         let denied = topics
             .iter()
@@ -179,25 +175,15 @@ pub async fn streams_group_describe(
     call: &Call,
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
-    let (mut groups, mut room) = (Vec::new(), AnswerRoom::of(call));
+    let mut groups = Vec::new();
+    let mut room = AnswerRoom::of(call);
     for group_id in request.group_ids {
-        let found = describe_modern(
-            call,
-            &group_id,
-            GroupType::Streams,
-            &room,
-            GroupCoordinator::describe_streams_group,
-        )
-        .await;
+        let query = GroupCoordinator::describe_streams_group;
+        let found = describe_modern(call, &group_id, GroupType::Streams, &room, query).await;
         let found = found.and_then(|group| {
-            let subtopologies = group
-                .topology
-                .iter()
-                .flat_map(|topology| topology.subtopologies.iter().flatten());
-            if !subtopologies
-                .flat_map(DescribedSubtopology::topics)
-                .all(|name| call.sees_topic(name))
-            {
+            let subtopologies = group.topology.iter().flat_map(|t| &t.subtopologies);
+            let is_seen = |each: &DescribedSubtopology| each.topics().all(|t| call.sees_topic(t));
+            if !subtopologies.flatten().all(is_seen) {
                 return Err(hidden_topics());
             }
             room.takes(group.to_bytes(call.version).len())

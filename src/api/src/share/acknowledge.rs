@@ -203,11 +203,8 @@ impl Leaders {
         if error != ErrorCode::NotLeaderOrFollower {
             return CurrentLeader::default();
         }
-        let found = current_leader(
-            call,
-            &TopicKey::Id(partition.topic_id.0),
-            partition.partition,
-        );
+        let topic = TopicKey::Id(partition.topic_id.0);
+        let found = current_leader(call, &topic, partition.partition);
         let (leader_id, leader_epoch) = found.unwrap_or((-1, -1));
         self.0.insert(BrokerId(leader_id));
         CurrentLeader {
@@ -217,12 +214,10 @@ impl Leaders {
     }
 
     pub fn endpoints(self, call: &Call) -> Vec<NodeEndpoint> {
-        let image = call.services.node.quorum.image();
+        let image = call.image();
         let endpoints = self.0.into_iter().filter_map(|id| {
             let broker = image.brokers.get(&id)?;
-            let (host, port) = call
-                .services
-                .advertised_endpoint(broker, &call.peer.listener)?;
+            let (host, port) = call.advertised_endpoint(broker)?;
             Some(NodeEndpoint {
                 node_id: id.0,
                 host,

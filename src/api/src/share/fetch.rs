@@ -83,10 +83,8 @@ pub async fn share_fetch(call: &Call, mut request: ShareFetchRequest) -> ShareFe
         let entry = fetched.entry(partition).or_insert_with(|| blank(partition));
         // A request may name a partition twice. Success must not hide an error.
         if entry.acknowledge_error_code == 0 {
-            (
-                entry.acknowledge_error_code,
-                entry.acknowledge_error_message,
-            ) = (error.code.code(), error.message);
+            entry.acknowledge_error_code = error.code.code();
+            entry.acknowledge_error_message = error.message;
         }
     }
     let response = respond(call, fetched, &records, config.delivery.lock_duration_ms);

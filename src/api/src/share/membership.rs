@@ -15,6 +15,7 @@ use strandline_wire::ErrorCode;
 use strandline_wire::share_state::InitializeState;
 
 use super::{check_enabled, group_step, on_coordinators, succeeded};
+use crate::failure::WithError;
 use crate::groups::{describe_modern, hidden_topics, home, optional, string};
 use crate::message::AnswerRoom;
 use crate::{Call, operations, text};
@@ -50,9 +51,7 @@ pub async fn share_group_heartbeat(
                 .with_heartbeat_interval_ms(done.heartbeat_interval_ms)
                 .with_assignment(assignment)
         }
-        Err(error) => response
-            .with_error_code(error.code.code())
-            .with_error_message(error.message.map(text)),
+        Err(error) => response.with_group_error(error),
     }
 }
 
@@ -128,25 +127,15 @@ pub async fn share_group_describe(
     call: &Call,
     request: m::ShareGroupDescribeRequest,
 ) -> m::ShareGroupDescribeResponse {
-    let (mut groups, mut room) = (Vec::new(), AnswerRoom::of(call));
+    let mut groups = Vec::new();
+    let mut room = AnswerRoom::of(call);
     for id in request.group_ids {
         let named = describe::DescribedGroup::default()
             .with_group_id(id.clone())
             .with_authorized_operations(operations::NOT_ASKED);
-        let failed = |error: GroupError| {
-            named
-                .clone()
-                .with_error_code(error.code.code())
-                .with_error_message(error.message.map(text))
-        };
-        let found = describe_modern(
-            call,
-            &id,
-            GroupType::Share,
-            &room,
-            GroupCoordinator::describe_share_group,
-        )
-        .await;
+        let failed = |error| named.clone().with_group_error(error);
+        let query = GroupCoordinator::describe_share_group;
+        let found = describe_modern(call, &id, GroupType::Share, &room, query).await;
         let group = match found.and_then(|group| described(call, named.clone(), group)) {
             Ok(group) if request.include_authorized_operations => {
                 group.with_authorized_operations(call.operations(Resource::group(&id)))
@@ -164,7 +153,7 @@ fn described(
     named: describe::DescribedGroup,
     group: DescribedShareGroup,
 ) -> Result<describe::DescribedGroup, GroupError> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let mut members = Vec::new();
     for member in group.members {
         let mut topics = Vec::new();
@@ -180,6 +169,7 @@ fn described(
                 None => {}
             }
         }
+        let subscribed = member.topics.into_iter().map(|t| m::TopicName(text(t)));
         members.push(
             describe::Member::default()
                 .with_member_id(text(member.member_id))
@@ -187,13 +177,7 @@ fn described(
                 .with_member_epoch(member.epoch)
                 .with_client_id(text(member.client_id))
                 .with_client_host(text(member.client_host))
-                .with_subscribed_topic_names(
-                    member
-                        .topics
-                        .into_iter()
-                        .map(|name| m::TopicName(text(name)))
-                        .collect(),
-                )
+                .with_subscribed_topic_names(subscribed.collect())
                 .with_assignment(describe::Assignment::default().with_topic_partitions(topics)),
         );
     }

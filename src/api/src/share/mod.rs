@@ -60,12 +60,8 @@ async fn group_step(
     let id = group.to_owned();
     let command =
         move |coordinator: &mut GroupCoordinator, token, now| step(coordinator, token, &id, now);
-    match call
-        .services
-        .groups
-        .command(home(call, group)?, command)
-        .await?
-    {
+    let partition = home(call, group)?;
+    match call.services.groups.command(partition, command).await? {
         Response::SharePartitions(result) => result,
         _ => Err(ErrorCode::UnknownServerError.into()),
     }
@@ -79,22 +75,17 @@ async fn on_coordinators(
 ) -> Vec<(TopicIdPartition, StateResult)> {
     let began = tokio::time::Instant::now();
     let results = futures::stream::iter(commands).map(|(partition, command)| async move {
-        let (key, left) = (
-            ShareKey {
-                group: group.to_owned(),
-                partition,
-            },
-            COMMANDS_TIMEOUT.checked_sub(began.elapsed()),
-        );
-        let Some(left) = left else {
-            return (partition, Err(ErrorCode::CoordinatorNotAvailable));
+        let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
+        let Some(left) = COMMANDS_TIMEOUT.checked_sub(began.elapsed()) else {
+            return (partition, unavailable);
         };
-        let result =
-            tokio::time::timeout(left, call.services.share.states.execute(&key, command)).await;
-        (
+        let key = ShareKey {
+            group: group.to_owned(),
             partition,
-            result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)),
-        )
+        };
+        let executing = call.services.share.states.execute(&key, command);
+        let result = tokio::time::timeout(left, executing).await;
+        (partition, result.unwrap_or(unavailable))
     });
     results.buffered(CONCURRENT_COMMANDS).collect().await
 }

@@ -16,7 +16,6 @@ use strandline_metadata::ClusterImage;
 use strandline_types::acl::AclOperation::{self, Describe, Read};
 use strandline_types::{TopicId, TopicIdPartition, TopicPartition};
 use strandline_wire::ErrorCode;
-use strandline_wire::produce::TopicKey;
 use strandline_wire::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupOffsets,
     PartitionOffset, RequestedOffsets, RequestedTopic, TopicOffsets,
@@ -24,7 +23,9 @@ use strandline_wire::share::{
 use strandline_wire::share_state::InitializeState;
 
 use super::{check_enabled, group_step, on_coordinators, succeeded};
+use crate::failure::WithError;
 use crate::groups::home;
+use crate::look_up::topic_key;
 use crate::message::AnswerRoom;
 use crate::{Call, text};
 use strandline_services::coordinators::end_offsets;
@@ -47,7 +48,7 @@ fn topic_id(
     operation: AclOperation,
     name: &str,
 ) -> Result<TopicId, ErrorCode> {
-    call.authorize(operation, &TopicKey::Name(name.as_bytes().to_vec().into()))?;
+    call.authorize(operation, &topic_key(name))?;
     image
         .topic(name)
         .map(|topic| topic.id)
@@ -73,7 +74,8 @@ pub async fn describe_share_group_offsets(
     call: &Call,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let (mut groups, mut room) = (Vec::new(), AnswerRoom::of(call));
+    let mut groups = Vec::new();
+    let mut room = AnswerRoom::of(call);
     for RequestedOffsets { group_id, topics } in request.groups {
         groups.push(match describe(call, &group_id, topics, &mut room).await {
             Ok(topics) => GroupOffsets {
@@ -102,15 +104,12 @@ async fn describe(
     room: &mut AnswerRoom,
 ) -> Result<Vec<TopicOffsets>, GroupError> {
     check_group(call, group)?;
-    let (services, id) = (&call.services, group.to_owned());
-    let known = services
-        .groups
-        .running
-        .query(home(call, group)?, move |c| c.share_partitions(&id));
-    let (known, image) = (
-        known.await?.unwrap_or_default(),
-        services.node.quorum.image(),
-    );
+    let services = &call.services;
+    let id = group.to_owned();
+    let query = move |c: &GroupCoordinator| c.share_partitions(&id);
+    let known = services.groups.running.query(home(call, group)?, query);
+    let known = known.await?.unwrap_or_default();
+    let image = call.image();
     let topics = topics.unwrap_or_else(|| {
         let named = by_topic(&known).into_iter().filter_map(|(id, partitions)| {
             Some(RequestedTopic {
@@ -120,12 +119,8 @@ async fn describe(
         });
         named.filter(|topic| call.sees_topic(&topic.name)).collect()
     });
-    if !room.takes(
-        topics
-            .iter()
-            .map(|topic| topic.name.len() + PARTITION_BYTES * (1 + topic.partitions.len()))
-            .sum(),
-    ) {
+    let bytes = |t: &RequestedTopic| t.name.len() + PARTITION_BYTES * (1 + t.partitions.len());
+    if !room.takes(topics.iter().map(bytes).sum()) {
         return Err(GroupError::invalid_request(AnswerRoom::reason()));
     }
     let ids: Vec<_> = topics
@@ -145,14 +140,9 @@ async fn describe(
             )
         }));
     }
-    let summaries = wanted
-        .keys()
-        .map(|partition| (*partition, StateCommand::Summary))
-        .collect();
-    let states: BTreeMap<_, _> = on_coordinators(call, group, summaries)
-        .await
-        .into_iter()
-        .collect();
+    let summaries = wanted.keys().map(|each| (*each, StateCommand::Summary));
+    let states = on_coordinators(call, group, summaries.collect()).await;
+    let states = BTreeMap::from_iter(states);
     let ends = end_offsets(
         &services.node,
         &services.partitions,
@@ -203,17 +193,16 @@ pub async fn alter_share_group_offsets(
     call: &Call,
     request: m::AlterShareGroupOffsetsRequest,
 ) -> m::AlterShareGroupOffsetsResponse {
-    let image = call.services.node.quorum.image();
-    let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
+    let image = call.image();
+    let mut offsets = BTreeMap::new();
+    let mut topics = Vec::new();
     for topic in request.topics {
         let id = topic_id(call, &image, Read, &topic.topic_name);
         let partitions = topic.partitions.iter().map(|each| {
-            let found = existing(&image, id, each.partition_index);
-            let found = found.and_then(|found| {
-                (each.start_offset >= 0)
-                    .then_some(found)
-                    .ok_or(ErrorCode::InvalidRequest)
-            });
+            let found = match existing(&image, id, each.partition_index) {
+                Ok(_) if each.start_offset < 0 => Err(ErrorCode::InvalidRequest),
+                found => found,
+            };
             offsets.extend(found.map(|found| (found, each.start_offset)));
             (each.partition_index, found)
         });
@@ -223,19 +212,12 @@ pub async fn alter_share_group_offsets(
     let response = m::AlterShareGroupOffsetsResponse::default();
     let results = match alter(call, &request.group_id, offsets).await {
         Ok(results) => results,
-        Err(error) => {
-            return response
-                .with_error_code(error.code.code())
-                .with_error_message(error.message.map(text));
-        }
+        Err(error) => return response.with_group_error(error),
     };
     let topics = topics.into_iter().map(|(name, id, partitions)| {
         let partitions = partitions.into_iter().map(|(index, found)| {
-            let error = found.map_or_else(Some, |found| {
-                results
-                    .get(&found)
-                    .and_then(|result| result.as_ref().err().copied())
-            });
+            let error =
+                found.map_or_else(Some, |found| results.get(&found)?.as_ref().err().copied());
             AlteredPartition::default()
                 .with_partition_index(index)
                 .with_error_code(error.map_or(0, ErrorCode::code))
@@ -268,14 +250,12 @@ async fn alter(
     let commands = summaries.iter().zip(offsets.values()).filter_map(
         |((partition, summary), &start_offset)| {
             let state_epoch = summary.as_ref().ok()?.state_epoch.saturating_add(1);
-            Some((
-                *partition,
-                StateCommand::Initialize(InitializeState {
-                    partition: 0,
-                    state_epoch,
-                    start_offset,
-                }),
-            ))
+            let state = InitializeState {
+                partition: 0,
+                state_epoch,
+                start_offset,
+            };
+            Some((*partition, StateCommand::Initialize(state)))
         },
     );
     let results = on_coordinators(call, group, commands.collect()).await;
@@ -291,7 +271,8 @@ pub async fn delete_share_group_offsets(
     call: &Call,
     request: m::DeleteShareGroupOffsetsRequest,
 ) -> m::DeleteShareGroupOffsetsResponse {
-    let (image, group) = (call.services.node.quorum.image(), request.group_id.as_str());
+    let image = call.image();
+    let group = request.group_id.as_str();
     let ids: Vec<_> = request
         .topics
         .iter()
@@ -310,11 +291,7 @@ pub async fn delete_share_group_offsets(
     let response = m::DeleteShareGroupOffsetsResponse::default();
     let deleted = match deleting.await {
         Ok(deleted) => deleted,
-        Err(error) => {
-            return response
-                .with_error_code(error.code.code())
-                .with_error_message(error.message.map(text));
-        }
+        Err(error) => return response.with_group_error(error),
     };
     let results = request.topics.iter().zip(ids).map(|(topic, id)| {
         let result = DeletedTopic::default().with_topic_name(topic.topic_name.clone());
@@ -335,24 +312,19 @@ pub async fn delete_share_group_offsets(
 
 /// DeleteGroups for a share group; `None` for a group of another type.
 pub async fn delete_share_group(call: &Call, group: &str) -> Option<Result<Reply, ErrorCode>> {
-    let (groups, id, partition) = (
-        &call.services.groups,
-        group.to_owned(),
-        home(call, group).ok()?,
-    );
+    let groups = &call.services.groups;
+    let id = group.to_owned();
+    let partition = home(call, group).ok()?;
     let query =
         move |c: &GroupCoordinator| (c.group_type(&id) == Some(GroupType::Share)).then_some(id);
     let id = groups.running.query(partition, query).await.ok()??;
-    Some(match delete_states(call, group, None).await {
-        Ok(_) => {
-            groups
-                .ask(partition, move |c, token, _| {
-                    c.delete_share_group(token, &id)
-                })
-                .await
-        }
-        Err(error) => Err(error.code),
-    })
+    if let Err(error) = delete_states(call, group, None).await {
+        return Some(Err(error.code));
+    }
+    let deleted = groups.ask(partition, move |c, token, _| {
+        c.delete_share_group(token, &id)
+    });
+    Some(deleted.await)
 }
 
 /// The first two steps of a deletion. Returns the topics that had state.

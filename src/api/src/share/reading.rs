@@ -131,12 +131,8 @@ async fn read_local(
         };
     let mut aborted = Vec::new();
     if request.is_read_committed && view.has_aborted_transactions() {
-        let (view, until) = (
-            view.clone(),
-            headers
-                .last()
-                .map_or(start, |(_, header)| header.end_offset()),
-        );
+        let view = view.clone();
+        let until = end_offset(&headers, start);
         let found =
             tokio::task::spawn_blocking(move || view.aborted_transactions(start, until)).await;
         aborted = found.map_err(|error| LogError::Io {
@@ -199,7 +195,7 @@ async fn read_remote(
     request: &ReadRequest,
     remote: &mut RemoteReads,
 ) -> Poll<Result<Option<Read>, ErrorCode>> {
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let start = request.offsets.start;
     let max_bytes = request.max_bytes.min(REMOTE_BYTES);
     let Some(records) = ready!(remote_records(
@@ -267,15 +263,18 @@ fn headers(bytes: &[u8], request: &ReadRequest) -> Vec<(usize, BatchHeader)> {
         .collect()
 }
 
+/// The end of the last batch; `start` if there is none.
+fn end_offset(headers: &[(usize, BatchHeader)], start: Offset) -> Offset {
+    headers.last().map_or(start, |(_, last)| last.end_offset())
+}
+
 fn classify(
     records: Piece,
     headers: &[(usize, BatchHeader)],
     start: Offset,
     aborted: &[AbortedTransaction],
 ) -> Read {
-    let end = headers
-        .last()
-        .map_or(start, |(_, header)| header.end_offset());
+    let end = end_offset(headers, start);
     let aborted: Vec<_> = aborted
         .iter()
         .filter(|each| each.overlaps(start, end))

@@ -20,10 +20,8 @@ async fn serve<P, R>(
     command: fn(P) -> StateCommand,
     result: fn(i32, i16, ShareSnapshot) -> R,
 ) -> StateResponse<R> {
-    let (states, enabled) = (
-        &call.services.share.states,
-        check_enabled(call).map_err(|_| ErrorCode::CoordinatorNotAvailable),
-    );
+    let states = &call.services.share.states;
+    let enabled = check_enabled(call).map_err(|_| ErrorCode::CoordinatorNotAvailable);
     let commands = TopicData::flatten(request.topics, partition)
         .map(|(partition, entry)| (partition, command(entry)));
     let commands: Vec<_> = commands.collect();
@@ -38,10 +36,8 @@ async fn serve<P, R>(
             .await
             .unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
         let code = done.as_ref().err().map_or(0, |error| error.code());
-        (
-            partition.topic_id,
-            result(partition.partition, code, done.unwrap_or_default()),
-        )
+        let result = result(partition.partition, code, done.unwrap_or_default());
+        (partition.topic_id, result)
     });
     let results: Vec<_> = results.buffered(CONCURRENT_COMMANDS).collect().await;
     StateResponse {
@@ -53,19 +49,13 @@ pub async fn initialize_state(
     call: &Call,
     request: StateRequest<InitializeState>,
 ) -> StateResponse<InitializeResult> {
+    let command = StateCommand::Initialize;
     let result = |partition, error_code, _| InitializeResult {
         partition,
         error_code,
         error_message: None,
     };
-    serve(
-        call,
-        request,
-        |entry| entry.partition,
-        StateCommand::Initialize,
-        result,
-    )
-    .await
+    serve(call, request, |entry| entry.partition, command, result).await
 }
 
 pub async fn read_state(
@@ -73,20 +63,13 @@ pub async fn read_state(
     request: StateRequest<ReadState>,
 ) -> StateResponse<ReadResult> {
     let command = |ReadState { leader_epoch, .. }| StateCommand::Read { leader_epoch };
-    let result = |partition,
-                  error_code,
-                  ShareSnapshot {
-                      state_epoch,
-                      start_offset,
-                      batches,
-                      ..
-                  }| ReadResult {
+    let result = |partition, error_code, state: ShareSnapshot| ReadResult {
         partition,
         error_code,
         error_message: None,
-        state_epoch,
-        start_offset,
-        batches,
+        state_epoch: state.state_epoch,
+        start_offset: state.start_offset,
+        batches: state.batches,
     };
     serve(call, request, |entry| entry.partition, command, result).await
 }
@@ -95,44 +78,33 @@ pub async fn write_state(
     call: &Call,
     request: StateRequest<WriteState>,
 ) -> StateResponse<WriteResult> {
+    let command = StateCommand::Write;
     let result = |partition, error_code, _| WriteResult {
         partition,
         error_code,
         error_message: None,
     };
-    serve(
-        call,
-        request,
-        |entry| entry.partition,
-        StateCommand::Write,
-        result,
-    )
-    .await
+    serve(call, request, |entry| entry.partition, command, result).await
 }
 
 pub async fn delete_state(
     call: &Call,
     request: StateRequest<DeleteState>,
 ) -> StateResponse<DeleteResult> {
+    let command = |_| StateCommand::Delete;
     let result = |partition, error_code, _| DeleteResult {
         partition,
         error_code,
         error_message: None,
     };
-    serve(
-        call,
-        request,
-        |entry| entry.partition,
-        |_| StateCommand::Delete,
-        result,
-    )
-    .await
+    serve(call, request, |entry| entry.partition, command, result).await
 }
 
 pub async fn read_state_summary(
     call: &Call,
     request: StateRequest<ReadSummary>,
 ) -> StateResponse<SummaryResult> {
+    let command = |_| StateCommand::Summary;
     let result = |partition, error_code, state: ShareSnapshot| SummaryResult {
         partition,
         error_code,
@@ -142,12 +114,5 @@ pub async fn read_state_summary(
         start_offset: state.start_offset,
         delivery_complete_count: state.delivery_complete_count,
     };
-    serve(
-        call,
-        request,
-        |entry| entry.partition,
-        |_| StateCommand::Summary,
-        result,
-    )
-    .await
+    serve(call, request, |entry| entry.partition, command, result).await
 }

@@ -127,7 +127,7 @@ impl ClientTelemetry {
             .subscriptions
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        subscriptions.follow(&call.services.node.quorum.image());
+        subscriptions.follow(&call.image());
         subscriptions.of_client(call, instance)
     }
 

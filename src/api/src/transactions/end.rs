@@ -41,15 +41,13 @@ async fn end(call: &Call, request: m::EndTxnRequest) -> Result<Producer, ErrorCo
     } else {
         ClientVersion::V0
     };
+    let transactions = &call.services.transactions;
     let mut fresh = None;
     loop {
         let id = id.clone();
-        let reply = call
-            .services
-            .transactions
-            .ask(partition, move |c, token, now| {
-                c.end(token, &id, producer, result, version, fresh, now)
-            });
+        let reply = transactions.ask(partition, move |c, token, now| {
+            c.end(token, &id, producer, result, version, fresh, now)
+        });
         match reply.await {
             Ok(Reply::End {
                 error: ErrorCode::None,
@@ -58,14 +56,9 @@ async fn end(call: &Call, request: m::EndTxnRequest) -> Result<Producer, ErrorCo
             Ok(Reply::End { error, .. }) => return Err(error),
             // The epochs of the old id are used up.
             Ok(Reply::NeedsProducerId) if fresh.is_none() => {
-                let next = call
-                    .services
-                    .transactions
-                    .producer_ids
-                    .next(&call.services.node.quorum)
-                    .await;
-                let next = next.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-                fresh = Some(next);
+                let quorum = &call.services.node.quorum;
+                let next = transactions.producer_ids.next(quorum).await;
+                fresh = Some(next.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?);
             }
             other => return Err(failure(other)),
         }

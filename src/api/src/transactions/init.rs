@@ -28,7 +28,8 @@ pub async fn init_producer_id(
 
 async fn init(call: &Call, request: m::InitProducerIdRequest) -> Result<Producer, ErrorCode> {
     // Both, or neither.
-    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+    let id = request.producer_id.0;
+    let epoch = request.producer_epoch;
     if (id == -1) != (epoch == -1) {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -36,9 +37,9 @@ async fn init(call: &Call, request: m::InitProducerIdRequest) -> Result<Producer
         Some(id) => Some(coordinator(call, id)?),
         None => None,
     };
-    let producer_ids = &call.services.transactions.producer_ids;
-    let fresh = producer_ids.next(&call.services.node.quorum).await;
-    let fresh = fresh.map_err(|error| {
+    let transactions = &call.services.transactions;
+    let fresh = transactions.producer_ids.next(&call.services.node.quorum);
+    let fresh = fresh.await.map_err(|error| {
         tracing::warn!(%error, "no producer id could be reserved");
         ErrorCode::CoordinatorLoadInProgress
     })?;
@@ -55,12 +56,9 @@ async fn init(call: &Call, request: m::InitProducerIdRequest) -> Result<Producer
         version: ClientVersion::V0,
         knows_fenced: call.version >= KNOWS_FENCED,
     };
-    let reply = call
-        .services
-        .transactions
-        .ask(partition, move |c, token, now| {
-            c.init_producer_id(token, request, fresh, now)
-        });
+    let reply = transactions.ask(partition, move |c, token, now| {
+        c.init_producer_id(token, request, fresh, now)
+    });
     match reply.await {
         Ok(Reply::Init {
             error: ErrorCode::None,

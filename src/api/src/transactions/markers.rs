@@ -40,26 +40,32 @@ pub async fn write_txn_markers(
             }));
         }
     }
-    let mut codes = write_markers(&call.services.transactions, destinations)
-        .await
-        .into_iter();
-    let markers = request.markers.into_iter().map(|marker| {
-        let topics = marker.topics.into_iter().map(|topic| {
-            let partitions = topic.partition_indexes.into_iter().map(|index| {
-                let code = codes.next().unwrap_or(ErrorCode::UnknownServerError);
+    let written = write_markers(&call.services.transactions, destinations);
+    let mut codes = written.await.into_iter();
+    marker_results(&request, || {
+        codes.next().unwrap_or(ErrorCode::UnknownServerError)
+    })
+}
+
+/// `code` gives the error of each partition, in the order of the request.
+pub fn marker_results(
+    request: &m::WriteTxnMarkersRequest,
+    mut code: impl FnMut() -> ErrorCode,
+) -> m::WriteTxnMarkersResponse {
+    let markers = request.markers.iter().map(|marker| {
+        let topics = marker.topics.iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().map(|index| {
                 WritableTxnMarkerPartitionResult::default()
-                    .with_partition_index(index)
-                    .with_error_code(code.code())
+                    .with_partition_index(*index)
+                    .with_error_code(code().code())
             });
-            let partitions = partitions.collect();
             WritableTxnMarkerTopicResult::default()
-                .with_name(topic.name)
-                .with_partitions(partitions)
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
         });
-        let topics = topics.collect();
         WritableTxnMarkerResult::default()
             .with_producer_id(marker.producer_id)
-            .with_topics(topics)
+            .with_topics(topics.collect())
     });
     m::WriteTxnMarkersResponse::default().with_markers(markers.collect())
 }

@@ -18,8 +18,8 @@ pub(super) use admission::admit;
 pub use end::end_txn;
 pub use init::init_producer_id;
 pub use listing::{describe_transactions, list_transactions};
-pub use markers::write_txn_markers;
-pub use offsets::txn_offset_commit;
+pub use markers::{marker_results, write_txn_markers};
+pub use offsets::{commit_result, txn_offset_commit};
 pub use partitions::{add_offsets_to_txn, add_partitions_to_txn, refuse_partitions, topic_result};
 pub use producers::describe_producers;
 

@@ -25,15 +25,11 @@ pub async fn txn_offset_commit(
     call: &Call,
     request: m::TxnOffsetCommitRequest,
 ) -> m::TxnOffsetCommitResponse {
-    let image = call.services.node.quorum.image();
-    let (topics, request) = {
-        let mut request = request;
-        (std::mem::take(&mut request.topics), request)
-    };
+    let image = call.image();
     let now = now_ms();
     let mut commits = Vec::new();
     let mut known = Vec::new();
-    for topic in &topics {
+    for topic in &request.topics {
         let found = image.topic(&topic.name);
         for p in &topic.partitions {
             let is_there = found.is_some_and(|t| t.partitions.contains_key(&p.partition_index));
@@ -61,23 +57,29 @@ pub async fn txn_offset_commit(
         let codes = commit(call, &request, commits).await;
         codes.unwrap_or_else(|code| vec![shown(call, code); count])
     };
-    let (mut decided, mut known) = (decided.into_iter(), known.into_iter());
-    let topics = topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|p| {
-            let code = match known.next() {
-                Some(true) => decided.next().unwrap_or(ErrorCode::UnknownServerError),
-                _ => ErrorCode::UnknownTopicOrPartition,
-            };
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(p.partition_index)
-                .with_error_code(code.code())
-        });
-        let partitions = partitions.collect();
-        TxnOffsetCommitResponseTopic::default()
-            .with_name(topic.name)
-            .with_partitions(partitions)
-    });
+    let mut decided = decided.into_iter();
+    let mut known = known.into_iter();
+    let mut code = || match known.next() {
+        Some(true) => decided.next().unwrap_or(ErrorCode::UnknownServerError),
+        _ => ErrorCode::UnknownTopicOrPartition,
+    };
+    let topics = request.topics.iter().map(|t| commit_result(t, &mut code));
     m::TxnOffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+/// The response for one topic; `code` gives the error of each partition, in their order.
+pub fn commit_result(
+    topic: &m::txn_offset_commit_request::TxnOffsetCommitRequestTopic,
+    mut code: impl FnMut() -> ErrorCode,
+) -> TxnOffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(|p| {
+        TxnOffsetCommitResponsePartition::default()
+            .with_partition_index(p.partition_index)
+            .with_error_code(code().code())
+    });
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
 }
 
 async fn commit(

@@ -61,7 +61,7 @@ pub async fn add_partitions_to_txn(
     if call.version >= OF_BROKERS {
         return for_brokers(call, request).await;
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let topics = request.v3_and_below_topics;
     let refused = refuse_partitions(&topics, |topic| {
         // As in Kafka: the positions of a group join by AddOffsetsToTxn.
@@ -171,7 +171,7 @@ pub async fn add_offsets_to_txn(
     if call.services.topics.ensure_offsets_topic().await.is_err() {
         return answer.with_error_code(ErrorCode::CoordinatorNotAvailable.code());
     }
-    let image = call.services.node.quorum.image();
+    let image = call.image();
     let partitions = image.topic(OFFSETS_TOPIC).map_or(1, |t| t.partitions.len());
     let home = partition_for(&request.group_id, partitions as i32);
     let producer = Producer {

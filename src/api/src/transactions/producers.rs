@@ -9,7 +9,7 @@ use strandline_types::validate_topic_name;
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
 
-use crate::look_up::find;
+use crate::look_up::{find, topic_key};
 use crate::message::AnswerRoom;
 use crate::{Call, text};
 
@@ -20,14 +20,8 @@ pub async fn describe_producers(
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut room = AnswerRoom::of(call);
     for topic in request.topics {
-        let key = TopicKey::Name(topic.name.0.as_bytes().to_vec().into());
-        let knows_topic = call
-            .services
-            .node
-            .quorum
-            .image()
-            .topic(&topic.name)
-            .is_some();
+        let key = topic_key(&topic.name);
+        let knows_topic = call.image().topic(&topic.name).is_some();
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
             let answer = PartitionResponse::default().with_partition_index(index);
@@ -64,11 +58,10 @@ async fn producers(
 ) -> Result<Vec<ActiveProducer>, ErrorCode> {
     // Followers know the producers as well: `find-hanging --broker-id` asks every replica.
     let partition = find(call, topic, index)?;
-    let all = partition
+    let mut all = partition
         .run(|owned| owned.log().producers().active().collect::<Vec<_>>())
         .await
         .map_err(|e| e.code())?;
-    let mut all = all;
     all.sort_by_key(|producer| producer.producer_id);
     Ok(all)
 }
