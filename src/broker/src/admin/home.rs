@@ -60,7 +60,8 @@ pub(crate) fn page(home: &Home) -> String {
     }
     page.push_str("</ul>\n");
     if let Some(clients) = &home.clients {
-        let (clients, http) = (escaped(clients), escaped(&home.http));
+        let clients = escaped(clients);
+        let http = escaped(&home.http);
         let _ = writeln!(
             page,
             "<p>Kafka clients connect to <code>{clients}</code>. Next:</p>\n<pre>\n\

@@ -4,7 +4,7 @@ use strandline_coordinator::GroupCoordinator;
 use strandline_coordinator::share::{ShareCoordinator, ShareSnapshot};
 use strandline_types::TopicPartition;
 
-use crate::admin::Observed;
+use strandline_api::Services;
 use strandline_services::coordinators::end_offsets;
 
 /// A group's progress in one partition.
@@ -26,12 +26,13 @@ pub struct Lags {
 
 /// Leaves out partitions whose end offset cannot be learnt in time. A coordinator that has just
 /// moved away has no groups.
-pub async fn group_lags(broker: &Observed) -> Lags {
-    let (mut offsets, mut states) = (Vec::new(), Vec::new());
+pub async fn group_lags(broker: &Services) -> Lags {
+    let mut offsets = Vec::new();
     for partition in broker.groups.running.partitions() {
         let found = broker.groups.running.query(partition, committed_offsets);
         offsets.extend(found.await.unwrap_or_default());
     }
+    let mut states = Vec::new();
     let coordinators = &broker.share.states.running;
     for partition in coordinators.partitions() {
         let image = broker.node.quorum.image();
@@ -42,11 +43,8 @@ pub async fn group_lags(broker: &Observed) -> Lags {
                     batches: Vec::new(),
                     ..*state
                 };
-                Some((
-                    key.group.clone(),
-                    TopicPartition::new(topic, key.partition.partition),
-                    summary,
-                ))
+                let partition = TopicPartition::new(topic, key.partition.partition);
+                Some((key.group.clone(), partition, summary))
             });
             named.collect::<Vec<_>>()
         });

@@ -7,7 +7,7 @@
 use strandline_metadata::ClusterImage;
 use strandline_types::{BrokerId, TopicIdPartition};
 
-use crate::admin::Observed;
+use strandline_api::Services;
 
 /// A broker's knowledge of itself.
 #[derive(Debug, Default)]
@@ -84,10 +84,8 @@ pub(crate) fn no_leader(missing_voters: &[String]) -> String {
 
 /// The broker is ready all the same, because the next one may start only then.
 pub(crate) fn restore_warning(image: &ClusterImage) -> Option<String> {
-    let (wanted, up) = (
-        image.unplaced_topics()?.brokers,
-        image.live_brokers().count(),
-    );
+    let wanted = image.unplaced_topics()?.brokers;
+    let up = image.live_brokers().count();
     Some(format!(
         "the restored topics are created when {wanted} brokers are up; now: {up}"
     ))
@@ -106,7 +104,7 @@ pub(crate) fn out_of_sync(image: &ClusterImage, own: BrokerId) -> Option<String>
 }
 
 /// The broker's current state.
-pub(crate) fn facts(broker: &Observed) -> Facts {
+pub(crate) fn facts(broker: &Services) -> Facts {
     let image = broker.node.quorum.image();
     let own = BrokerId(broker.node.id());
     let log_dirs = &broker.partitions.log_dirs;

@@ -121,12 +121,8 @@ impl UserClient {
         };
         for operation in [AclOperation::Read, AclOperation::Describe] {
             let source = Resource::topic(topic);
-            if matches!(
-                authorizer
-                    .authorize(self.requester(), operation, source)
-                    .rule,
-                Rule::Entry(_)
-            ) {
+            let decision = authorizer.authorize(self.requester(), operation, source);
+            if matches!(decision.rule, Rule::Entry(_)) {
                 self.require(operation, source)?;
             }
         }

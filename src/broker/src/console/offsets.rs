@@ -55,13 +55,10 @@ pub(super) fn partitions_of(
             topic.name
         )));
     }
-    let numbers = topic
-        .partitions
-        .keys()
-        .filter(|number| only.is_none_or(|only| only == **number));
-    Ok(numbers
-        .map(|number| TopicPartition::new(topic.name.clone(), *number))
-        .collect())
+    let numbers = topic.partitions.keys().copied();
+    let numbers = numbers.filter(|number| only.is_none_or(|only| only == *number));
+    let partitions = numbers.map(|number| TopicPartition::new(topic.name.clone(), number));
+    Ok(partitions.collect())
 }
 
 impl UserClient {
@@ -99,14 +96,12 @@ impl UserClient {
                     .unwrap_or(log_end),
             };
             let offset = offset.max(log_start).min(log_end);
-            Some((
-                partition,
-                Position {
-                    log_start,
-                    offset,
-                    log_end,
-                },
-            ))
+            let position = Position {
+                log_start,
+                offset,
+                log_end,
+            };
+            Some((partition, position))
         });
         positions.collect()
     }
@@ -124,12 +119,8 @@ impl UserClient {
                 let entry = ListOffsetsPartition::default()
                     .with_partition_index(*partition)
                     .with_timestamp(timestamp);
-                by_leader
-                    .entry(leader)
-                    .or_default()
-                    .entry(topic.to_string())
-                    .or_default()
-                    .push(entry);
+                let topics = by_leader.entry(leader).or_default();
+                topics.entry(topic.to_string()).or_default().push(entry);
             }
         }
         let calls = by_leader.into_iter().map(|(leader, topics)| {

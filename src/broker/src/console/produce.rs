@@ -72,13 +72,10 @@ impl UserClient {
             }
             (None, Some(key)) => partition_of_key(key, topic.partitions.len().max(1) as i32),
             (None, None) => {
-                let available = topic
-                    .partitions
-                    .iter()
-                    .filter(|(_, state)| state.leader.is_some());
-                available
-                    .choose(&mut rand::rng())
-                    .map_or(0, |(number, _)| *number)
+                let partitions = topic.partitions.iter();
+                let available = partitions.filter(|(_, state)| state.leader.is_some());
+                let chosen = available.choose(&mut rand::rng());
+                chosen.map_or(0, |(number, _)| *number)
             }
         };
         let leader = self.leader(&topic.name, partition)?;
@@ -94,20 +91,13 @@ impl UserClient {
             .with_acks(-1)
             .with_timeout_ms(REQUEST_TIMEOUT_MS)
             .with_topic_data(vec![data]);
-        let response = self
-            .call_broker(leader, 9, request)
-            .await
-            .map_err(in_doubt)?;
+        let response = self.call_broker(leader, 9, request).await;
+        let response = response.map_err(in_doubt)?;
         let result = only(only(response.responses)?.partition_responses)?;
-        let detail = result
-            .record_errors
-            .first()
-            .and_then(|error| error.batch_index_error_message.as_deref());
-        check(
-            result.error_code,
-            detail.or(result.error_message.as_deref()),
-        )
-        .map_err(|error| in_doubt(error).naming_acl("Write"))?;
+        let first = result.record_errors.first();
+        let detail = first.and_then(|error| error.batch_index_error_message.as_deref());
+        let message = detail.or(result.error_message.as_deref());
+        check(result.error_code, message).map_err(|error| in_doubt(error).naming_acl("Write"))?;
         // A quota has no connection to mute, so it delays the response.
         let throttle_ms = response.throttle_time_ms.min(REQUEST_TIMEOUT_MS);
         tokio::time::sleep(Duration::from_millis(throttle_ms.try_into().unwrap_or(0))).await;

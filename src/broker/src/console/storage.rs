@@ -61,17 +61,10 @@ impl UserClient {
     }
 
     pub async fn cost(self, query: CostQuery) -> Reply {
-        let what_if = query
-            .what_if
-            .as_deref()
-            .map(WhatIf::parse)
-            .transpose()
-            .map_err(ConsoleError::Invalid)?;
-        let address = self
-            .services()
-            .listeners
-            .address_for_clients()
-            .unwrap_or_default();
+        let what_if = query.what_if.as_deref().map(WhatIf::parse);
+        let what_if = what_if.transpose().map_err(ConsoleError::Invalid)?;
+        let listeners = &self.services().listeners;
+        let address = listeners.address_for_clients().unwrap_or_default();
         let measuring = on_store(self.recovery(Describe)?, |recovery| async move {
             let prices = PriceSheet::of_broker(&recovery.node.config())
                 .map_err(RecoveryError::Unavailable)?;
@@ -112,18 +105,15 @@ impl UserClient {
     pub async fn list_restore_points(self, _: NoParameters) -> Reply {
         let warnings = self.recovery(Describe)?.list_points().warnings;
         let image = self.image();
-        let points = image
-            .recovery()
-            .points()
-            .filter(|point| point.is_finished())
-            .map(|point| {
-                json!({
-                    "id": point.id,
-                    "time_ms": point.time_ms,
-                    "complete": point.state == PointState::Complete,
-                    "precedes_deletion": point.precedes_deletion,
-                })
-            });
+        let finished = image.recovery().points().filter(|p| p.is_finished());
+        let points = finished.map(|point| {
+            json!({
+                "id": point.id,
+                "time_ms": point.time_ms,
+                "complete": point.state == PointState::Complete,
+                "precedes_deletion": point.precedes_deletion,
+            })
+        });
         Ok(json!({"points": points.collect::<Vec<_>>(), "warnings": warnings}))
     }
 
@@ -134,7 +124,8 @@ impl UserClient {
             recovery.image_at(id).await
         })
         .await?;
-        let (now, matches) = (self.image(), name_filter(&query.filter));
+        let now = self.image();
+        let matches = name_filter(&query.filter);
         let is_listed =
             |name: &str| !is_internal_topic(name) && matches(name) && self.sees_topic(name);
         let mut topics: Vec<_> = then
@@ -180,10 +171,8 @@ impl UserClient {
     fn recovery(&self, operation: AclOperation) -> Result<&Arc<Recovery>, ConsoleError> {
         self.require(operation, Resource::CLUSTER)?;
         let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
-        self.services()
-            .recovery
-            .as_ref()
-            .ok_or_else(|| ConsoleError::NotFound(reason.into()))
+        let recovery = self.services().recovery.as_ref();
+        recovery.ok_or_else(|| ConsoleError::NotFound(reason.into()))
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strandline_api::Services;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_node::limits::quotas::CreationRate;
@@ -15,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use super::{ConnectionParts, SocketServer};
+use super::SocketServer;
 use crate::network::connection;
 
 /// Largest number of connections served at once, whatever `max.connections` allows: descriptors are finite.
@@ -78,9 +79,10 @@ fn own_limit(config: &BrokerConfig, listener: &str, key: &str) -> Option<usize> 
 
 /// Counts a new connection; returns how long its listener pauses. Clients of other listeners must not delay replication, so the
 /// broker's rate spares the listener between brokers, unless that is the only one.
-fn creation_pause(parts: &ConnectionParts, listener: &str, own: &CreationRate) -> Duration {
+fn creation_pause(parts: &Services, listener: &str, own: &CreationRate) -> Duration {
     const KEY: &str = "max.connection.creation.rate";
-    let (config, quotas) = (parts.node.config(), &parts.quotas);
+    let config = parts.node.config();
+    let quotas = &parts.quotas;
     let is_spared =
         parts.listeners.count() > 1 && parts.node.settings.inter_broker_listener == listener;
     let of_broker = (config.is_set(KEY) && !is_spared)
@@ -100,7 +102,9 @@ pub async fn accept(
     stop: CancellationToken,
 ) {
     let name = security.name.clone();
-    let (parts, serving, connections) = (&server.parts, &server.tracker, &server.connections);
+    let parts = server.handler.services();
+    let serving = &server.tracker;
+    let disconnects = &parts.node.metrics.disconnects;
     let creation_rate = CreationRate::default();
     loop {
         let accepted = tokio::select! {
@@ -141,11 +145,7 @@ pub async fn accept(
                 api: None,
                 reason,
             };
-            parts
-                .node
-                .metrics
-                .disconnects
-                .note(address, &name, &disconnect);
+            disconnects.note(address, &name, &disconnect);
         };
         let most = most.min(MAX_CONNECTIONS).min(descriptors::connections());
         if serving.len() >= most {
@@ -155,7 +155,7 @@ pub async fn accept(
             );
             continue;
         }
-        let Some(place) = connections.take(address.ip(), &config) else {
+        let Some(place) = server.connections.take(address.ip(), &config) else {
             let reason = "the address has its connections (max.connections.per.ip)";
             refuse(Cause::TooManyPerIp, reason.into());
             continue;
@@ -171,7 +171,7 @@ pub async fn accept(
         let span = tracing::info_span!("connection", listener = %name, peer = %address);
         // A future that another one takes has its place twice, and there are thousands of these.
         let served = Box::pin(connection::serve(
-            parts.clone(),
+            server.handler.clone(),
             stream,
             address,
             security.clone(),

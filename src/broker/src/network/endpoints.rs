@@ -70,11 +70,9 @@ pub(crate) fn bind_blocking(
     config: &BrokerConfig,
 ) -> Result<std::net::TcpListener, BindError> {
     let mut listeners = BrokerConfig::default();
-    listeners.file.extend(
-        config
-            .get("listeners")
-            .map(|text| ("listeners".to_owned(), text)),
-    );
+    if let Some(text) = config.get("listeners") {
+        listeners.file.insert("listeners".to_owned(), text);
+    }
     socket::bind("listeners", endpoint, &listeners)
 }
 

@@ -12,4 +12,4 @@ mod socket_server;
 
 pub(crate) use reconfiguration::Reconfigurer;
 pub(crate) use socket::BindError;
-pub(crate) use socket_server::{ConnectionParts, SocketServer};
+pub(crate) use socket_server::SocketServer;

@@ -9,10 +9,7 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_node::config::{Settings, SettingsError};
-use strandline_node::security::{
-    DynamicSecurity, ReconfigurationRequests, inter_broker_security, resolved,
-};
-use strandline_replica::BrokerConnections;
+use strandline_node::security::{ReconfigurationRequests, inter_broker_security, resolved};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -23,9 +20,6 @@ const LOOK: Duration = Duration::from_secs(5);
 
 pub(crate) struct Reconfigurer {
     pub server: Arc<SocketServer>,
-    pub security: Arc<DynamicSecurity>,
-    /// Gets the credentials of this broker for others.
-    pub connections: Arc<BrokerConnections>,
 }
 
 impl Reconfigurer {
@@ -35,11 +29,14 @@ impl Reconfigurer {
         mut requests: ReconfigurationRequests,
         stop: CancellationToken,
     ) {
-        let node = &self.server.parts.node;
+        let broker = self.server.handler.services();
+        let node = &broker.node;
         let following = async {
             let mut reported = BTreeSet::new();
             loop {
-                let warnings = self.security.warnings(&node.settings, &node.config());
+                let warnings = broker
+                    .dynamic_security
+                    .warnings(&node.settings, &node.config());
                 for warning in warnings.difference(&reported) {
                     tracing::warn!("dynamic setting {warning}");
                 }
@@ -72,12 +69,14 @@ impl Reconfigurer {
     }
 
     fn follow_files(&self) -> Result<(Settings, BrokerConfig), SettingsError> {
-        let (node, listeners) = (&self.server.parts.node, &self.server.parts.listeners);
-        let config = resolved(&self.security.effective(&node.config()))?;
-        for listener in listeners.securities() {
+        let broker = self.server.handler.services();
+        let node = &broker.node;
+        let config = resolved(&broker.dynamic_security.effective(&node.config()))?;
+        for listener in broker.listeners.securities() {
             listener.follow(&config);
         }
-        let current = &self.connections.security;
+        // The credentials of this broker for others.
+        let current = &broker.connections.security;
         match inter_broker_security(&node.settings, &config) {
             Ok(next) if !next.is_same(&current.load()) => current.store(next),
             Ok(_) => {}

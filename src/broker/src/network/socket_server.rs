@@ -6,14 +6,8 @@ use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::Command;
-use strandline_node::Node;
 use strandline_node::config::{Endpoint, Settings, SettingsError};
-use strandline_node::limits::memory::Memory;
-use strandline_node::limits::quotas::ClientQuotas;
-use strandline_node::security::{
-    Audit, ListenerSecurity, ListenerTable, OpenListener, follow_keys, read_first_keys,
-};
-use strandline_security::delegation::TokenSecret;
+use strandline_node::security::{ListenerSecurity, OpenListener, follow_keys, read_first_keys};
 use strandline_types::BrokerId;
 use thiserror::Error;
 use tokio::sync::{Mutex, MutexGuard};
@@ -25,7 +19,6 @@ use crate::network::BindError;
 use crate::network::acceptor::{Connections, accept};
 use crate::network::endpoints::{Bound, advertised, bind_endpoint};
 use strandline_api::RequestHandler;
-use strandline_remote::Tier;
 
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,23 +36,9 @@ pub(crate) struct AcceptTasks {
     is_advertised: bool,
 }
 
-/// The components that a connection uses.
-pub(crate) struct ConnectionParts {
-    pub node: Arc<Node>,
-    pub handler: RequestHandler,
-    pub listeners: Arc<ListenerTable>,
-    pub memory: Arc<Memory>,
-    pub quotas: Arc<ClientQuotas>,
-    pub audit: Arc<Audit>,
-    /// Makes the passwords of delegation tokens, where they are switched on.
-    pub token_secret: Option<Arc<TokenSecret>>,
-    /// Its threads send the responses with remote records.
-    pub tier: Option<Arc<Tier>>,
-}
-
 /// The client listeners of a broker, and their connections.
 pub(crate) struct SocketServer {
-    pub(super) parts: Arc<ConnectionParts>,
+    pub(super) handler: RequestHandler,
     tasks: Mutex<AcceptTasks>,
     /// Has every task that accepts or serves connections.
     pub tracker: TaskTracker,
@@ -67,9 +46,9 @@ pub(crate) struct SocketServer {
 }
 
 impl SocketServer {
-    pub fn new(parts: ConnectionParts) -> Self {
+    pub fn new(handler: RequestHandler) -> Self {
         Self {
-            parts: Arc::new(parts),
+            handler,
             tasks: Mutex::default(),
             tracker: TaskTracker::new(),
             connections: Arc::default(),
@@ -90,15 +69,14 @@ impl SocketServer {
 
     /// Brings the broker's registration up to date, so that other brokers tell clients the open listeners.
     pub(super) async fn register(&self) {
-        let node = &self.parts.node;
-        let (id, epoch) = (BrokerId(node.id()), node.broker_epoch());
-        let listeners = Vec::clone(&self.parts.listeners.advertised.load());
+        let broker = self.handler.services();
+        let node = &broker.node;
+        let id = BrokerId(node.id());
+        let epoch = node.broker_epoch();
+        let listeners = Vec::clone(&broker.listeners.advertised.load());
         let image = node.quorum.image();
-        if image
-            .brokers
-            .get(&id)
-            .is_none_or(|broker| broker.epoch != epoch || broker.listeners == listeners)
-        {
+        let registered = image.brokers.get(&id);
+        if registered.is_none_or(|broker| broker.epoch != epoch || broker.listeners == listeners) {
             return;
         }
         let submitting = node.quorum.submit(Command::UpdateListeners {
@@ -106,10 +84,8 @@ impl SocketServer {
             epoch,
             listeners,
         });
-        if !matches!(
-            tokio::time::timeout(REGISTER_TIMEOUT, submitting).await,
-            Ok(Ok(_))
-        ) {
+        let submitted = tokio::time::timeout(REGISTER_TIMEOUT, submitting).await;
+        if !matches!(submitted, Ok(Ok(_))) {
             tracing::warn!(
                 "the controller has not registered the changed listeners; the broker retries"
             );
@@ -126,7 +102,7 @@ impl AcceptTasks {
             security,
             socket,
         } = bound;
-        let stop = server.parts.node.stopping.child_token();
+        let stop = server.handler.services().node.stopping.child_token();
         let accepting = accept(server.clone(), socket, security.clone(), stop.clone());
         let keys = security.clone();
         let task = server.tracker.spawn(async move {
@@ -156,6 +132,7 @@ impl AcceptTasks {
         settings: &Settings,
         config: &BrokerConfig,
     ) {
+        let broker = server.handler.services();
         let is_wanted = |serving: &OpenListener| {
             settings.listeners.contains(&serving.endpoint)
                 && settings.protocol(&serving.endpoint.name) == serving.security.protocol
@@ -172,12 +149,8 @@ impl AcceptTasks {
             let _ = open.task.await;
         }
         for endpoint in &settings.listeners {
-            if server.parts.node.stopping.is_cancelled()
-                || self
-                    .open
-                    .iter()
-                    .any(|open| open.serving.endpoint == *endpoint)
-            {
+            let is_open = self.serving().any(|open| open.endpoint == *endpoint);
+            if broker.node.stopping.is_cancelled() || is_open {
                 continue;
             }
             match secure_and_bind(endpoint, settings, config).await {
@@ -193,24 +166,18 @@ impl AcceptTasks {
         if std::mem::replace(&mut self.is_advertised, true) {
             return;
         }
-        let open = self
-            .open
-            .iter()
-            .map(|open| (&open.serving.endpoint, open.serving.address));
-        server
-            .parts
-            .listeners
-            .advertised
-            .store(Arc::new(advertised(settings, &open.collect::<Vec<_>>())));
+        let open = self.serving().map(|open| (&open.endpoint, open.address));
+        let listeners = advertised(settings, &open.collect::<Vec<_>>());
+        broker.listeners.advertised.store(Arc::new(listeners));
+    }
+
+    fn serving(&self) -> impl Iterator<Item = &OpenListener> {
+        self.open.iter().map(|open| &open.serving)
     }
 
     fn publish(&self, server: &SocketServer) {
-        let serving = self.open.iter().map(|open| open.serving.clone());
-        server
-            .parts
-            .listeners
-            .serving
-            .store(Arc::new(serving.collect()));
+        let serving = Arc::new(self.serving().cloned().collect());
+        server.handler.services().listeners.serving.store(serving);
     }
 }
 
@@ -229,16 +196,15 @@ async fn secure_and_bind(
     settings: &Settings,
     config: &BrokerConfig,
 ) -> Result<Bound, OpenListenerError> {
-    let (name, protocol, owned) = (
-        endpoint.name.clone(),
-        settings.protocol(&endpoint.name),
-        config.clone(),
-    );
+    let name = endpoint.name.clone();
+    let protocol = settings.protocol(&name);
+    let owned = config.clone();
     let building =
         tokio::task::spawn_blocking(move || ListenerSecurity::new(&name, protocol, &owned));
     let security = building.await??;
     read_first_keys(&security).await;
-    let (endpoint, config) = (endpoint.clone(), config.clone());
+    let endpoint = endpoint.clone();
+    let config = config.clone();
     let binding =
         tokio::task::spawn_blocking(move || bind_endpoint(&endpoint, Arc::new(security), &config));
     Ok(binding.await??)

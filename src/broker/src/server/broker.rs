@@ -57,7 +57,9 @@ impl Broker {
             listeners,
         } = parts;
         let node = Arc::new(Node::new(settings, quorum));
-        let (settings, quorum, file) = (&node.settings, &node.quorum, node.settings.file());
+        let settings = &node.settings;
+        let quorum = &node.quorum;
+        let file = node.settings.file();
         let bound: Vec<_> = listeners
             .iter()
             .map(|bound| (&bound.endpoint, bound.address))
@@ -105,12 +107,13 @@ impl Broker {
         tasks.spawn("listeners", |stop| {
             reconfigurer.run(channels.reconfigurations, stop)
         });
+        let services = components.handler.services();
         let serving = cancel.run_until_cancelled(async {
             lifecycle.wait_until_unfenced().await;
             let unfenced_at = quorum.image().applied_index;
-            components.partitions.wait_until_applied(unfenced_at).await;
+            services.partitions.wait_until_applied(unfenced_at).await;
         });
-        let addresses = components.listeners.addresses();
+        let addresses = services.listeners.addresses();
         let is_serving = serving.await.is_some();
         let broker = Self {
             components,
@@ -132,33 +135,30 @@ impl Broker {
 
     pub async fn shutdown(self) {
         let components = &self.components;
-        flush_audit(&components.audit_writer).await;
+        let services = components.handler.services();
+        flush_audit(services).await;
         let handing_over = self.lifecycle.say_goodbye();
         within(stop::HANDOVER, "handing over leaderships", handing_over).await;
-        components.node.stopping.cancel();
+        services.node.stopping.cancel();
         let connections = &components.socket_server.tracker;
         connections.close();
         // A member that joins a group waits for its coordinator, so coordinators stop together with connections.
         let serving = async {
             tokio::join!(
                 connections.wait(),
-                components.groups.running.shutdown(),
-                components.share.shutdown(),
-                components.transactions.running.shutdown()
+                services.groups.running.shutdown(),
+                services.share.shutdown(),
+                services.transactions.running.shutdown()
             )
         };
         within(stop::SERVING, "connections and group coordinators", serving).await;
         self.tasks.stop().await;
-        within(
-            stop::TASKS,
-            "replica fetchers",
-            components.fetchers.shutdown(),
-        )
-        .await;
-        if let Some(tier) = &components.tier {
+        let fetchers = components.fetchers.shutdown();
+        within(stop::TASKS, "replica fetchers", fetchers).await;
+        if let Some(tier) = &services.tier {
             let reads = tier.reader.cache.shutdown();
             within(stop::COLD_READS, "remote reads", reads).await;
         }
-        within(stop::LOGS, "logs", components.partitions.shutdown()).await;
+        within(stop::LOGS, "logs", services.partitions.shutdown()).await;
     }
 }

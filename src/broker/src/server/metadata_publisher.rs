@@ -9,46 +9,30 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
-use strandline_node::Node;
 use strandline_node::config::reserve_bytes;
-use strandline_node::limits::memory::Memory;
-use strandline_node::limits::quotas::ClientQuotas;
 use strandline_node::limits::quotas::QuotaWindows;
-use strandline_node::limits::throttle::Throttle;
-use strandline_node::security::Authorization;
 use strandline_node::security::node_config;
 use strandline_replica::ReplicaFetchers;
-use strandline_replica::partition::PartitionManager;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio_util::sync::CancellationToken;
 
-use strandline_remote::Tier;
-use strandline_services::coordinators::share::ShareService;
-use strandline_services::coordinators::transactions::TransactionService;
-use strandline_services::coordinators::{GroupCluster, Groups};
+use strandline_api::RequestHandler;
+use strandline_services::coordinators::GroupCluster;
 
 /// Between attempts to create a replica that found no space.
 const CREATION_RETRY: Duration = Duration::from_secs(1);
 
 /// The components that follow the metadata.
 pub(super) struct MetadataPublisher {
-    pub node: Arc<Node>,
-    pub partitions: Arc<PartitionManager>,
+    pub handler: RequestHandler,
     pub fetchers: Arc<ReplicaFetchers>,
-    pub tier: Option<Arc<Tier>>,
-    pub groups: Arc<Groups>,
-    pub share: Arc<ShareService>,
-    pub transactions: Arc<TransactionService>,
-    pub memory: Arc<Memory>,
-    pub quotas: Arc<ClientQuotas>,
-    pub leader_throttle: Arc<Throttle>,
-    pub authorization: Arc<Authorization>,
 }
 
 impl MetadataPublisher {
     /// Applies every image as it comes.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut images = self.node.quorum.subscribe();
+        let broker = self.handler.services();
+        let mut images = broker.node.quorum.subscribe();
         let mut before = images.borrow().clone();
         loop {
             let image = images.borrow_and_update().clone();
@@ -57,20 +41,24 @@ impl MetadataPublisher {
                 .topics()
                 .filter(|t| image.topic_by_id(t.id).is_none())
             {
-                self.groups.running.topic_deleted(&topic.name);
+                broker.groups.running.topic_deleted(&topic.name);
             }
             before = image;
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = images.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(CREATION_RETRY), if self.partitions.has_postponed() => {}
+                () = tokio::time::sleep(CREATION_RETRY), if broker.partitions.has_postponed() => {}
             }
         }
     }
 
     pub async fn publish(&self, image: Arc<ClusterImage>) {
-        let config = node_config(&self.node.settings, &image);
-        self.node.set_config(config.clone());
+        let broker = self.handler.services();
+        let node = &broker.node;
+        let partitions = &broker.partitions;
+        let groups = &broker.groups;
+        let config = node_config(&node.settings, &image);
+        node.set_config(config.clone());
         let windows = |size, count| {
             let seconds = config.number_of(size).max(1);
             let number = config.number_of(count).clamp(1, 1000);
@@ -83,22 +71,21 @@ impl MetadataPublisher {
                 keys::CONTROLLER_QUOTA_WINDOW_NUM,
             ),
         };
-        self.quotas.follow(image.quotas(), windows);
-        self.authorization.follow(&image.security, &config);
-        self.partitions.log_dirs.set_reserve(reserve_bytes(&config));
+        broker.quotas.follow(image.quotas(), windows);
+        broker.authorization.follow(&image.security, &config);
+        partitions.log_dirs.set_reserve(reserve_bytes(&config));
         let rate = |key| config.number_of(key);
-        self.leader_throttle
+        broker
+            .leader_throttle
             .set_rate(rate(keys::LEADER_REPLICATION_THROTTLED_RATE));
         self.fetchers
             .set_throttled_rate(rate(keys::FOLLOWER_REPLICATION_THROTTLED_RATE));
         self.fetchers
             .set_balance_rate(rate(keys::STRANDLINE_BALANCE_THROTTLE_BYTES_PER_SECOND));
-        if let Some(tier) = &self.tier {
+        if let Some(tier) = &broker.tier {
             tier.follow(&config);
         }
-        self.groups
-            .follow_cluster(GroupCluster::new(image.clone(), &config));
-        let partitions = &self.partitions;
+        groups.follow_cluster(GroupCluster::new(image.clone(), &config));
         let level = image.feature_level(STRANDLINE_VERSION);
         partitions.log_dirs.set_level(level);
         let is_first = partitions.applied_index() == 0;
@@ -106,28 +93,26 @@ impl MetadataPublisher {
         if is_first {
             partitions.lower_checkpoints().await;
         }
-        self.node
-            .metrics
+        node.metrics
             .follow(image.topics().map(|t| (t.id.0, t.name.clone())));
-        self.node.quorum.set_context(ControllerContext {
+        node.quorum.set_context(ControllerContext {
             broker: config.clone(),
-            remote_enabled: self.tier.is_some(),
+            remote_enabled: broker.tier.is_some(),
             ..ControllerContext::default()
         });
         self.fetchers.follow(&image);
         // A leader that has stepped aside, or still takes over, keeps its coordinators: they wait for it.
-        let own = BrokerId(self.node.id());
+        let own = BrokerId(node.id());
         let led = |topic: &str| -> Vec<_> {
-            let partitions = self.partitions.of_topic(topic).into_iter();
-            let led = partitions.filter(|p| p.role().leader == Some(own));
+            let here = partitions.of_topic(topic).into_iter();
+            let led = here.filter(|p| p.role().leader == Some(own));
             led.collect()
         };
-        let memory = &self.memory.groups;
-        let groups = &self.groups;
+        let memory = &broker.memory.groups;
         groups.follow_partitions(&led(OFFSETS_TOPIC), &config, memory);
-        self.share.states.follow(&led(SHARE_GROUPS_TOPIC), memory);
+        broker.share.states.follow(&led(SHARE_GROUPS_TOPIC), memory);
         let version = image.feature_level(TRANSACTION_VERSION);
-        let transactions = &self.transactions;
+        let transactions = &broker.transactions;
         transactions.follow(&led(TRANSACTIONS_TOPIC), &config, version, memory);
     }
 }

@@ -179,23 +179,16 @@ impl Start<'_> {
     ) -> Result<Option<Started>, StartError> {
         let file = settings.file();
         migrate_metadata(&settings)?;
-        let log_dirs = settings
-            .roles
-            .broker
-            .then(|| open_log_dirs(&settings, &file));
-        let log_dirs = log_dirs.transpose()?;
+        let open = || open_log_dirs(&settings, &file);
+        let log_dirs = settings.roles.broker.then(open).transpose()?;
         let metadata_directory = metadata_parent(&settings).to_path_buf();
         let incarnation = Uuid::new_v4();
         let options = quorum_options(&settings, &file, incarnation, &founding)?;
         let further = settings.further_controller_listeners.iter();
         let further = further.map(|endpoint| bind_blocking(endpoint, &file));
         let further = further.collect::<Result<_, _>>()?;
-        if self
-            .cancel
-            .run_until_cancelled(guard.read_first_keys())
-            .await
-            .is_none()
-        {
+        let reading = self.cancel.run_until_cancelled(guard.read_first_keys());
+        if reading.await.is_none() {
             return Ok(None);
         }
         let cluster_id =

@@ -92,10 +92,8 @@ fn check_directories(settings: &Settings) -> Result<Vec<String>, StartError> {
             directory.display()
         ));
     }
-    let has_cache = settings
-        .file()
-        .number_of(keys::STRANDLINE_REMOTE_CACHE_BYTES)
-        > 0;
+    let file = settings.file();
+    let has_cache = file.number_of(keys::STRANDLINE_REMOTE_CACHE_BYTES) > 0;
     if settings.roles.broker && settings.remote.is_some() && has_cache {
         DiskCache::check(&settings.cache_dir).map_err(OpenTierError::from)?;
         check_writable("strandline.remote.cache.dir", &settings.cache_dir)?;
@@ -134,7 +132,8 @@ fn check_sockets(settings: &Settings) -> Result<Vec<String>, StartError> {
         Some(endpoint) => bind_blocking(endpoint, &file).map(Some),
         None => bind_http(settings),
     };
-    let (mut free, mut lines) = (Vec::new(), Vec::new());
+    let mut free = Vec::new();
+    let mut lines = Vec::new();
     for endpoint in endpoints.chain([None]) {
         match bind(endpoint) {
             Ok(_) => free.push(endpoint),

@@ -47,17 +47,11 @@ impl From<OpenTierError> for StartError {
 }
 
 impl From<BindError> for StartError {
-    fn from(
-        BindError {
-            property,
-            address,
-            source,
-        }: BindError,
-    ) -> Self {
+    fn from(error: BindError) -> Self {
         Self::Bind {
-            property,
-            address,
-            source,
+            property: error.property,
+            address: error.address,
+            source: error.source,
         }
     }
 }

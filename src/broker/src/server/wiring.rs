@@ -7,10 +7,9 @@ use strandline_metadata::Listener;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::limits::memory::Memory;
-use strandline_node::limits::quotas::ClientQuotas;
 use strandline_node::limits::throttle::Throttle;
 use strandline_node::security::{
-    Audit, Authorization, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
+    Audit, DynamicSecurity, ListenerTable, ReconfigurationRequests, token_secret,
 };
 use strandline_node::tasks::TaskRunner;
 use strandline_replica::cleaner::{LogCleaner, clean_logs};
@@ -28,9 +27,9 @@ use tokio::sync::mpsc;
 use super::metadata_publisher::MetadataPublisher;
 use super::start_error::StartError;
 use crate::admin::http::Pages;
-use crate::admin::{AuditWriter, Observed, write_audit};
+use crate::admin::{Observed, write_audit};
 use crate::network::endpoints::try_bind;
-use crate::network::{ConnectionParts, Reconfigurer, SocketServer};
+use crate::network::{Reconfigurer, SocketServer};
 use strandline_api::fetch_session::FetchSessions;
 use strandline_api::forwarding::Outbox;
 use strandline_api::telemetry::ClientTelemetry;
@@ -70,20 +69,11 @@ pub(super) struct Channels {
 
 /// The components that the start and the stop need.
 pub(super) struct Components {
-    pub node: Arc<Node>,
-    pub partitions: Arc<PartitionManager>,
+    pub handler: RequestHandler,
     cleaner: Arc<LogCleaner>,
-    recovery: Option<Arc<Recovery>>,
-    balancer: Arc<Balancer>,
     pub fetchers: Arc<ReplicaFetchers>,
-    pub tier: Option<Arc<Tier>>,
-    pub groups: Arc<Groups>,
-    pub share: Arc<ShareService>,
-    pub transactions: Arc<TransactionService>,
-    pub listeners: Arc<ListenerTable>,
     pub socket_server: Arc<SocketServer>,
     pub reconfigurer: Arc<Reconfigurer>,
-    pub audit_writer: Arc<AuditWriter>,
     pub publisher: Arc<MetadataPublisher>,
 }
 
@@ -107,16 +97,10 @@ impl Components {
         let file = node.settings.file();
 
         let memory = Arc::new(Memory::of(&file));
-        let quotas = Arc::<ClientQuotas>::default();
-        let leader_throttle = Arc::<Throttle>::default();
-
-        let authorization = Arc::<Authorization>::default();
         let audit = Arc::new(Audit::of(&file)?);
         let token_secret = token_secret(&file)?.map(Arc::new);
-        let dynamic_security = Arc::new(dynamic_security);
         let (listeners, reconfigurations) =
             ListenerTable::new(advertised, pages.security.clone(), try_bind);
-        let listeners = Arc::new(listeners);
 
         #[expect(clippy::disallowed_methods, reason = "one for each leader")]
         let (isr_sender, isr_requests) = mpsc::unbounded_channel();
@@ -166,7 +150,6 @@ impl Components {
         transactions.running.confirm_with(leadership.clone());
 
         let session_slots = file.number_of(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
-        let fetch_sessions = Arc::new(FetchSessions::new(session_slots));
         let recovery = tier
             .clone()
             .map(|tier| Recovery::new(node.clone(), partitions.clone(), connections.clone(), tier));
@@ -179,108 +162,55 @@ impl Components {
         });
         let handler = RequestHandler::new(Services {
             outbox: Outbox::default(),
-            balancer: balancer.clone(),
-            recovery: recovery.clone(),
-            node: node.clone(),
-            partitions: partitions.clone(),
-            leadership,
-            fetch_sessions: fetch_sessions.clone(),
-            tier: tier.clone(),
-            groups: groups.clone(),
-            transactions: transactions.clone(),
-            share: share.clone(),
-            telemetry: telemetry.clone(),
-            connections: connections.clone(),
-            topics: topics.clone(),
-            memory: memory.clone(),
-            quotas: quotas.clone(),
-            leader_throttle: leader_throttle.clone(),
-            authorization: authorization.clone(),
-            audit: audit.clone(),
-            token_secret: token_secret.clone(),
-            dynamic_security: dynamic_security.clone(),
-            listeners: listeners.clone(),
-        });
-
-        let socket_server = Arc::new(SocketServer::new(ConnectionParts {
-            node: node.clone(),
-            handler: handler.clone(),
-            listeners: listeners.clone(),
-            memory: memory.clone(),
-            quotas: quotas.clone(),
-            audit: audit.clone(),
-            token_secret,
-            tier: tier.clone(),
-        }));
-        let reconfigurer = Arc::new(Reconfigurer {
-            server: socket_server.clone(),
-            security: dynamic_security,
-            connections: connections.clone(),
-        });
-
-        let audit_writer = Arc::new(AuditWriter {
-            node: node.clone(),
-            audit: audit.clone(),
-            connections: connections.clone(),
-            topics,
-        });
-        pages.show_broker(Arc::new(Observed {
-            handler,
-            balancer: balancer.clone(),
-            recovery: recovery.clone(),
-            node: node.clone(),
-            partitions: partitions.clone(),
-            cleaner: cleaner.clone(),
-            tier: tier.clone(),
-            groups: groups.clone(),
-            share: share.clone(),
-            telemetry,
-            fetch_sessions,
-            memory: memory.clone(),
-            quotas: quotas.clone(),
-            audit,
-            listeners: listeners.clone(),
-            connections,
-        }));
-
-        let publisher = Arc::new(MetadataPublisher {
-            node: node.clone(),
-            partitions: partitions.clone(),
-            fetchers: fetchers.clone(),
-            tier: tier.clone(),
-            groups: groups.clone(),
-            share: share.clone(),
-            transactions: transactions.clone(),
-            memory,
-            quotas,
-            leader_throttle,
-            authorization,
-        });
-        let components = Self {
+            balancer,
+            recovery,
             node,
             partitions,
-            cleaner,
-            recovery,
-            balancer,
-            fetchers,
+            leadership,
+            fetch_sessions: Arc::new(FetchSessions::new(session_slots)),
             tier,
             groups,
-            share,
             transactions,
-            listeners,
+            share,
+            telemetry,
+            connections,
+            topics,
+            memory,
+            quotas: Arc::default(),
+            leader_throttle: Arc::default(),
+            authorization: Arc::default(),
+            audit,
+            token_secret,
+            dynamic_security: Arc::new(dynamic_security),
+            listeners: Arc::new(listeners),
+        });
+
+        let socket_server = Arc::new(SocketServer::new(handler.clone()));
+        let reconfigurer = Arc::new(Reconfigurer {
+            server: socket_server.clone(),
+        });
+        pages.show_broker(Observed {
+            handler: handler.clone(),
+            cleaner: cleaner.clone(),
+        });
+        let publisher = Arc::new(MetadataPublisher {
+            handler: handler.clone(),
+            fetchers: fetchers.clone(),
+        });
+        let components = Self {
+            handler,
+            cleaner,
+            fetchers,
             socket_server,
             reconfigurer,
-            audit_writer,
             publisher,
         };
-        Ok((
-            components,
-            Channels {
-                isr_requests,
-                marker_effects,
-                reconfigurations,
-            },
-        ))
+        let channels = Channels {
+            isr_requests,
+            marker_effects,
+            reconfigurations,
+        };
+        Ok((components, channels))
     }
 
     /// The table of the broker's background tasks.
@@ -290,32 +220,28 @@ impl Components {
         marker_effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
         lifecycle: &Arc<Lifecycle>,
     ) -> TaskRunner {
-        let node = &self.node;
-        let partitions = || self.partitions.clone();
-        let transactions = || self.transactions.clone();
+        let broker = self.handler.services();
+        let node = &broker.node;
+        let partitions = || broker.partitions.clone();
+        let transactions = || broker.transactions.clone();
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),
             partitions: partitions(),
-            tier: self.tier.clone(),
+            tier: broker.tier.clone(),
             tails: TailRestorer::default(),
         });
         let repairer = SegmentRepairer {
             node: node.clone(),
             partitions: partitions(),
-            connections: self.balancer.connections.clone(),
-            tier: self.tier.clone(),
+            connections: broker.connections.clone(),
+            tier: broker.tier.clone(),
         };
         let mut tasks = TaskRunner::default();
 
         tasks.spawn("isr-requests", |stop| {
             let id = BrokerId(node.id());
-            forward_isr_requests(
-                node.quorum.clone(),
-                id,
-                node.metrics.clone(),
-                isr_requests,
-                stop,
-            )
+            let metrics = node.metrics.clone();
+            forward_isr_requests(node.quorum.clone(), id, metrics, isr_requests, stop)
         });
         tasks.spawn("metadata", |stop| self.publisher.clone().run(stop));
         tasks.spawn("takeovers", |stop| take_over_partitions(reconciler, stop));
@@ -325,7 +251,7 @@ impl Components {
         tasks.spawn("registration", |stop| {
             lifecycle.clone().keep_registered(partitions(), stop)
         });
-        tasks.spawn("audit", |stop| write_audit(self.audit_writer.clone(), stop));
+        tasks.spawn("audit", |stop| write_audit(self.handler.clone(), stop));
         tasks.spawn("log-cleaner", |stop| clean_logs(self.cleaner.clone(), stop));
         tasks.spawn("markers", |stop| {
             send_markers(transactions(), marker_effects, stop)
@@ -333,32 +259,25 @@ impl Components {
 
         tasks.schedule(node, CordonReport);
         tasks.schedule(node, repairer.into_task());
-        tasks.schedule(node, BalanceDriver::new(self.balancer.clone()));
+        tasks.schedule(node, BalanceDriver::new(broker.balancer.clone()));
         tasks.schedule(node, Housekeeping(partitions()));
         tasks.schedule(node, Checkpoints(partitions()));
         tasks.schedule(node, LocalRetention(partitions()));
-        tasks.schedule(
-            node,
-            GroupMemoryWarning::new(self.publisher.memory.groups.clone()),
-        );
-        tasks.schedule(
-            node,
-            ShareStateCleanup {
-                service: self.share.clone(),
-                partitions: partitions(),
-            },
-        );
+        tasks.schedule(node, GroupMemoryWarning::new(broker.memory.groups.clone()));
+        let cleanup = ShareStateCleanup {
+            service: broker.share.clone(),
+            partitions: partitions(),
+        };
+        tasks.schedule(node, cleanup);
         tasks.schedule(node, HangingTransactions::new(transactions()));
 
-        if let Some(recovery) = &self.recovery {
+        if let Some(recovery) = &broker.recovery {
             let tier = &recovery.tier;
-            tasks.schedule(
-                node,
-                CacheReserve {
-                    partitions: partitions(),
-                    tier: tier.clone(),
-                },
-            );
+            let reserve = CacheReserve {
+                partitions: partitions(),
+                tier: tier.clone(),
+            };
+            tasks.schedule(node, reserve);
             // The connections to the store belong to these threads.
             let _threads = tier.threads.handle().enter();
             let manager = RemoteLogManager::new(

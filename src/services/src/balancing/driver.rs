@@ -111,11 +111,8 @@ impl BalanceDriver {
         &mut self,
         image: Arc<ClusterImage>,
     ) -> Result<(), BalancingError> {
-        let interval = self
-            .balancer
-            .node
-            .config()
-            .number_of(keys::STRANDLINE_BALANCE_INTERVAL_MS);
+        let config = self.balancer.node.config();
+        let interval = config.number_of(keys::STRANDLINE_BALANCE_INTERVAL_MS);
         let interval = Duration::from_millis(u64::try_from(interval).unwrap_or(0));
         if interval.is_zero()
             || self.idle_since.elapsed() < interval
@@ -154,10 +151,8 @@ impl BalanceDriver {
             tracing::info!("the balance is finished");
         }
         for broker in image.balancing().draining_brokers() {
-            if image
-                .partitions()
-                .all(|(_, state)| !state.replicas.contains(&broker))
-            {
+            let mut partitions = image.partitions();
+            if partitions.all(|(_, state)| !state.replicas.contains(&broker)) {
                 self.finish_decommission(broker).await?;
             }
         }
@@ -229,10 +224,8 @@ impl BalanceDriver {
             };
             quorum.change_voter(change).await?;
         }
-        let image = self
-            .balancer
-            .commit(BalancingCommand::FinishDecommission(broker))
-            .await?;
+        let finish = BalancingCommand::FinishDecommission(broker);
+        let image = self.balancer.commit(finish).await?;
         if image.balancing().is_decommissioned(broker) {
             tracing::info!(%broker, "the broker is decommissioned");
         }

@@ -76,10 +76,8 @@ impl Balancer {
         request: &ReportRequest,
     ) -> Reports {
         let asking = image.live_brokers().map(|broker| async {
-            (
-                broker.id,
-                self.connections.request(broker.id, request, TIMEOUT).await,
-            )
+            let report = self.connections.request(broker.id, request, TIMEOUT).await;
+            (broker.id, report)
         });
         join_all(asking).await.into_iter().collect()
     }
@@ -99,10 +97,8 @@ impl Balancer {
             if log_dirs.is_failed(index) {
                 Some(("failed", &dir.path))
             } else {
-                log_dirs
-                    .health
-                    .is_full(index)
-                    .then_some(("full", &dir.path))
+                let is_full = log_dirs.health.is_full(index);
+                is_full.then_some(("full", &dir.path))
             }
         });
         let directories = absent
@@ -119,10 +115,7 @@ impl Balancer {
             replicas: replicas.map(|p| (p.id(), p.view().local_bytes())).collect(),
             free_bytes: free_bytes.unwrap_or(0),
             problems: Some(self.own_problems()),
-            evictions: self
-                .recovery
-                .as_ref()
-                .map(|recovery| recovery.tier.eviction.lines()),
+            evictions: self.recovery.as_ref().map(|r| r.tier.eviction.lines()),
             ..BrokerReport::default()
         };
         if request.with_tier {
@@ -143,7 +136,8 @@ impl Balancer {
 
 /// A partition has the size of its largest replica.
 pub(super) fn layout(image: &ClusterImage, reports: &Reports) -> Layout {
-    let (mut free_bytes, mut sizes) = (BTreeMap::new(), HashMap::new());
+    let mut free_bytes = BTreeMap::new();
+    let mut sizes = HashMap::new();
     for (broker, report) in reports {
         let Ok(report) = report else { continue };
         free_bytes.insert(

@@ -82,7 +82,8 @@ impl Balancer {
     pub async fn start_decommission(&self, broker: BrokerId) -> Result<(), BalancingError> {
         self.check_level()?;
         // A leader that has just lost its majority would append the command, and commit it much later.
-        let (image, quorum) = (self.confirmed_image().await?, self.describe_quorum().await?);
+        let image = self.confirmed_image().await?;
+        let quorum = self.describe_quorum().await?;
         let is_new = !image.balancing().decommissions.contains_key(&broker);
         if let Some(reason) = voters::objection(&image, &quorum, broker).filter(|_| is_new) {
             return Err(BalancingError::Quorum(reason));
@@ -140,11 +141,8 @@ impl Balancer {
 
     /// An image that a majority of the voters has confirmed as current.
     pub(super) async fn confirmed_image(&self) -> Result<Arc<ClusterImage>, BalancingError> {
-        self.node
-            .quorum
-            .current_image(CONFIRM_TIMEOUT)
-            .await
-            .ok_or(BalancingError::NoController)
+        let image = self.node.quorum.current_image(CONFIRM_TIMEOUT).await;
+        image.ok_or(BalancingError::NoController)
     }
 
     pub(super) async fn describe_quorum(&self) -> Result<QuorumDescription, BalancingError> {
@@ -155,7 +153,8 @@ impl Balancer {
 
 fn describe(image: &ClusterImage, layout: &Layout, moves: &[PlannedMove]) -> BalancePlan {
     let moves: HashMap<_, _> = moves.iter().map(|m| (m.partition, m)).collect();
-    let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
+    let mut before = BTreeMap::new();
+    let mut after = BTreeMap::new();
     let mut plan = BalancePlan::default();
     let numbers = |replicas: &[BrokerId]| replicas.iter().map(|id| id.0).collect();
     for partition in &layout.partitions {

@@ -45,11 +45,8 @@ pub(super) fn take_startable(
     let mut copies = BTreeMap::<BrokerId, usize>::new();
     let in_flight = image.balancing().moves.keys();
     for state in in_flight.filter_map(|id| image.partition(*id)) {
-        for broker in state
-            .adding_replicas
-            .iter()
-            .filter(|id| !state.isr.contains(id))
-        {
+        let adding = state.adding_replicas.iter();
+        for broker in adding.filter(|id| !state.isr.contains(id)) {
             *copies.entry(*broker).or_default() += 1;
         }
     }

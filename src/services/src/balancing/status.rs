@@ -162,25 +162,22 @@ impl ClusterStatus {
     }
 
     fn add_brokers(&mut self, image: &ClusterImage, reports: &Reports) {
-        let (mut replicas, mut leaders) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+        let mut replicas = BTreeMap::<_, u64>::new();
+        let mut leaders = BTreeMap::<_, u64>::new();
         for (_, state) in image.partitions() {
-            state
-                .replicas
-                .iter()
-                .for_each(|id| *replicas.entry(*id).or_default() += 1);
-            state
-                .leader
-                .iter()
-                .for_each(|id| *leaders.entry(*id).or_default() += 1);
+            for id in &state.replicas {
+                *replicas.entry(*id).or_default() += 1;
+            }
+            if let Some(id) = state.leader {
+                *leaders.entry(id).or_default() += 1;
+            }
         }
         for (id, broker) in &image.brokers {
             let report = match reports.get(id) {
                 Some(Ok(report)) => Some(report),
                 Some(Err(error)) => {
-                    self.note(
-                        ClusterHealth::Degraded,
-                        format!("broker {id} sent no report: {error}"),
-                    );
+                    let problem = format!("broker {id} sent no report: {error}");
+                    self.note(ClusterHealth::Degraded, problem);
                     None
                 }
                 None => {
@@ -214,27 +211,21 @@ impl ClusterStatus {
 
     fn add_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig) {
         for topic in image.topics() {
-            let min_isr = topic_value(
-                "min.insync.replicas",
-                image.topic_configs(&topic.name),
-                config,
-            );
-            let min_isr: usize = min_isr
-                .and_then(|text| text.trim().parse().ok())
-                .unwrap_or(1);
+            let overrides = image.topic_configs(&topic.name);
+            let min_isr = topic_value("min.insync.replicas", overrides, config);
+            let min_isr: usize = min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1));
             for state in topic.partitions.values() {
                 let replicas = state.replicas.iter();
-                let settled: Vec<_> = replicas
+                let settled = replicas
                     .filter(|r| !state.adding_replicas.contains(r))
-                    .collect();
+                    .count();
                 self.partitions += 1;
                 if state.leader.is_none() {
                     self.offline_partitions += 1;
                     continue;
                 }
-                self.under_replicated_partitions += u64::from(state.isr.len() < settled.len());
-                self.under_min_isr_partitions +=
-                    u64::from(state.isr.len() < min_isr.min(settled.len()));
+                self.under_replicated_partitions += u64::from(state.isr.len() < settled);
+                self.under_min_isr_partitions += u64::from(state.isr.len() < min_isr.min(settled));
             }
         }
         for (count, health, state) in [

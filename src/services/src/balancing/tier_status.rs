@@ -23,12 +23,11 @@ pub struct ClusterTierStatus {
 
 impl Balancer {
     pub fn own_tier_status(&self) -> Vec<PartitionTierStatus> {
-        let tier = self.recovery.as_ref().map(|recovery| &recovery.tier);
-        tier.map(|tier| {
-            tier.status
-                .with_new(&self.partitions.all(), &self.node.quorum.image())
-        })
-        .unwrap_or_default()
+        let Some(recovery) = &self.recovery else {
+            return Vec::new();
+        };
+        let status = &recovery.tier.status;
+        status.with_new(&self.partitions.all(), &self.node.quorum.image())
     }
 
     pub async fn tier_status(&self) -> ClusterTierStatus {
@@ -40,24 +39,16 @@ impl Balancer {
             self.node.quorum.image()
         });
         let mut rows = self.own_tier_status();
-        for (broker, report) in self
-            .reports_with(&image, &ReportRequest { with_tier: true })
-            .await
-        {
+        let request = ReportRequest { with_tier: true };
+        for (broker, report) in self.reports_with(&image, &request).await {
             let led = report
                 .map_err(|error| error.to_string())
                 .and_then(|report| {
-                    status.evictions.extend(
-                        report
-                            .evictions
-                            .iter()
-                            .flatten()
-                            .map(|line| format!("broker {broker}, {line}")),
-                    );
-                    serde_json::from_str::<Vec<_>>(
-                        &report.tier.ok_or("the broker runs an older release")?,
-                    )
-                    .map_err(|error| error.to_string())
+                    for line in report.evictions.iter().flatten() {
+                        status.evictions.push(format!("broker {broker}, {line}"));
+                    }
+                    let json = report.tier.ok_or("the broker runs an older release")?;
+                    serde_json::from_str::<Vec<_>>(&json).map_err(|error| error.to_string())
                 });
             match led {
                 Ok(led) => rows.extend(led),
@@ -72,15 +63,10 @@ impl Balancer {
             .collect();
         for topic in image.topics().filter(|topic| image.is_tiered(topic.id)) {
             for partition in topic.partitions.keys() {
-                if !rows
-                    .get(&(topic.name.to_string(), *partition))
-                    .is_some_and(|row| row.leads)
-                {
-                    status
-                        .unreported
-                        .entry(topic.name.to_string())
-                        .or_default()
-                        .push(*partition);
+                let row = rows.get(&(topic.name.to_string(), *partition));
+                if !row.is_some_and(|row| row.leads) {
+                    let unreported = status.unreported.entry(topic.name.to_string());
+                    unreported.or_default().push(*partition);
                 }
             }
         }

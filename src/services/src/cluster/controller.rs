@@ -69,7 +69,8 @@ async fn keep_watch(
     let limits = limits(config);
     let mut images = quorum.subscribe();
     let mut active: Option<(u64, Instant)> = None;
-    let (mut balanced, mut tokens_seen) = (Instant::now(), Instant::now());
+    let mut balanced = Instant::now();
+    let mut tokens_seen = Instant::now();
     loop {
         if let Some(term) = quorum.active_controller_term() {
             let (_, since) = *match &mut active {
@@ -109,7 +110,8 @@ async fn watch_brokers(
     let image = quorum.image();
     let mut presences = quorum.presences();
     for broker in image.brokers.values() {
-        let (id, epoch) = (broker.id, broker.epoch);
+        let id = broker.id;
+        let epoch = broker.epoch;
         let speaks = |p: &Presence| p.gone_since.is_none() && p.last_heard.elapsed() < JUST_HEARD;
         let signs = signs(broker, &presences, &speaks);
         let mut others = image.brokers.values().filter(|other| other.id != id);

@@ -26,11 +26,8 @@ pub async fn report_cordon(node: &Node) -> Result<(), CordonError> {
     let id = BrokerId(node.id());
     let image = node.quorum.image();
     let config = node_config(&node.settings, &image);
-    let has_all = node
-        .settings
-        .log_dirs
-        .iter()
-        .all(|dir| is_cordoned(&config, dir));
+    let log_dirs = &node.settings.log_dirs;
+    let has_all = log_dirs.iter().all(|dir| is_cordoned(&config, dir));
     if has_all == image.is_cordoned(id) || !image.brokers.contains_key(&id) {
         return Ok(());
     }

@@ -133,12 +133,11 @@ impl Lifecycle {
         log_dirs: &LogDirs,
         listeners: &[Listener],
     ) -> Result<Self, LifecycleError> {
-        let (settings, quorum) = (&node.settings, &node.quorum);
+        let settings = &node.settings;
+        let quorum = &node.quorum;
         let id = BrokerId(settings.node_id);
-        let stored = settings
-            .log_dirs
-            .iter()
-            .find_map(|p| LogDir::stored_cluster_id(p));
+        let mut paths = settings.log_dirs.iter();
+        let stored = paths.find_map(|p| LogDir::stored_cluster_id(p));
         let known = settings.cluster_id.clone().or(stored);
         let mut registration = Registration {
             id,
@@ -153,13 +152,9 @@ impl Lifecycle {
             clean_start: log_dirs.dirs.iter().all(|d| d.clean),
             defers_flushes: Some(settings.file().number_of(keys::LOG_FLUSH_INTERVAL_MESSAGES) > 1),
         };
-        let image = submit_registration(
-            quorum,
-            &mut registration,
-            &log_dirs.found_replicas(),
-            known.as_deref(),
-        )
-        .await?;
+        let found = log_dirs.found_replicas();
+        let image =
+            submit_registration(quorum, &mut registration, &found, known.as_deref()).await?;
         let cluster_id = image.cluster_id.clone().unwrap_or_default();
         for dir in &log_dirs.dirs {
             dir.adopt_cluster_id(settings.node_id, &cluster_id)?;

@@ -72,10 +72,8 @@ impl ProducerIds {
     pub async fn next(&self, quorum: &Quorum) -> Result<i64, ProducerIdError> {
         self.next_by(|| async {
             let change = quorum.submit(Command::AllocateProducerIds).await;
-            match change
-                .map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?
-                .answer
-            {
+            let change = change.map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?;
+            match change.answer {
                 Answer::FirstProducerId(first) => Ok(first),
                 _ => Err(ProducerIdError::UnexpectedResponse),
             }

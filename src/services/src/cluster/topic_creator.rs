@@ -30,24 +30,12 @@ impl TopicCreator {
 
     /// Creates a topic because a client asked for its metadata (`auto.create.topics.enable`).
     pub async fn create_automatically(&self, name: &str) -> Result<(), ErrorCode> {
-        if name == OFFSETS_TOPIC {
-            return self.ensure_offsets_topic().await;
+        match name {
+            OFFSETS_TOPIC => self.ensure_offsets_topic().await,
+            TRANSACTIONS_TOPIC => self.ensure_transactions_topic().await,
+            SHARE_GROUPS_TOPIC => self.ensure_share_state_topic().await,
+            _ => self.create(name, -1, -1, BTreeMap::new()).await,
         }
-        if name == TRANSACTIONS_TOPIC {
-            return self.ensure_transactions_topic().await;
-        }
-        if name == SHARE_GROUPS_TOPIC {
-            return self.ensure_share_state_topic().await;
-        }
-        self.create(NewTopic {
-            name: name.to_owned(),
-            id: TopicId(Uuid::new_v4()),
-            partitions: -1,
-            replication_factor: -1,
-            assignments: BTreeMap::new(),
-            configs: BTreeMap::new(),
-        })
-        .await
     }
 
     /// Makes sure that groups have a home.
@@ -58,11 +46,8 @@ impl TopicCreator {
 
     /// Makes sure that transactional ids have a home.
     pub async fn ensure_transactions_topic(&self) -> Result<(), ErrorCode> {
-        self.ensure(
-            InternalTopic::TRANSACTIONS,
-            &[("compression.type", "uncompressed"), ONLY_CLEAN_ELECTIONS],
-        )
-        .await
+        let configs = [("compression.type", "uncompressed"), ONLY_CLEAN_ELECTIONS];
+        self.ensure(InternalTopic::TRANSACTIONS, &configs).await
     }
 
     /// Makes sure that share partitions have a home, if the cluster has share groups.
@@ -70,11 +55,8 @@ impl TopicCreator {
         if self.node.quorum.image().feature_level(SHARE_VERSION) < 1 {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
-        self.ensure(
-            InternalTopic::SHARE_GROUPS,
-            &[("compression.type", "producer"), ONLY_CLEAN_ELECTIONS],
-        )
-        .await
+        let configs = [("compression.type", "producer"), ONLY_CLEAN_ELECTIONS];
+        self.ensure(InternalTopic::SHARE_GROUPS, &configs).await
     }
 
     /// Creates an internal topic that is not there. A cluster smaller than the factor gets as many
@@ -94,32 +76,37 @@ impl TopicCreator {
             .min(image.assignable_brokers().count() as i64)
             .max(1);
         let min_isr = topic.min_isr.map(|key| config.number_of(key).min(replicas));
+        let segment_bytes = config.number_of(topic.segment_bytes);
         let configs = configs
             .iter()
             .map(|(key, value)| (*key, (*value).to_owned()))
             .chain([
                 ("cleanup.policy", "compact".to_owned()),
-                (
-                    "segment.bytes",
-                    config.number_of(topic.segment_bytes).to_string(),
-                ),
+                ("segment.bytes", segment_bytes.to_string()),
             ])
-            .chain(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
-        self.create(NewTopic {
-            name: topic.name.to_owned(),
-            id: TopicId(Uuid::new_v4()),
-            partitions: config.number_of(topic.partitions) as i32,
-            replication_factor: replicas as i16,
-            assignments: BTreeMap::new(),
-            configs: configs
-                .map(|(key, value)| (key.to_owned(), value))
-                .collect(),
-        })
-        .await
+            .chain(min_isr.map(|count| ("min.insync.replicas", count.to_string())))
+            .map(|(key, value)| (key.to_owned(), value));
+        let partitions = config.number_of(topic.partitions) as i32;
+        self.create(topic.name, partitions, replicas as i16, configs.collect())
+            .await
     }
 
-    async fn create(&self, new: NewTopic) -> Result<(), ErrorCode> {
-        let name = new.name.clone();
+    /// −1 takes the broker's default.
+    async fn create(
+        &self,
+        name: &str,
+        partitions: i32,
+        replication_factor: i16,
+        configs: BTreeMap<String, String>,
+    ) -> Result<(), ErrorCode> {
+        let new = NewTopic {
+            name: name.to_owned(),
+            id: TopicId(Uuid::new_v4()),
+            partitions,
+            replication_factor,
+            assignments: BTreeMap::new(),
+            configs,
+        };
         match self.node.submit(Command::CreateTopic(new), false).await {
             Ok(_) | Err(SubmitError::Refused(Refusal::TopicExists(_))) => {
                 wait_until_current(&self.node, &self.partitions).await;

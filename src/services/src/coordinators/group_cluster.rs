@@ -213,7 +213,8 @@ impl ClusterView for GroupCluster {
     }
 
     fn config(&self, group: &str) -> ConsumerGroupConfig {
-        let (own, mut config) = (self.own(group), self.consumer.clone());
+        let own = self.own(group);
+        let mut config = self.consumer.clone();
         config.session_timeout_ms = self.number(own, keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS);
         config.heartbeat_interval_ms = self.number(own, keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS);
         config.assignment_interval_ms =

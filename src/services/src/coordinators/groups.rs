@@ -68,7 +68,8 @@ impl Groups {
             .number_of(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)
             .max(1);
         let config = group_config(broker);
-        let (memory, cluster) = (memory.clone(), self.cluster.clone());
+        let memory = memory.clone();
+        let cluster = self.cluster.clone();
         self.running
             .follow(led, Duration::from_millis(interval as u64), move |_| {
                 let mut coordinator = GroupCoordinator::new(config, memory.clone());

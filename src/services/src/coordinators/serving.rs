@@ -87,7 +87,8 @@ impl<M: Machine> Serving<M> {
         let mut closing: Option<Instant> = None;
         // These outlive a turn, because registering them costs more than a heartbeat.
         let mut stopped = pin!(inputs.stop.cancelled());
-        let (mut timer, mut armed_for) = (pin!(tokio::time::sleep(Duration::ZERO)), None);
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+        let mut armed_for = None;
         loop {
             if closing.is_some() && self.pipeline.is_idle() {
                 return End::Over;
@@ -133,9 +134,8 @@ impl<M: Machine> Serving<M> {
     /// answered sees its commit; messages that are handled together here were not answered before.
     fn take(&mut self, first: Message<M>, mailbox: &mut mpsc::Receiver<Message<M>>) -> Turn<M> {
         let mut all = Turn::default();
-        let mut next = Some(first);
-        let mut taken = 0;
-        while let Some(message) = next.take() {
+        let queued = std::iter::from_fn(|| mailbox.try_recv().ok());
+        for message in std::iter::once(first).chain(queued).take(SHARED_TURN) {
             match message {
                 Message::Query(query) => query(Ok(&self.machine)),
                 Message::News(news) => all.merge(news(&mut self.machine, now())),
@@ -144,10 +144,6 @@ impl<M: Machine> Serving<M> {
                     self.waiting.insert(self.next_token, reply);
                     all.merge(command(&mut self.machine, self.next_token, now()));
                 }
-            }
-            taken += 1;
-            if taken < SHARED_TURN {
-                next = mailbox.try_recv().ok();
             }
         }
         all
@@ -182,7 +178,7 @@ impl<M: Machine> Serving<M> {
     }
 }
 
-async fn sleep_until(wake: Option<Instant>) {
+pub(super) async fn sleep_until(wake: Option<Instant>) {
     match wake {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,

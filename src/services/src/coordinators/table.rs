@@ -68,13 +68,11 @@ impl<M: Machine> Coordinators<M> {
     /// coordinator that was paused and replaced would otherwise respond from its old state.
     pub fn confirm_with(&self, check: Arc<LeadershipCheck>) {
         let confirm = move |partition, leader_epoch| {
-            let (check, claim) = (
-                check.clone(),
-                LeaderClaim {
-                    partition,
-                    leader_epoch,
-                },
-            );
+            let check = check.clone();
+            let claim = LeaderClaim {
+                partition,
+                leader_epoch,
+            };
             async move { check.still_leads(claim, Freshness::Leased).await }.boxed()
         };
         self.confirm.get_or_init(|| Box::new(confirm));
@@ -153,13 +151,10 @@ impl<M: Machine> Coordinators<M> {
         place.permit.send(message);
         let response = response.await.map_err(|_| ErrorCode::NotCoordinator)??;
         let partition = place.partition.upgrade();
-        match self.confirm.get().zip(partition) {
-            Some((confirm, partition)) => {
-                let leads = confirm(partition, place.leader_epoch).await;
-                leads.then_some(response).ok_or(ErrorCode::NotCoordinator)
-            }
-            None => Err(ErrorCode::NotCoordinator),
-        }
+        let confirmable = self.confirm.get().zip(partition);
+        let (confirm, partition) = confirmable.ok_or(ErrorCode::NotCoordinator)?;
+        let leads = confirm(partition, place.leader_epoch).await;
+        leads.then_some(response).ok_or(ErrorCode::NotCoordinator)
     }
 
     /// Runs a command on the coordinator of `partition` and waits for its answer, however long the command takes.

@@ -44,7 +44,8 @@ impl<M: Machine> Task<M> {
                 _ if !self.is_current() => return,
                 Ok(machine) => {
                     backoff.reset();
-                    let (partition, epoch) = (self.partition.clone(), self.leader_epoch);
+                    let partition = self.partition.clone();
+                    let epoch = self.leader_epoch;
                     let serving = Serving::new(machine, log_of(partition.clone(), epoch));
                     let leads = || leads_in(&partition, epoch);
                     if matches!(serving.run(&mut self.inputs, leads).await, End::Over) {

@@ -3,16 +3,12 @@
 mod output;
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use strandline_node::Node;
+use strandline_api::{RequestHandler, Services};
 use strandline_node::runtime::clock::now_ms;
-use strandline_node::security::{Audit, AuditTarget};
-use strandline_replica::BrokerConnections;
+use strandline_node::security::AuditTarget;
 use tokio_util::sync::CancellationToken;
-
-use strandline_services::cluster::TopicCreator;
 
 /// Lines gather for so long between two writes. A write to a topic causes fetches, whose grants may be lines again.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -21,24 +17,16 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How long a broker that stops waits for its target.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
-pub(crate) struct AuditWriter {
-    pub node: Arc<Node>,
-    pub audit: Arc<Audit>,
-    /// For an audit log that is a topic.
-    pub connections: Arc<BrokerConnections>,
-    pub topics: Arc<TopicCreator>,
-}
-
 /// Writes the audit log until the broker stops, and the lines that wait then.
-pub(crate) async fn write_audit(writer: Arc<AuditWriter>, stop: CancellationToken) {
-    let audit = &writer.audit;
+pub(crate) async fn write_audit(handler: RequestHandler, stop: CancellationToken) {
+    let audit = &handler.services().audit;
     let Some(target) = &audit.target else { return };
     let late = async {
         stop.cancelled().await;
         tokio::time::sleep(LAST_WRITE).await;
     };
     tokio::select! {
-        () = keep_writing(&writer, target, &stop) => {}
+        () = keep_writing(handler.services(), target, &stop) => {}
         () = late => {}
     }
     let lines = audit.queue().len();
@@ -48,18 +36,18 @@ pub(crate) async fn write_audit(writer: Arc<AuditWriter>, stop: CancellationToke
 }
 
 /// Waits a moment for the lines in the queue: an audit topic may take none once the broker has handed over its leaderships.
-pub(crate) async fn flush_audit(writer: &AuditWriter) {
-    let written = writer.audit.written.notified();
-    if writer.audit.queue().len() > 0 {
+pub(crate) async fn flush_audit(broker: &Services) {
+    let written = broker.audit.written.notified();
+    if broker.audit.queue().len() > 0 {
         let _ = tokio::time::timeout(LAST_WRITE, written).await;
     }
 }
 
-async fn keep_writing(writer: &AuditWriter, target: &AuditTarget, stop: &CancellationToken) {
+async fn keep_writing(broker: &Services, target: &AuditTarget, stop: &CancellationToken) {
     let mut has_failed = false;
     loop {
         let is_last = stop.is_cancelled();
-        let written = write_queue(writer, target).await;
+        let written = write_queue(broker, target).await;
         match &written {
             Err(error) if !has_failed => {
                 tracing::error!(%error, "the audit log cannot be written; its lines wait (strandline.audit.log)");
@@ -76,7 +64,7 @@ async fn keep_writing(writer: &AuditWriter, target: &AuditTarget, stop: &Cancell
                 tokio::time::sleep(RETRY).await;
             } else {
                 tokio::time::sleep(PAUSE).await;
-                writer.audit.more.notified().await;
+                broker.audit.more.notified().await;
             }
         };
         stop.run_until_cancelled(waiting).await;
@@ -84,8 +72,8 @@ async fn keep_writing(writer: &AuditWriter, target: &AuditTarget, stop: &Cancell
 }
 
 /// Writes the lines that are in the queue now. Later lines may wait for the next call.
-async fn write_queue(writer: &AuditWriter, target: &AuditTarget) -> io::Result<()> {
-    let audit = &writer.audit;
+async fn write_queue(broker: &Services, target: &AuditTarget) -> io::Result<()> {
+    let audit = &broker.audit;
     loop {
         let (lines, waiting) = {
             let mut queue = audit.queue();
@@ -93,7 +81,7 @@ async fn write_queue(writer: &AuditWriter, target: &AuditTarget) -> io::Result<(
         };
         let count = lines.len();
         if count > 0 {
-            output::write(writer, target, lines).await?;
+            output::write(broker, target, lines).await?;
             audit.queue().remove(count);
         }
         if count == waiting {

@@ -14,8 +14,7 @@ use strandline_wire::batch::{BatchBuilder, RecordToWrite};
 use strandline_wire::compression::Compression;
 use strandline_wire::{ApiKey, ErrorCode, text};
 
-use super::AuditWriter;
-
+use strandline_api::Services;
 use strandline_node::security::AuditTarget;
 
 const PRODUCE: (ApiKey, i16) = (ApiKey::Produce, 9);
@@ -23,13 +22,13 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// After an error, and if the caller stops waiting, the lines may have been written or not.
 pub(super) async fn write(
-    writer: &AuditWriter,
+    broker: &Services,
     target: &AuditTarget,
     lines: Vec<Bytes>,
 ) -> io::Result<()> {
     let joined = || [lines.join(&b'\n'), vec![b'\n']].concat();
     match target.clone() {
-        AuditTarget::Topic(name) => produce(writer, &name, lines).await,
+        AuditTarget::Topic(name) => produce(broker, &name, lines).await,
         AuditTarget::Output => {
             let bytes = joined();
             tokio::task::spawn_blocking(move || io::stdout().write_all(&bytes)).await?
@@ -53,27 +52,22 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Produces as this broker's principal, on the listener between brokers. The lines of one broker go to one partition, with its id as their key.
-async fn produce(writer: &AuditWriter, name: &str, lines: Vec<Bytes>) -> io::Result<()> {
+async fn produce(broker: &Services, name: &str, lines: Vec<Bytes>) -> io::Result<()> {
     let refused = |code: ErrorCode| io::Error::other(format!("topic {name}: {}", code.message()));
-    if writer.node.quorum.image().topic(name).is_none() {
-        writer
-            .topics
-            .create_automatically(name)
-            .await
-            .map_err(refused)?;
+    if broker.node.quorum.image().topic(name).is_none() {
+        let created = broker.topics.create_automatically(name).await;
+        created.map_err(refused)?;
     }
-    let place = writer.node.quorum.image().topic(name).and_then(|topic| {
-        let index = writer
-            .node
-            .id()
-            .checked_rem(topic.partitions.len() as i32)?;
+    let id = broker.node.id();
+    let place = broker.node.quorum.image().topic(name).and_then(|topic| {
+        let index = id.checked_rem(topic.partitions.len() as i32)?;
         Some((index, topic.partitions.get(&index)?.leader?))
     });
     let (index, leader) = place.ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?;
     let mut batch = BatchBuilder::new(Compression::Lz4);
     let mut record = RecordToWrite {
         timestamp: now_ms(),
-        key: Some(writer.node.id().to_string().into()),
+        key: Some(id.to_string().into()),
         ..RecordToWrite::default()
     };
     for line in lines {
@@ -90,15 +84,13 @@ async fn produce(writer: &AuditWriter, name: &str, lines: Vec<Bytes>) -> io::Res
         .with_acks(-1)
         .with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32)
         .with_topic_data(vec![topic]);
-    let asking = writer
+    let asking = broker
         .connections
         .call(leader, PRODUCE, &request, PRODUCE_TIMEOUT);
     let answer: m::ProduceResponse = asking.await.map_err(io::Error::other)?;
     let mut partitions = answer.responses.iter().flat_map(|t| &t.partition_responses);
-    match partitions
-        .next()
-        .and_then(|p| ErrorCode::from_code(p.error_code))
-    {
+    let first = partitions.next();
+    match first.and_then(|p| ErrorCode::from_code(p.error_code)) {
         Some(ErrorCode::None) => Ok(()),
         code => Err(refused(code.unwrap_or(ErrorCode::UnknownServerError))),
     }

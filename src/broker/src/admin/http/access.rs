@@ -56,7 +56,6 @@ pub(super) struct AccessControl {
     pub pages: Arc<Pages>,
     /// The properties of the process.
     pub file: BrokerConfig,
-    pub security: Arc<ListenerSecurity>,
     pub disconnects: Arc<Disconnects>,
     pub authorization: Authorization,
     /// Checking a password takes milliseconds, so one is checked at a time: guessing leaves the processors to others.
@@ -70,44 +69,27 @@ pub(super) async fn admit(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let mut peer = Peer::new(
-        caller.address.ip().to_string().into(),
-        control.security.name.clone(),
-    );
+    let mut peer = control.peer(&caller);
+    let headers = request.headers();
     let admitted = match Policy::of(request.method(), request.uri().path()) {
         Policy::Public => Ok(()),
         Policy::Monitoring => {
-            control
-                .authorize(
-                    &caller,
-                    request.headers(),
-                    AclOperation::Describe,
-                    &mut peer,
-                )
-                .await
+            let authorizing =
+                control.authorize(&caller, headers, AclOperation::Describe, &mut peer);
+            authorizing.await
         }
         Policy::Change => {
-            let admitted = control
-                .authorize(&caller, request.headers(), AclOperation::Alter, &mut peer)
-                .await;
+            let authorizing = control.authorize(&caller, headers, AclOperation::Alter, &mut peer);
+            let admitted = authorizing.await;
             // The line comes first, because a client that disconnects would prevent a later one.
-            control.audit_change(
-                &peer,
-                &request,
-                if admitted.is_ok() {
-                    "allowed"
-                } else {
-                    "denied"
-                },
-            );
+            let decision = admitted.as_ref().map_or("denied", |()| "allowed");
+            control.audit_change(&peer, &request, decision);
             request.extensions_mut().insert(peer);
             admitted
         }
-        Policy::Console => control
-            .admit_to_console(&caller, request.headers())
-            .map(|admission| {
-                request.extensions_mut().insert(admission);
-            }),
+        Policy::Console => control.admit_to_console(&caller, headers).map(|admission| {
+            request.extensions_mut().insert(admission);
+        }),
     };
     match admitted {
         Ok(()) => next.run(request).await,
@@ -115,13 +97,13 @@ pub(super) async fn admit(
     }
 }
 
-pub(super) fn refused(status: StatusCode, reason: String) -> Response {
-    (status, Json(json!({"reason": reason}))).into_response()
+pub(super) fn refused(status: StatusCode, reason: impl Into<String>) -> Response {
+    (status, Json(json!({"reason": reason.into()}))).into_response()
 }
 
 #[expect(clippy::unnecessary_box_returns, reason = "an error of the guard")]
 fn forbidden(reason: impl Into<String>) -> Box<Response> {
-    refused(StatusCode::FORBIDDEN, reason.into()).into()
+    refused(StatusCode::FORBIDDEN, reason).into()
 }
 
 #[expect(clippy::unnecessary_box_returns, reason = "an error of the guard")]
@@ -130,28 +112,32 @@ fn unauthorized(reason: &str) -> Box<Response> {
         (header::WWW_AUTHENTICATE, "Basic realm=\"strandline\""),
         (header::CONNECTION, "close"),
     ];
-    (headers, refused(StatusCode::UNAUTHORIZED, reason.into()))
-        .into_response()
-        .into()
+    Box::new((headers, refused(StatusCode::UNAUTHORIZED, reason)).into_response())
 }
 
 impl AccessControl {
     /// The configuration as it is now.
     pub fn config(&self) -> Arc<BrokerConfig> {
-        match self.pages.broker.get() {
+        match self.pages.services() {
             Some(broker) => broker.node.config(),
             None => Arc::new(self.file.clone()),
         }
     }
 
+    /// The client before its authentication.
+    pub fn peer(&self, caller: &Caller) -> Peer {
+        let host = caller.address.ip().to_string();
+        Peer::new(host.into(), self.pages.security.name.clone())
+    }
+
     /// The user of the connection's certificate, or the anonymous one.
     fn connected_as(&self, caller: &Caller) -> Result<Principal, Box<Response>> {
         if !caller.is_settled {
-            return Err(([(header::CONNECTION, "close")], not_yet(&self.pages))
-                .into_response()
-                .into());
+            let closing = ([(header::CONNECTION, "close")], not_yet(&self.pages));
+            return Err(closing.into_response().into());
         }
-        self.security
+        self.pages
+            .security
             .check(caller.certificate.as_deref())
             .map_err(forbidden)?;
         caller.principal.clone().ok_or_else(|| {
@@ -167,19 +153,15 @@ impl AccessControl {
         if !self.file.is_on(super::console::ENABLE) {
             return Err(StatusCode::NOT_FOUND.into_response().into());
         }
-        let broker = broker_only(&self.pages)?;
+        let broker = broker_only(&self.pages)?.services();
         self.connected_as(caller)?;
         // Listeners open only after the ACLs are loaded.
         if broker.listeners.count() == 0 {
-            return Err(refused(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the broker is starting".into(),
-            )
-            .into());
+            return Err(refused(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting").into());
         }
-        let admission = Admission::of(broker, &self.security, caller, headers);
+        let admission = Admission::of(broker, &self.pages.security, caller, headers);
         admission
-            .check_for_console(broker, &self.security, headers)
+            .check_for_console(broker, &self.pages.security, headers)
             .map_err(IntoResponse::into_response)?;
         Ok(admission)
     }
@@ -194,7 +176,7 @@ impl AccessControl {
     ) -> Result<(), Box<Response>> {
         peer.principal = self.connected_as(caller)?;
         let config = self.config();
-        let has_sasl = self.security.protocol.has_sasl();
+        let has_sasl = self.pages.security.protocol.has_sasl();
         let changes = operation == AclOperation::Alter;
         let is_anonymous = !has_sasl && peer.principal == Principal::anonymous();
         if changes && (is_cross_origin(headers) || is_anonymous && may_be_rebound(headers)) {
@@ -204,11 +186,8 @@ impl AccessControl {
         }
         if has_sasl || has_authorizer(&config) {
             // Users and ACLs are in the metadata.
-            let quorum = self
-                .pages
-                .quorum
-                .get()
-                .ok_or_else(|| not_yet(&self.pages))?;
+            let quorum = self.pages.quorum.get();
+            let quorum = quorum.ok_or_else(|| not_yet(&self.pages))?;
             self.authorization.follow(&quorum.image().security, &config);
         }
         let is_stranger = changes
@@ -242,28 +221,20 @@ impl AccessControl {
     }
 
     fn login_listeners(&self, caller: &Caller, headers: &HeaderMap) -> Vec<Arc<ListenerSecurity>> {
-        let own = self
-            .security
-            .protocol
-            .has_sasl()
-            .then(|| self.security.clone());
-        let others = self.pages.broker.get().into_iter().flat_map(|broker| {
-            Admission::of(broker, &self.security, caller, headers).login_listeners
-        });
-        own.into_iter()
-            .chain(others.filter(|other| !Arc::ptr_eq(other, &self.security)))
-            .collect()
+        let http = &self.pages.security;
+        let own = http.protocol.has_sasl().then(|| http.clone());
+        let broker = self.pages.services().into_iter();
+        let others =
+            broker.flat_map(|broker| Admission::of(broker, http, caller, headers).login_listeners);
+        let others = others.filter(|other| !Arc::ptr_eq(other, http));
+        own.into_iter().chain(others).collect()
     }
 
     fn is_reader(&self, principal: &Principal, operation: AclOperation) -> bool {
-        let readers = self
-            .config()
-            .get("strandline.http.readers")
-            .unwrap_or_default();
-        operation == AclOperation::Describe
-            && readers
-                .split(';')
-                .any(|one| one.trim() == principal.as_str())
+        let config = self.config();
+        let readers = config.get("strandline.http.readers").unwrap_or_default();
+        let is_named = |one: &str| one.trim() == principal.as_str();
+        operation == AclOperation::Describe && readers.split(';').any(is_named)
     }
 
     /// As [`Self::require`], without an audit entry.
@@ -278,11 +249,8 @@ impl AccessControl {
 
     fn require(&self, peer: &Peer, operation: AclOperation) -> Result<(), Box<Response>> {
         let principal = &peer.principal;
-        let Some(authorizer) = self
-            .authorization
-            .current()
-            .filter(|_| !self.is_reader(principal, operation))
-        else {
+        let authorizer = self.authorization.current();
+        let Some(authorizer) = authorizer.filter(|_| !self.is_reader(principal, operation)) else {
             return Ok(());
         };
         let requester = Requester {
@@ -291,7 +259,7 @@ impl AccessControl {
         };
         let decision = authorizer.authorize(requester, operation, Resource::CLUSTER);
         let is_allowed = decision.is_allowed;
-        if let Some(broker) = self.pages.broker.get() {
+        if let Some(broker) = self.pages.services() {
             broker.audit.note(&Event {
                 peer,
                 api: ApiKey::DescribeCluster.into(),
@@ -320,15 +288,12 @@ impl AccessControl {
     }
 
     fn audit_change(&self, peer: &Peer, request: &Request, decision: &str) {
-        let Some(broker) = self.pages.broker.get() else {
+        let Some(broker) = self.pages.services() else {
             return;
         };
         let short = |text: &str| text.chars().take(AUDITED_CHARACTERS).collect::<String>();
         let fields = json!({"decision": decision, "query": request.uri().query().map(short)});
-        broker.audit.note_named(
-            peer,
-            &short(&format!("{} {}", request.method(), request.uri().path())),
-            fields,
-        );
+        let route = format!("{} {}", request.method(), request.uri().path());
+        broker.audit.note_named(peer, &short(&route), fields);
     }
 }

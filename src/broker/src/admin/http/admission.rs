@@ -10,10 +10,10 @@ use strandline_metadata::config::keys;
 use strandline_node::security::{ListenerSecurity, has_authorizer};
 use strandline_security::{Principal, SecurityProtocol};
 
-use crate::admin::Observed;
 use crate::admin::http::listener::Caller;
 use crate::admin::http::origin::{host, is_cross_origin};
 use crate::console::ConsoleError;
+use strandline_api::Services;
 
 const ANONYMOUS: keys::BooleanKey = keys::STRANDLINE_CONSOLE_ANONYMOUS_ENABLE;
 const HOSTS: &str = "strandline.console.allowed.hosts";
@@ -40,7 +40,7 @@ pub(super) struct Admission {
 impl Admission {
     /// The users of Kafka's listeners, which every route accepts on the same terms.
     pub fn of(
-        broker: &Observed,
+        broker: &Services,
         http: &Arc<ListenerSecurity>,
         caller: &Caller,
         headers: &HeaderMap,
@@ -60,7 +60,8 @@ impl Admission {
                 is_local || http.protocol != SecurityProtocol::Plaintext
             }
         };
-        let (mut login_listeners, mut kafka_is_open) = (Vec::new(), false);
+        let mut login_listeners = Vec::new();
+        let mut kafka_is_open = false;
         for listener in broker.listeners.securities() {
             let is_http = Arc::ptr_eq(&listener, http);
             // A password is not enough for a Kafka listener that also demands a certificate.
@@ -89,7 +90,7 @@ impl Admission {
     /// The console serves browsers, and shows records.
     pub fn check_for_console(
         &self,
-        broker: &Observed,
+        broker: &Services,
         http: &ListenerSecurity,
         headers: &HeaderMap,
     ) -> Result<(), ConsoleError> {
@@ -129,18 +130,13 @@ fn check_request(headers: &HeaderMap) -> Result<String, ConsoleError> {
     Ok(host.host().trim_matches(['[', ']']).to_lowercase())
 }
 
-fn is_known_host(host: &str, broker: &Observed, config: &BrokerConfig) -> bool {
+fn is_known_host(host: &str, broker: &Services, config: &BrokerConfig) -> bool {
+    let is_allowed = |allowed: &String| allowed.split(':').next() == Some(host);
+    let advertised = broker.listeners.advertised.load();
     host == "localhost"
         || host.parse::<IpAddr>().is_ok()
-        || list(config, HOSTS)
-            .iter()
-            .any(|allowed| allowed.split(':').next() == Some(host))
-        || broker
-            .listeners
-            .advertised
-            .load()
-            .iter()
-            .any(|listener| listener.host.eq_ignore_ascii_case(host))
+        || list(config, HOSTS).iter().any(is_allowed)
+        || advertised.iter().any(|l| l.host.eq_ignore_ascii_case(host))
 }
 
 pub(super) fn is_local(client: IpAddr, headers: &HeaderMap) -> bool {

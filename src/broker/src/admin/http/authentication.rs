@@ -65,32 +65,29 @@ impl AccessControl {
             let _turn = turn;
             check()
         });
-        match checking
-            .await
-            .unwrap_or_else(|error| Err(error.to_string()))
-        {
-            Ok(user) => Some(user),
-            Err(reason) => {
-                let disconnect = Disconnect {
-                    cause: Cause::Authentication,
-                    api: None,
-                    reason,
-                };
-                let name = &self.security.name;
-                self.disconnects.note(caller.address, name, &disconnect);
-                if let Some(broker) = self.pages.broker.get() {
-                    broker
-                        .audit
-                        .note_disconnect(caller.address, name, &disconnect);
-                }
-                // A listener without SASL has no settings of SASL, but the console authenticates there too.
-                let delay_ms = self
-                    .config()
-                    .of_listener(name, "connection.failed.authentication.delay.ms");
-                let delay_ms = delay_ms.and_then(|ms| ms.trim().parse().ok());
-                tokio::time::sleep(Duration::from_millis(delay_ms.unwrap_or(0))).await;
-                None
-            }
+        let reason = match checking.await {
+            Ok(Ok(user)) => return Some(user),
+            Ok(Err(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        let disconnect = Disconnect {
+            cause: Cause::Authentication,
+            api: None,
+            reason,
+        };
+        let name = &self.pages.security.name;
+        self.disconnects.note(caller.address, name, &disconnect);
+        if let Some(broker) = self.pages.services() {
+            broker
+                .audit
+                .note_disconnect(caller.address, name, &disconnect);
         }
+        // A listener without SASL has no settings of SASL, but the console authenticates there too.
+        let delay_ms = self
+            .config()
+            .of_listener(name, "connection.failed.authentication.delay.ms");
+        let delay_ms = delay_ms.and_then(|ms| ms.trim().parse().ok());
+        tokio::time::sleep(Duration::from_millis(delay_ms.unwrap_or(0))).await;
+        None
     }
 }

@@ -44,30 +44,19 @@ struct DecommissionQuery {
 }
 
 async fn status(State(pages): State<Arc<Pages>>) -> Response {
-    run(
-        &pages,
-        |balancer| async move { Ok(balancer.status().await) },
-    )
-    .await
+    run(&pages, async |balancer| Ok(balancer.status().await)).await
 }
 
 async fn tier(State(pages): State<Arc<Pages>>) -> Response {
-    run(&pages, |balancer| async move {
-        Ok(balancer.tier_status().await)
-    })
-    .await
+    run(&pages, async |balancer| Ok(balancer.tier_status().await)).await
 }
 
 async fn operations(State(pages): State<Arc<Pages>>) -> Response {
-    run(
-        &pages,
-        |balancer| async move { Ok(balancer.operations().await) },
-    )
-    .await
+    run(&pages, async |balancer| Ok(balancer.operations().await)).await
 }
 
 async fn preview(State(pages): State<Arc<Pages>>) -> Response {
-    run(&pages, |balancer| async move { balancer.preview().await }).await
+    run(&pages, async |balancer| balancer.preview().await).await
 }
 
 async fn balance(
@@ -80,7 +69,7 @@ async fn balance(
     } else {
         BalancingCommand::CancelBalance
     };
-    run(&pages, |balancer| async move {
+    run(&pages, async move |balancer| {
         balancer.commit(command).await?;
         Ok(balancer.operations().await)
     })
@@ -93,13 +82,12 @@ async fn decommission(
     Query(query): Query<DecommissionQuery>,
 ) -> Response {
     let broker = BrokerId(query.broker);
-    run(&pages, |balancer| async move {
+    run(&pages, async move |balancer| {
         if method == Method::POST {
             balancer.start_decommission(broker).await?;
         } else {
-            balancer
-                .commit(BalancingCommand::CancelDecommission(broker))
-                .await?;
+            let cancel = BalancingCommand::CancelDecommission(broker);
+            balancer.commit(cancel).await?;
         }
         Ok(balancer.operations().await)
     })
@@ -111,7 +99,7 @@ async fn run<T: Serialize, F: Future<Output = Result<T, BalancingError>>>(
     work: impl FnOnce(Arc<Balancer>) -> F,
 ) -> Response {
     let broker = match broker_only(pages) {
-        Ok(broker) => broker,
+        Ok(handler) => handler.services(),
         Err(response) => return *response,
     };
     let working = work(broker.balancer.clone());

@@ -109,7 +109,8 @@ async fn secure(
     stream: TcpStream,
     address: SocketAddr,
 ) -> Option<(Stream, Caller)> {
-    let (security, is_settled) = (&pages.security, pages.is_settled.load(Ordering::Acquire));
+    let security = &pages.security;
+    let is_settled = pages.is_settled.load(Ordering::Acquire);
     let reason = match security.accept(stream).await {
         Ok(accepted) => {
             let caller = Caller {

@@ -21,6 +21,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{Html, IntoResponse, Json, Response};
 use axum::routing::get;
 use serde_json::json;
+use strandline_api::{RequestHandler, Services};
 use strandline_metadata::config::BrokerConfig;
 use strandline_node::config::{Settings, with_secrets};
 use strandline_node::security::{Authorization, ListenerSecurity, follow_keys};
@@ -32,7 +33,7 @@ use strandline_types::BrokerId;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use self::access::AccessControl;
+use self::access::{AccessControl, refused};
 use self::listener::HttpListener;
 use crate::admin::Observed;
 use crate::admin::home::{self, Home};
@@ -48,7 +49,7 @@ pub struct Pages {
     /// Whether `security` has the dynamic settings.
     is_settled: AtomicBool,
     quorum: OnceLock<Arc<Quorum>>,
-    broker: OnceLock<Arc<Observed>>,
+    broker: OnceLock<Observed>,
     node_id: i32,
     is_controller_only: bool,
 }
@@ -77,32 +78,29 @@ impl Pages {
         let _ = self.quorum.set(quorum);
     }
 
-    pub fn show_broker(&self, broker: Arc<Observed>) {
+    pub fn show_broker(&self, broker: Observed) {
         let _ = self.broker.set(broker);
+    }
+
+    fn services(&self) -> Option<&Services> {
+        Some(self.broker.get()?.handler.services())
     }
 
     /// Faults that do not keep clients from being served.
     fn warnings(&self) -> Vec<String> {
-        let missing = self
-            .quorum
-            .get()
-            .into_iter()
-            .flat_map(|quorum| quorum.missing_voters());
+        let Some(quorum) = self.quorum.get() else {
+            return Vec::new();
+        };
+        let missing = quorum.missing_voters().into_iter();
         let missing = missing.map(|voter| format!("a voter is unreachable: {voter}"));
-        let restore = self
-            .quorum
-            .get()
-            .and_then(|quorum| restore_warning(&quorum.image()));
-        let recovery = self
-            .quorum
-            .get()
-            .and_then(|quorum| recovery_warning(&quorum.image()));
+        let restore = restore_warning(&quorum.image());
+        let recovery = recovery_warning(&quorum.image());
         missing.chain(restore).chain(recovery).collect()
     }
 
     /// Everything that keeps clients from being served.
     fn reasons(&self) -> Vec<String> {
-        if let Some(broker) = self.broker.get() {
+        if let Some(broker) = self.services() {
             return reasons(&facts(broker));
         }
         let Some(quorum) = self.quorum.get() else {
@@ -129,12 +127,10 @@ pub(crate) async fn serve(
     file: BrokerConfig,
     stop: CancellationToken,
 ) {
-    let security = pages.security.clone();
     let disconnects = Arc::new(Disconnects::default());
     let control = Arc::new(AccessControl {
         pages: pages.clone(),
         file,
-        security: security.clone(),
         disconnects: disconnects.clone(),
         authorization: Authorization::default(),
         checking: Arc::default(),
@@ -166,7 +162,7 @@ pub(crate) async fn serve(
         () = listener.serve(router, stop) => {}
         // A broker follows the files of all its listeners.
         () = follow_files(&control), if control.pages.is_controller_only => {}
-        () = follow_keys(&security) => {}
+        () = follow_keys(&control.pages.security) => {}
     }
 }
 
@@ -176,7 +172,7 @@ async fn follow_files(control: &Arc<AccessControl>) {
         let control = control.clone();
         // Reads files.
         let looking = tokio::task::spawn_blocking(move || match with_secrets(&control.config()) {
-            Ok(config) => control.security.follow(&config),
+            Ok(config) => control.pages.security.follow(&config),
             Err(error) => {
                 tracing::warn!(%error, "the settings of the HTTP listener stay as they were");
             }
@@ -188,7 +184,7 @@ async fn follow_files(control: &Arc<AccessControl>) {
 }
 
 async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<String> {
-    let broker = pages.broker.get();
+    let broker = pages.services();
     let image = pages.quorum.get().map(|quorum| quorum.image());
     let host = headers.get(header::HOST).and_then(|h| h.to_str().ok());
     Html(home::page(&Home {
@@ -204,7 +200,7 @@ async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<
 
 async fn page(State(pages): State<Arc<Pages>>) -> Response {
     let text = if let Some(broker) = pages.broker.get() {
-        metrics::render(broker).await
+        metrics::render(broker.handler.services(), &broker.cleaner).await
     } else if let Some(quorum) = pages.quorum.get().filter(|_| pages.is_controller_only) {
         metrics::render_controller(quorum)
     } else {
@@ -217,7 +213,7 @@ async fn page(State(pages): State<Arc<Pages>>) -> Response {
 async fn ready(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
     let mut parameters = query.as_deref().unwrap_or_default().split('&');
     if parameters.any(|parameter| parameter == "in_sync=true")
-        && let Some(broker) = pages.broker.get()
+        && let Some(broker) = pages.services()
         && let Some(reason) = out_of_sync(&broker.node.quorum.image(), BrokerId(pages.node_id))
     {
         return not_ready(&[pages.reasons(), vec![reason]].concat());
@@ -245,36 +241,29 @@ fn not_ready(reasons: &[String]) -> Response {
 }
 
 /// The broker of this process, or the response for a process that has none.
-fn broker_only(pages: &Pages) -> Result<&Arc<Observed>, Box<Response>> {
+fn broker_only(pages: &Pages) -> Result<&RequestHandler, Box<Response>> {
     if pages.is_controller_only {
         let reason = "this node is a controller only; use the HTTP listener of a broker";
-        return Err(access::refused(StatusCode::NOT_FOUND, reason.into()).into());
+        return Err(refused(StatusCode::NOT_FOUND, reason).into());
     }
-    pages.broker.get().ok_or_else(|| not_yet(pages).into())
+    let handler = pages.broker.get().map(|broker| &broker.handler);
+    handler.ok_or_else(|| not_yet(pages).into())
 }
 
 /// The replicas of this broker; `/cluster/tier` has all partitions.
 async fn tier_status(State(pages): State<Arc<Pages>>) -> Response {
-    let own = pages
-        .broker
-        .get()
-        .map(|broker| broker.balancer.own_tier_status());
-    (
-        [("strandline-scope", "broker")],
-        Json(own.unwrap_or_default()),
-    )
-        .into_response()
+    let own = pages.services().map(|b| b.balancer.own_tier_status());
+    let scope = [("strandline-scope", "broker")];
+    (scope, Json(own.unwrap_or_default())).into_response()
 }
 
 async fn upgrade(State(pages): State<Arc<Pages>>) -> Response {
-    let status = match pages.quorum.get() {
-        Some(quorum) => upgrade_status(quorum).await,
-        None => None,
-    };
-    match status {
-        Some(status) => Json(status).into_response(),
-        None => not_yet(&pages),
+    if let Some(quorum) = pages.quorum.get()
+        && let Some(status) = upgrade_status(quorum).await
+    {
+        return Json(status).into_response();
     }
+    not_yet(&pages)
 }
 
 /// The objects that no metadata name. Lists the bucket; removes nothing.
@@ -289,16 +278,16 @@ async fn delete_orphans(State(pages): State<Arc<Pages>>, RawQuery(query): RawQue
         Some("force=true") => orphans(&pages, OrphanRequest::ForceRemove).await,
         Some(_) => {
             let reason = "the only parameter is force=true; nothing was deleted";
-            (StatusCode::BAD_REQUEST, Json(json!({"reason": reason}))).into_response()
+            refused(StatusCode::BAD_REQUEST, reason)
         }
     }
 }
 
 async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
-    let broker = pages.broker.get();
+    let broker = pages.services();
     let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
         let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
-        return (StatusCode::NOT_FOUND, Json(json!({"reason": reason}))).into_response();
+        return refused(StatusCode::NOT_FOUND, reason);
     };
     let (status, reason) = match look_for_orphans(&broker.node, tier, request).await {
         Ok(report) => return Json(report).into_response(),
@@ -309,5 +298,5 @@ async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
         Err(error @ OrphanError::Restoring) => (StatusCode::CONFLICT, error.to_string()),
         Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()),
     };
-    (status, Json(json!({"reason": reason}))).into_response()
+    refused(status, reason)
 }

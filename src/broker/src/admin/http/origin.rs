@@ -21,12 +21,8 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
 /// Whether a browser uses a DNS name. Any site can point its own name at this listener, and then has the same origin.
 pub(super) fn may_be_rebound(headers: &HeaderMap) -> bool {
     let is_address = |host: Authority| {
-        host.host() == "localhost"
-            || host
-                .host()
-                .trim_matches(['[', ']'])
-                .parse::<IpAddr>()
-                .is_ok()
+        let name = host.host();
+        name == "localhost" || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
     };
     headers.contains_key(header::ORIGIN) && !host(headers).is_some_and(is_address)
 }

@@ -55,10 +55,8 @@ async fn list(State(pages): State<Arc<Pages>>) -> Response {
 }
 
 async fn usage(State(pages): State<Arc<Pages>>) -> Response {
-    let address = pages
-        .broker
-        .get()
-        .and_then(|broker| broker.listeners.address_for_clients());
+    let broker = pages.services();
+    let address = broker.and_then(|broker| broker.listeners.address_for_clients());
     run(&pages, |recovery| async move {
         let prices =
             PriceSheet::of_broker(&recovery.node.config()).map_err(RecoveryError::Unavailable)?;
@@ -69,20 +67,15 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
 
 async fn create(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
-        recovery
-            .fresh_point(PointRequest::Incremental)
-            .await
-            .map(ListedPoint::from)
+        let point = recovery.fresh_point(PointRequest::Incremental).await?;
+        Ok(ListedPoint::from(point))
     })
     .await
 }
 
 async fn finish(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
-        recovery
-            .finish_restore()
-            .await
-            .map(|was_paused| json!({"was_paused": was_paused}))
+        Ok(json!({"was_paused": recovery.finish_restore().await?}))
     })
     .await
 }
@@ -116,18 +109,13 @@ async fn undelete(
 }
 
 fn check_source(pages: &Pages, peer: Peer, request: &CloneRequest) -> Result<(), Box<Response>> {
-    let broker = broker_only(pages)?;
+    let handler = broker_only(pages)?.clone();
     // Listeners open only after the ACLs are loaded.
-    if broker.listeners.count() == 0 {
+    if handler.services().listeners.count() == 0 {
         return Err(not_yet(pages).into());
     }
-    let client = UserClient {
-        handler: broker.handler.clone(),
-        peer,
-    };
-    Ok(client
-        .check_clone_source(&request.topic)
-        .map_err(IntoResponse::into_response)?)
+    let checked = UserClient { handler, peer }.check_clone_source(&request.topic);
+    Ok(checked.map_err(IntoResponse::into_response)?)
 }
 
 async fn scrub(
@@ -155,7 +143,7 @@ where
     F: Future<Output = Result<T, RecoveryError>> + Send + 'static,
 {
     let broker = match broker_only(pages) {
-        Ok(broker) => broker,
+        Ok(handler) => handler.services(),
         Err(response) => return *response,
     };
     let Some(recovery) = &broker.recovery else {
@@ -164,18 +152,12 @@ where
         );
         return refused(StatusCode::NOT_FOUND, reason);
     };
-    let Some(Ok(result)) = broker
-        .node
-        .stopping
-        .run_until_cancelled(recovery.tier.spawn(work(recovery.clone())))
-        .await
-    else {
-        return not_yet(pages);
-    };
-    result.map_or_else(
-        |error| refused(status_of(&error), error.to_string()),
-        |body| Json(body).into_response(),
-    )
+    let working = recovery.tier.spawn(work(recovery.clone()));
+    match broker.node.stopping.run_until_cancelled(working).await {
+        Some(Ok(Ok(body))) => Json(body).into_response(),
+        Some(Ok(Err(error))) => refused(status_of(&error), error.to_string()),
+        None | Some(Err(_)) => not_yet(pages),
+    }
 }
 
 pub(super) fn status_of(error: &RecoveryError) -> StatusCode {

@@ -7,34 +7,20 @@ use strandline_replica::cleaner::LogCleaner;
 use super::page::Page;
 
 pub(super) fn render(page: &mut Page, cleaning: &LogCleaner) {
-    for (name, help, value) in [
-        (
-            "kafka_log_logcleanermanager_max_dirty_percent",
-            "Dirty share of the dirtiest log that is due for compaction, in percent.",
-            cleaning.most_dirty.load(Ordering::Relaxed),
-        ),
-        (
-            "kafka_log_logcleanermanager_uncleanable_partitions_count",
-            "Logs whose compaction failed in the last minutes.",
-            cleaning.uncleanable(),
-        ),
-    ] {
-        page.family(name, "gauge", help);
-        page.sample(name, &[], value);
-    }
-    for (name, help, value) in [
-        (
-            "strandline_log_cleaner_bytes_total",
-            "Bytes that compaction has read and written.",
-            &cleaning.read_and_written,
-        ),
-        (
-            "strandline_log_cleaner_rounds_total",
-            "Logs that were compacted.",
-            &cleaning.rounds,
-        ),
-    ] {
-        page.family(name, "counter", help);
-        page.sample(name, &[], value.load(Ordering::Relaxed));
-    }
+    let name = "kafka_log_logcleanermanager_max_dirty_percent";
+    let help = "Dirty share of the dirtiest log that is due for compaction, in percent.";
+    let percent = cleaning.most_dirty.load(Ordering::Relaxed);
+    page.gauge(name, help).set(percent);
+
+    let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
+    let help = "Logs whose compaction failed in the last minutes.";
+    page.gauge(name, help).set(cleaning.uncleanable());
+
+    let name = "strandline_log_cleaner_bytes_total";
+    let help = "Bytes that compaction has read and written.";
+    page.counter(name, help).set(&cleaning.read_and_written);
+
+    let name = "strandline_log_cleaner_rounds_total";
+    let help = "Logs that were compacted.";
+    page.counter(name, help).set(&cleaning.rounds);
 }

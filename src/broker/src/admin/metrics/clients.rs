@@ -4,34 +4,28 @@ use super::page::Page;
 use strandline_api::telemetry::ClientTelemetry;
 
 pub(super) fn render(page: &mut Page, telemetry: &ClientTelemetry) {
-    const DROPPED: &str = "strandline_client_telemetry_dropped_series_total";
-    page.family(
-        DROPPED,
-        "counter",
-        "Series that clients have pushed and that exceeded a limit or were malformed.",
-    );
-    page.sample(DROPPED, &[], telemetry.dropped_series());
+    let name = "strandline_client_telemetry_dropped_series_total";
+    let help = "Series that clients have pushed and that exceeded a limit or were malformed.";
+    page.counter(name, help).set(telemetry.dropped_series());
     let pushes = telemetry.pushes();
     let each = pushes
         .iter()
         .flat_map(|push| push.series.iter().map(move |series| (push, series)));
     let mut all: Vec<_> = each.collect();
     all.sort_by_key(|(_, series)| &series.name);
-    let mut family = "";
-    for (push, series) in all {
-        if family != series.name {
-            family = &series.name;
-            let kind = if family.ends_with("_total") {
-                "counter"
-            } else {
-                "gauge"
-            };
-            page.family(family, kind, "Pushed by a client.");
+    for same in all.chunk_by(|(_, a), (_, b)| a.name == b.name) {
+        let name = same.first().map_or("", |(_, series)| &series.name);
+        let family = if name.ends_with("_total") {
+            page.counter(name, "Pushed by a client.")
+        } else {
+            page.gauge(name, "Pushed by a client.")
+        };
+        for (push, series) in same {
+            let labels = push.labels.iter().chain(&series.labels);
+            let labels: Vec<_> = labels
+                .map(|(name, value)| (name.as_str(), value.as_str()))
+                .collect();
+            family.sample(&labels, series.value);
         }
-        let labels = push.labels.iter().chain(&series.labels);
-        let labels: Vec<_> = labels
-            .map(|(name, value)| (name.as_str(), value.as_str()))
-            .collect();
-        page.sample(family, &labels, series.value);
     }
 }

@@ -7,16 +7,13 @@ use strandline_node::telemetry::Metrics;
 use super::page::Page;
 
 pub(super) fn render(page: &mut Page, metrics: &Metrics) {
-    const NAME: &str = "kafka_server_socket_server_metrics_connection_count";
-    page.family(NAME, "gauge", "Connections of clients that are open.");
-    let listeners = metrics
-        .connections
-        .0
-        .lock()
-        .expect("no holder panics")
-        .clone();
+    let name = "kafka_server_socket_server_metrics_connection_count";
+    let help = "Connections of clients that are open.";
+    let family = page.gauge(name, help);
+    let counts = &metrics.connections.0;
+    let listeners = counts.lock().expect("no holder panics").clone();
     for (listener, count) in listeners {
         let labels = [("listener", &*listener)];
-        page.sample(NAME, &labels, count.load(Ordering::Relaxed));
+        family.sample(&labels, count.load(Ordering::Relaxed));
     }
 }

@@ -1,7 +1,5 @@
 //! How far groups that are coordinated here are behind, and the work of share groups.
 
-use std::sync::atomic::Ordering;
-
 use super::page::Page;
 use crate::admin::lag::{GroupLag, Lags};
 use strandline_services::coordinators::share::ShareService;
@@ -34,7 +32,7 @@ pub(super) fn render(page: &mut Page, lags: &Lags) {
             |lag| lag.lag,
         ),
     ] {
-        page.family(name, "gauge", help);
+        let family = page.gauge(name, help);
         for lag in lags {
             let partition = lag.partition.partition.to_string();
             let labels = [
@@ -42,29 +40,20 @@ pub(super) fn render(page: &mut Page, lags: &Lags) {
                 ("topic", &lag.partition.topic),
                 ("partition", &partition),
             ];
-            page.sample(name, &labels, read(lag));
+            family.sample(&labels, read(lag));
         }
     }
 }
 
 pub(super) fn render_share(page: &mut Page, share: &ShareService) {
-    const SESSIONS: &str = "kafka_server_sharesessioncache_sharesessionscount";
-    const ACKNOWLEDGED: &str = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-    page.family(SESSIONS, "gauge", "Open share sessions.");
-    page.sample(SESSIONS, &[], share.sessions().count());
-    page.family(
-        ACKNOWLEDGED,
-        "counter",
-        "Offsets that share consumers have acknowledged, by type.",
-    );
-    for (kind, count) in ["Gap", "Accept", "Release", "Reject", "Renew"]
-        .into_iter()
-        .zip(&share.acknowledged)
-    {
-        page.sample(
-            ACKNOWLEDGED,
-            &[("acktype", kind)],
-            count.load(Ordering::Relaxed),
-        );
+    let name = "kafka_server_sharesessioncache_sharesessionscount";
+    let help = "Open share sessions.";
+    page.gauge(name, help).set(share.sessions().count());
+    let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
+    let help = "Offsets that share consumers have acknowledged, by type.";
+    let family = page.counter(name, help);
+    let kinds = ["Gap", "Accept", "Release", "Reject", "Renew"];
+    for (kind, count) in kinds.into_iter().zip(&share.acknowledged) {
+        family.sample(&[("acktype", kind)], count);
     }
 }

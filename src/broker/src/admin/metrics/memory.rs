@@ -6,8 +6,6 @@ use super::page::Page;
 use strandline_api::fetch_session::FetchSessions;
 
 pub(super) fn render(page: &mut Page, memory: &Memory, sessions: &FetchSessions) {
-    const NAME: &str = "strandline_memory_bytes";
-    const LIMIT: &str = "strandline_memory_limit_bytes";
     let kinds = [
         ("requests", memory.requests.usage()),
         ("request-elements", memory.requests.elements_usage()),
@@ -16,14 +14,16 @@ pub(super) fn render(page: &mut Page, memory: &Memory, sessions: &FetchSessions)
         ("fetch-sessions", sessions.usage()),
         ("groups", memory.groups.usage()),
     ];
+    let name = "strandline_memory_bytes";
     let help = "Bytes that requests, responses, sessions and groups of clients hold above the allowances of connections.";
-    page.family(NAME, "gauge", help);
+    let family = page.gauge(name, help);
     for (kind, (used, _)) in kinds {
-        page.sample(NAME, &[("kind", kind)], used);
+        family.sample(&[("kind", kind)], used);
     }
+    let name = "strandline_memory_limit_bytes";
     let help = "The limits of strandline_memory_bytes.";
-    page.family(LIMIT, "gauge", help);
+    let family = page.gauge(name, help);
     for (kind, (_, limit)) in kinds {
-        page.sample(LIMIT, &[("kind", kind)], limit);
+        family.sample(&[("kind", kind)], limit);
     }
 }

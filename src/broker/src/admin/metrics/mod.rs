@@ -22,13 +22,14 @@ mod tier;
 mod topics;
 
 use strandline_quorum::Quorum;
+use strandline_replica::cleaner::LogCleaner;
 
 use self::page::Page;
-use crate::admin::Observed;
 use crate::admin::lag::group_lags;
+use strandline_api::Services;
 
 /// The whole page.
-pub async fn render(broker: &Observed) -> String {
+pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
     let mut page = Page::default();
     let partitions = broker.partitions.all();
     topics::render(&mut page, &broker.node.metrics);
@@ -41,7 +42,7 @@ pub async fn render(broker: &Observed) -> String {
     memory::render(&mut page, &broker.memory, &broker.fetch_sessions);
     partitions::render(&mut page, broker, &partitions);
     disks::render(&mut page, broker, &partitions);
-    cleaning::render(&mut page, &broker.cleaner);
+    cleaning::render(&mut page, cleaner);
     groups::render(&mut page, &group_lags(broker).await);
     groups::render_share(&mut page, &broker.share);
     process::render(&mut page);

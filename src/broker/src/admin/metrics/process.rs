@@ -1,5 +1,6 @@
 //! The process itself, as Prometheus' own client libraries report it.
 
+use prometheus::proto::MetricType::{COUNTER, GAUGE};
 use strandline_node::runtime::descriptors;
 use strandline_platform::{open_file_descriptors, process_usage};
 
@@ -10,32 +11,32 @@ pub(super) fn render(page: &mut Page) {
     for (name, kind, help, value) in [
         (
             "process_cpu_seconds_total",
-            "counter",
+            COUNTER,
             "User and system time.",
             usage.map(|usage| usage.cpu_seconds),
         ),
         (
             "process_resident_memory_bytes",
-            "gauge",
+            GAUGE,
             "Resident memory.",
             usage.map(|usage| usage.resident_bytes),
         ),
         (
             "process_open_fds",
-            "gauge",
+            GAUGE,
             "Open file descriptors.",
             open_file_descriptors().map(|count| count as f64),
         ),
         (
             "process_max_fds",
-            "gauge",
+            GAUGE,
             "File descriptors that may be open (RLIMIT_NOFILE).",
             Some(descriptors::limit() as f64),
         ),
     ] {
-        page.family(name, kind, help);
+        let family = page.family(name, kind, help);
         if let Some(value) = value {
-            page.sample(name, &[], value);
+            family.set(value);
         }
     }
 }

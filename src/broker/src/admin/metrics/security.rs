@@ -1,37 +1,23 @@
 //! Throttled users, and the audit log.
 
 use super::page::Page;
-use crate::admin::Observed;
+use strandline_api::Services;
 
-pub(super) fn render(page: &mut Page, broker: &Observed) {
-    const REQUESTS: &str = "strandline_quota_throttled_requests_total";
-    const SECONDS: &str = "strandline_quota_throttle_seconds_total";
-    const DROPPED: &str = "strandline_audit_dropped_lines_total";
+pub(super) fn render(page: &mut Page, broker: &Services) {
     let throttled = broker.quotas.throttled.counters();
-    page.family(
-        REQUESTS,
-        "counter",
-        "Requests that exceeded a quota of their user.",
-    );
+    let name = "strandline_quota_throttled_requests_total";
+    let help = "Requests that exceeded a quota of their user.";
+    let family = page.counter(name, help);
     for ((quota, user), (requests, _)) in &throttled {
-        page.sample(REQUESTS, &[("quota", quota), ("user", user)], *requests);
+        family.sample(&[("quota", quota), ("user", user)], *requests);
     }
-    page.family(
-        SECONDS,
-        "counter",
-        "Throttle time in the responses to a user.",
-    );
+    let name = "strandline_quota_throttle_seconds_total";
+    let help = "Throttle time in the responses to a user.";
+    let family = page.counter(name, help);
     for ((quota, user), (_, wait)) in &throttled {
-        page.sample(
-            SECONDS,
-            &[("quota", quota), ("user", user)],
-            wait.as_secs_f64(),
-        );
+        family.sample(&[("quota", quota), ("user", user)], wait.as_secs_f64());
     }
-    page.family(
-        DROPPED,
-        "counter",
-        "Lines of the audit log that were dropped because its queue was full.",
-    );
-    page.sample(DROPPED, &[], broker.audit.dropped_lines());
+    let name = "strandline_audit_dropped_lines_total";
+    let help = "Lines of the audit log that were dropped because its queue was full.";
+    page.counter(name, help).set(broker.audit.dropped_lines());
 }

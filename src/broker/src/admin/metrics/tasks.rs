@@ -11,15 +11,15 @@ pub(super) fn render(page: &mut Page, metrics: &Metrics) {
     let name = "strandline_task_last_success_timestamp_seconds";
     let help =
         "End of the last successful run of a background task on this broker; 0 before the first.";
-    page.family(name, "gauge", help);
+    let family = page.gauge(name, help);
     for (task, counters) in &tasks {
         let ms = counters.last_success_ms.load(Ordering::Relaxed);
-        page.sample(name, &[("task", task)], ms as f64 / 1000.0);
+        family.sample(&[("task", task)], ms as f64 / 1000.0);
     }
     let name = "strandline_task_failures_total";
-    page.family(name, "counter", "Failed runs of a background task.");
+    let help = "Failed runs of a background task.";
+    let family = page.counter(name, help);
     for (task, counters) in &tasks {
-        let failures = counters.failures.load(Ordering::Relaxed);
-        page.sample(name, &[("task", task)], failures);
+        family.sample(&[("task", task)], &counters.failures);
     }
 }

@@ -1,7 +1,6 @@
 //! The requests to the object store, the distance of the cold tier from the logs, and the cache of cold records.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use strandline_tiering::meter::Operation;
 
@@ -9,34 +8,27 @@ use super::page::Page;
 use strandline_remote::Tier;
 
 pub(super) fn render(page: &mut Page, tier: &Tier) {
-    page.family(
-        "strandline_remote_requests_total",
-        "counter",
-        "Requests to the object store.",
-    );
+    let name = "strandline_remote_requests_total";
+    let help = "Requests to the object store.";
+    let family = page.counter(name, help);
     for operation in Operation::ALL {
         let (ok, error, _) = tier.store.meter.read(operation);
         for (result, count) in [("ok", ok), ("error", error)] {
             let labels = [("op", operation.name()), ("result", result)];
-            page.sample("strandline_remote_requests_total", &labels, count);
+            family.sample(&labels, count);
         }
     }
-    page.family(
-        "strandline_remote_bytes_total",
-        "counter",
-        "Bytes moved to and from the object store.",
-    );
+    let name = "strandline_remote_bytes_total";
+    let help = "Bytes moved to and from the object store.";
+    let family = page.counter(name, help);
     for operation in Operation::ALL {
         let labels = [("op", operation.name())];
-        page.sample(
-            "strandline_remote_bytes_total",
-            &labels,
-            tier.store.meter.read(operation).2,
-        );
+        family.sample(&labels, tier.store.meter.read(operation).2);
     }
-    let limit = "strandline_remote_read_limit_bytes_per_second";
-    page.family(limit, "gauge", "The rate to which remote reads are slowed to protect produce latency; 0 while there is no limit.");
-    page.sample(limit, &[], tier.governor.limit().unwrap_or(0.0).round());
+    let name = "strandline_remote_read_limit_bytes_per_second";
+    let help = "The rate to which remote reads are slowed to protect produce latency; 0 while there is no limit.";
+    page.gauge(name, help)
+        .set(tier.governor.limit().unwrap_or(0.0).round());
     let mut topics: BTreeMap<String, (u64, f64, u64)> = BTreeMap::new();
     for status in tier.status.all().into_iter().filter(|s| s.leads) {
         let sums = topics.entry(status.topic).or_default();
@@ -44,53 +36,28 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
         sums.1 = sums.1.max(status.copy_lag_ms as f64 / 1000.0);
         sums.2 += status.remote_bytes;
     }
-    page.family(
-        "strandline_remote_copy_lag_bytes",
-        "gauge",
-        "Sealed bytes that are not in remote storage yet.",
-    );
+    let name = "strandline_remote_copy_lag_bytes";
+    let help = "Sealed bytes that are not in remote storage yet.";
+    let family = page.gauge(name, help);
     for (topic, sums) in &topics {
-        page.sample(
-            "strandline_remote_copy_lag_bytes",
-            &[("topic", topic)],
-            sums.0,
-        );
+        family.sample(&[("topic", topic)], sums.0);
     }
-    page.family(
-        "strandline_remote_copy_lag_seconds",
-        "gauge",
-        "Age of the oldest sealed segment that is not in remote storage yet.",
-    );
+    let name = "strandline_remote_copy_lag_seconds";
+    let help = "Age of the oldest sealed segment that is not in remote storage yet.";
+    let family = page.gauge(name, help);
     for (topic, sums) in &topics {
-        page.sample(
-            "strandline_remote_copy_lag_seconds",
-            &[("topic", topic)],
-            sums.1,
-        );
+        family.sample(&[("topic", topic)], sums.1);
     }
-    page.family(
-        "strandline_remote_log_size_bytes",
-        "gauge",
-        "Readable bytes in remote storage, of the partitions that this broker leads.",
-    );
+    let name = "strandline_remote_log_size_bytes";
+    let help = "Readable bytes in remote storage, of the partitions that this broker leads.";
+    let family = page.gauge(name, help);
     for (topic, sums) in &topics {
-        page.sample(
-            "strandline_remote_log_size_bytes",
-            &[("topic", topic)],
-            sums.2,
-        );
+        family.sample(&[("topic", topic)], sums.2);
     }
     let reads = tier.reader.cache.read_stats();
-    page.family(
-        "strandline_remote_read_ahead_bytes",
-        "gauge",
-        "Memory of remote records that are being downloaded or wait for their fetch.",
-    );
-    page.sample(
-        "strandline_remote_read_ahead_bytes",
-        &[],
-        tier.streams.held_bytes(),
-    );
+    let name = "strandline_remote_read_ahead_bytes";
+    let help = "Memory of remote records that are being downloaded or wait for their fetch.";
+    page.gauge(name, help).set(tier.streams.held_bytes());
     let stats = tier.reader.cache.stats();
     for (name, help, value) in [
         (
@@ -159,7 +126,6 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
             &tier.eviction.evicted_bytes,
         ),
     ] {
-        page.family(name, "counter", help);
-        page.sample(name, &[], value.load(Ordering::Relaxed));
+        page.counter(name, help).set(value);
     }
 }

@@ -1,6 +1,6 @@
 //! Bytes and records by topic.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use strandline_node::telemetry::{Metrics, TopicCounters};
 
@@ -29,13 +29,9 @@ pub(super) fn render(page: &mut Page, metrics: &Metrics) {
         ),
     ];
     for (name, help, read) in families {
-        page.family(name, "counter", help);
+        let family = page.counter(name, help);
         for (topic, counters) in topics.iter() {
-            page.sample(
-                name,
-                &[("topic", topic)],
-                read(counters).load(Ordering::Relaxed),
-            );
+            family.sample(&[("topic", topic)], read(counters));
         }
     }
 }

@@ -43,16 +43,12 @@ fn entry(
     offset: Offset,
     lag: Option<i64>,
 ) -> Option<(TopicPartition, Committed)> {
-    (offset >= 0).then(|| {
-        (
-            TopicPartition::new(topic, partition),
-            Committed {
-                offset,
-                end_offset: None,
-                lag,
-            },
-        )
-    })
+    let committed = Committed {
+        offset,
+        end_offset: None,
+        lag,
+    };
+    (offset >= 0).then(|| (TopicPartition::new(topic, partition), committed))
 }
 
 impl UserClient {
@@ -63,19 +59,15 @@ impl UserClient {
         warnings: &mut Warnings,
     ) -> BTreeMap<String, GroupOffsets> {
         let mut committed = self.committed_offsets(groups, None, warnings).await;
-        let partitions = committed
-            .values()
-            .flat_map(BTreeMap::keys)
-            .cloned()
-            .collect();
+        let partitions = committed.values().flat_map(BTreeMap::keys);
+        let partitions = partitions.cloned().collect();
         let ends = self
             .list_offsets(&partitions, LATEST, Isolation::ReadUncommitted, warnings)
             .await;
         for (partition, at) in committed.values_mut().flatten() {
             at.end_offset = ends.get(partition).copied();
-            at.lag = at.lag.or(at
-                .end_offset
-                .map(|end| end.saturating_sub(at.offset).max(0)));
+            let behind = |end: Offset| end.saturating_sub(at.offset).max(0);
+            at.lag = at.lag.or(at.end_offset.map(behind));
         }
         committed
     }
@@ -128,27 +120,19 @@ impl UserClient {
                 .with_topics(topics.clone())
         });
         let request = m::OffsetFetchRequest::default().with_groups(groups.collect());
-        let groups = self
-            .call_broker(coordinator, 8, request)
-            .await?
-            .groups
-            .into_iter()
-            .map(|group| {
-                check(group.error_code, None)?;
-                let mut offsets = GroupOffsets::new();
-                for topic in group.topics {
-                    for at in topic.partitions {
-                        check(at.error_code, None)?;
-                        offsets.extend(entry(
-                            &topic.name,
-                            at.partition_index,
-                            at.committed_offset,
-                            None,
-                        ));
-                    }
+        let response = self.call_broker(coordinator, 8, request).await?;
+        let groups = response.groups.into_iter().map(|group| {
+            check(group.error_code, None)?;
+            let mut offsets = GroupOffsets::new();
+            for topic in group.topics {
+                for at in topic.partitions {
+                    check(at.error_code, None)?;
+                    let offset = at.committed_offset;
+                    offsets.extend(entry(&topic.name, at.partition_index, offset, None));
                 }
-                Ok((group.group_id.to_string(), offsets))
-            });
+            }
+            Ok((group.group_id.to_string(), offsets))
+        });
         Ok(groups.collect())
     }
 
@@ -171,27 +155,19 @@ impl UserClient {
         let request = DescribeShareGroupOffsetsRequest {
             groups: groups.collect(),
         };
-        let groups = self
-            .call_broker(coordinator, 1, request)
-            .await?
-            .groups
-            .into_iter()
-            .map(|group| {
-                check(group.error_code, group.error_message.as_deref())?;
-                let mut offsets = GroupOffsets::new();
-                for topic in group.topics {
-                    for at in topic.partitions {
-                        check(at.error_code, at.error_message.as_deref())?;
-                        offsets.extend(entry(
-                            &topic.name,
-                            at.partition,
-                            at.start_offset,
-                            (at.lag >= 0).then_some(at.lag),
-                        ));
-                    }
+        let response = self.call_broker(coordinator, 1, request).await?;
+        let groups = response.groups.into_iter().map(|group| {
+            check(group.error_code, group.error_message.as_deref())?;
+            let mut offsets = GroupOffsets::new();
+            for topic in group.topics {
+                for at in topic.partitions {
+                    check(at.error_code, at.error_message.as_deref())?;
+                    let lag = (at.lag >= 0).then_some(at.lag);
+                    offsets.extend(entry(&topic.name, at.partition, at.start_offset, lag));
                 }
-                Ok((group.group_id, offsets))
-            });
+            }
+            Ok((group.group_id, offsets))
+        });
         Ok(groups.collect())
     }
 }

@@ -42,64 +42,49 @@ macro_rules! members {
 
 impl UserClient {
     pub(super) async fn members(&self, group: &ListedGroup) -> Result<Vec<Member>, ConsoleError> {
-        let (broker, ids) = (
-            BrokerId(group.coordinator),
-            vec![m::GroupId(text(&group.id))],
-        );
+        let broker = BrokerId(group.coordinator);
+        let ids = vec![m::GroupId(text(&group.id))];
         match group.kind {
             GroupKind::Classic => {
                 let request = m::DescribeGroupsRequest::default().with_groups(ids);
-                members!(
-                    self.call_broker(broker, 6, request).await?,
-                    |group, member| {
-                        let bytes = &member.member_assignment;
-                        let is_shown = group.protocol_type.as_str() == "consumer"
-                            && bytes.len() <= MAX_ASSIGNMENT_BYTES;
-                        is_shown
-                            .then(|| decode_assigned_topics(bytes))
-                            .flatten()
-                            .into_iter()
-                            .flatten()
-                    }
-                )
+                let response = self.call_broker(broker, 6, request).await?;
+                members!(response, |group, member| {
+                    let bytes = &member.member_assignment;
+                    let is_shown = group.protocol_type.as_str() == "consumer"
+                        && bytes.len() <= MAX_ASSIGNMENT_BYTES;
+                    let topics = is_shown.then(|| decode_assigned_topics(bytes));
+                    topics.flatten().into_iter().flatten()
+                })
             }
             GroupKind::Consumer => {
                 let request = m::ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-                members!(
-                    self.call_broker(broker, 1, request).await?,
-                    |group, member| {
-                        let topics = member.assignment.topic_partitions.into_iter();
-                        topics.map(|topic| (topic.topic_name.to_string(), topic.partitions))
-                    }
-                )
+                let response = self.call_broker(broker, 1, request).await?;
+                members!(response, |group, member| {
+                    let topics = member.assignment.topic_partitions.into_iter();
+                    topics.map(|topic| (topic.topic_name.to_string(), topic.partitions))
+                })
             }
             GroupKind::Share => {
                 let request = m::ShareGroupDescribeRequest::default().with_group_ids(ids);
-                members!(
-                    self.call_broker(broker, 1, request).await?,
-                    |group, member| {
-                        let topics = member.assignment.topic_partitions.into_iter();
-                        topics.map(|topic| (topic.topic_name.to_string(), topic.partitions))
-                    }
-                )
+                let response = self.call_broker(broker, 1, request).await?;
+                members!(response, |group, member| {
+                    let topics = member.assignment.topic_partitions.into_iter();
+                    topics.map(|topic| (topic.topic_name.to_string(), topic.partitions))
+                })
             }
             GroupKind::Streams => {
                 let request = StreamsGroupDescribeRequest {
                     group_ids: vec![group.id.clone()],
                     include_authorized_operations: false,
                 };
-                members!(
-                    self.call_broker(broker, 0, request).await?,
-                    |group, member| {
-                        let tasks = member.assignment.active_tasks.into_iter();
-                        tasks.map(|tasks| {
-                            (
-                                format!("subtopology {}", tasks.subtopology_id),
-                                tasks.partitions,
-                            )
-                        })
-                    }
-                )
+                let response = self.call_broker(broker, 0, request).await?;
+                members!(response, |group, member| {
+                    let tasks = member.assignment.active_tasks.into_iter();
+                    tasks.map(|tasks| {
+                        let name = format!("subtopology {}", tasks.subtopology_id);
+                        (name, tasks.partitions)
+                    })
+                })
             }
         }
     }

@@ -58,17 +58,15 @@ pub(crate) struct GroupQuery {
 
 impl UserClient {
     pub async fn list_groups(self, query: GroupsQuery) -> Reply {
-        let (matches, mut warnings) = (name_filter(&query.filter), Warnings::default());
+        let matches = name_filter(&query.filter);
+        let mut warnings = Warnings::default();
         let mut groups = self
             .visible_groups(self.live_brokers(), &mut warnings)
             .await;
         groups.retain(|group| matches(&group.id));
-        if self.image().topic(OFFSETS_TOPIC).is_some_and(|topic| {
-            topic
-                .partitions
-                .values()
-                .any(|state| state.leader.is_none())
-        }) {
+        if let Some(topic) = self.image().topic(OFFSETS_TOPIC)
+            && topic.partitions.values().any(|p| p.leader.is_none())
+        {
             warnings.add(format!(
                 "partitions of {OFFSETS_TOPIC} have no leader, so their groups are missing"
             ));
@@ -77,18 +75,16 @@ impl UserClient {
         let progress = self.progress(&groups, &mut warnings).await;
         let rows = groups.iter().map(|group| {
             let offsets = progress.get(&group.id);
-            let topics: BTreeSet<_> = offsets
-                .into_iter()
-                .flatten()
-                .map(|(partition, _)| &partition.topic)
-                .collect();
+            let partitions = offsets.into_iter().flat_map(|offsets| offsets.keys());
+            let topics: BTreeSet<_> = partitions.map(|partition| &partition.topic).collect();
             json!({"group": group, "topics": topics, "lag": offsets.and_then(total_lag)})
         });
         Ok(json!({"groups": rows.collect::<Vec<_>>(), "paging": paging, "warnings": warnings}))
     }
 
     pub async fn describe_group(self, query: GroupQuery) -> Reply {
-        let (group, mut warnings) = (self.group(&query.group).await?, Warnings::default());
+        let group = self.group(&query.group).await?;
+        let mut warnings = Warnings::default();
         let members = warnings
             .note(self.members(&group).await)
             .unwrap_or_default();
@@ -120,11 +116,8 @@ impl UserClient {
         warnings: &mut Warnings,
     ) -> Vec<ListedGroup> {
         let calls = brokers.into_iter().map(|broker| async move {
-            (
-                broker,
-                self.call_broker(broker, 5, m::ListGroupsRequest::default())
-                    .await,
-            )
+            let request = m::ListGroupsRequest::default();
+            (broker, self.call_broker(broker, 5, request).await)
         });
         let mut groups = Vec::new();
         for (broker, response) in join_all(calls).await {
@@ -144,12 +137,8 @@ impl UserClient {
         }
         if let Some(topic) = self.image().topic(OFFSETS_TOPIC) {
             // A former coordinator may still list a group.
-            let leader = |id: &str| {
-                topic
-                    .partitions
-                    .get(&partition_for(id, topic.partitions.len() as i32))?
-                    .leader
-            };
+            let count = topic.partitions.len() as i32;
+            let leader = |id: &str| topic.partitions.get(&partition_for(id, count))?.leader;
             groups.retain(|group| leader(&group.id) == Some(BrokerId(group.coordinator)));
         }
         groups.retain(|group| self.may(Describe, Resource::group(&group.id)));
@@ -160,12 +149,8 @@ impl UserClient {
     async fn group(&self, id: &str) -> Result<ListedGroup, ConsoleError> {
         self.require(Describe, Resource::group(id))?;
         let missing = || ConsoleError::NotFound(format!("group {id} does not exist"));
-        let partitions = self
-            .image()
-            .topic(OFFSETS_TOPIC)
-            .ok_or_else(missing)?
-            .partitions
-            .len();
+        let topic = self.image().topic(OFFSETS_TOPIC).cloned();
+        let partitions = topic.ok_or_else(missing)?.partitions.len();
         let coordinator = self.leader(OFFSETS_TOPIC, partition_for(id, partitions as i32))?;
         let mut warnings = Warnings::default();
         let groups = self.visible_groups(vec![coordinator], &mut warnings).await;

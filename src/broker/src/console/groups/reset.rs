@@ -39,15 +39,12 @@ pub(crate) struct OffsetReset {
 
 impl UserClient {
     pub async fn preview_reset(self, query: ResetQuery) -> Reply {
-        let (groups, mut warnings) = ([self.empty_group(&query.group).await?], Warnings::default());
+        let groups = [self.empty_group(&query.group).await?];
+        let mut warnings = Warnings::default();
         let partitions = partitions_of(&*self.topic(&query.topic)?, query.partition)?;
+        let isolation = Isolation::ReadUncommitted;
         let positions = self
-            .seek(
-                &partitions,
-                query.to,
-                Isolation::ReadUncommitted,
-                &mut warnings,
-            )
+            .seek(&partitions, query.to, isolation, &mut warnings)
             .await;
         let mut committed = self.committed_offsets(&groups, None, &mut warnings).await;
         warnings.into_result()?;
@@ -62,10 +59,8 @@ impl UserClient {
     }
 
     pub async fn reset_offsets(self, reset: OffsetReset) -> Reply {
-        let (group, topic) = (
-            self.empty_group(&reset.group).await?,
-            self.topic(&reset.topic)?,
-        );
+        let group = self.empty_group(&reset.group).await?;
+        let topic = self.topic(&reset.topic)?;
         let is_valid = |(number, offset): (&i32, &Offset)| {
             topic.partitions.contains_key(number) && *offset >= 0
         };
@@ -74,11 +69,10 @@ impl UserClient {
                 "a reset needs partitions of the topic, and offsets of at least 0".into(),
             ));
         }
-        let (broker, offsets) = (BrokerId(group.coordinator), reset.offsets.into_iter());
-        let (id, name) = (
-            m::GroupId(text(reset.group)),
-            m::TopicName(text(reset.topic)),
-        );
+        let broker = BrokerId(group.coordinator);
+        let offsets = reset.offsets.into_iter();
+        let id = m::GroupId(text(reset.group));
+        let name = m::TopicName(text(reset.topic));
         if group.kind == GroupKind::Share {
             let partitions = offsets.map(|(number, offset)| {
                 AlterShareGroupOffsetsRequestPartition::default()

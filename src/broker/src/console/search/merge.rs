@@ -164,7 +164,9 @@ impl Merge {
         max_bytes: u64,
         leader_of: impl Fn(i32) -> L,
     ) -> Vec<Read> {
-        let (mut reads, mut others, mut leader) = (Vec::new(), Vec::new(), None);
+        let mut reads = Vec::new();
+        let mut others = Vec::new();
+        let mut leader = None;
         while reads.len() < count
             && self.wants_reads()
             && let Some(partition) = self.open.pop_front()
@@ -230,16 +232,11 @@ impl Merge {
     }
 
     pub fn finish(self) -> (Vec<RecordPreview>, Vec<UnreadRange>) {
-        let mut left: Vec<_> = self
-            .cursors
-            .into_values()
-            .filter(|cursor| !cursor.range.is_empty())
-            .collect();
+        let mut left: Vec<_> = self.cursors.into_values().collect();
+        left.retain(|cursor| !cursor.range.is_empty());
         left.sort_by_key(|cursor| cursor.last_turn);
-        (
-            self.best.into_values().collect(),
-            left.iter().map(|cursor| cursor.range).collect(),
-        )
+        let ranges = left.iter().map(|cursor| cursor.range).collect();
+        (self.best.into_values().collect(), ranges)
     }
 
     fn displace(&mut self) {
@@ -268,18 +265,15 @@ impl Merge {
     }
 
     fn read_of(&self, partition: i32, max_bytes: u64) -> Option<Read> {
-        let UnreadRange {
-            mut start,
-            end,
-            window,
-            ..
-        } = self.cursors.get(&partition)?.range;
+        let range = self.cursors.get(&partition)?.range;
+        let mut start = range.start;
         if self.direction == Direction::Backward {
-            start = start.max(end.saturating_sub(window.unwrap_or(self.limit as i64).max(1)));
+            let window = range.window.unwrap_or(self.limit as i64).max(1);
+            start = start.max(range.end.saturating_sub(window));
         }
         Some(Read {
             partition,
-            offsets: start..end,
+            offsets: start..range.end,
             max_bytes,
         })
     }

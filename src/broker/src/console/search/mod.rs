@@ -100,7 +100,8 @@ impl Search {
 impl UserClient {
     pub async fn search(self, mut search: Search) -> Reply {
         self.require(AclOperation::Read, Resource::topic(&search.topic))?;
-        let (topic, mut warnings) = (self.topic(&search.topic)?, Warnings::default());
+        let topic = self.topic(&search.topic)?;
+        let mut warnings = Warnings::default();
         search.validate(&topic)?;
         let scanner = Scanner {
             filter: search.filter.take().map(Filter::new).transpose()?,
@@ -125,20 +126,13 @@ impl UserClient {
         });
         let seeking = async {
             // First, so that a record that arrives in between does not count as unstable.
+            let uncommitted = Isolation::ReadUncommitted;
             let ends = self
-                .list_offsets(
-                    &partitions,
-                    LATEST,
-                    Isolation::ReadUncommitted,
-                    &mut warnings,
-                )
+                .list_offsets(&partitions, LATEST, uncommitted, &mut warnings)
                 .await;
             let reached = ends.keys().cloned().collect();
-            (
-                ends,
-                self.seek(&reached, from, search.isolation, &mut warnings)
-                    .await,
-            )
+            let positions = self.seek(&reached, from, search.isolation, &mut warnings);
+            (ends, positions.await)
         };
         let sought = tokio::time::timeout(scanner.time_left(), seeking).await;
         let (high_watermarks, positions) = sought.map_err(|_| late("the leaders' offsets"))?;
@@ -146,22 +140,16 @@ impl UserClient {
             .iter()
             .filter_map(|(p, at)| Some((high_watermarks.get(p)? - at.log_end).max(0)));
         let unstable_offsets: i64 = unstable.sum();
-        let ranges = search.ranges.take().unwrap_or_else(|| {
-            positions
-                .keys()
-                .map(|p| UnreadRange::whole(p.partition))
-                .collect()
-        });
+        let whole = positions.keys().map(|p| UnreadRange::whole(p.partition));
+        let ranges = search.ranges.take().unwrap_or_else(|| whole.collect());
         let mut merge = Merge::new(search.direction, scanner.limit);
         for range in ranges {
             let position = positions.get(&TopicPartition::new(topic.name.clone(), range.partition));
-            merge.add(
-                range,
-                position.map(|at| match search.direction {
-                    Direction::Forward => at.offset..at.log_end,
-                    Direction::Backward => at.log_start..at.offset,
-                }),
-            );
+            let readable = position.map(|at| match search.direction {
+                Direction::Forward => at.offset..at.log_end,
+                Direction::Backward => at.log_start..at.offset,
+            });
+            merge.add(range, readable);
         }
 
         // Half of the budget suffices for a first look at every partition.
@@ -169,7 +157,8 @@ impl UserClient {
             .checked_div(merge.open_ranges() as u64)
             .unwrap_or(0)
             .clamp(MIN_READ_BYTES, MAX_FETCH_BYTES);
-        let (mut scanned_bytes, mut scanned_records) = (0, 0);
+        let mut scanned_bytes = 0;
+        let mut scanned_records = 0;
         let mut has_failed = positions.len() < partitions.len();
         let mut is_throttled = false;
         let stop = loop {
@@ -205,11 +194,8 @@ impl UserClient {
             let scanner = scanner.clone();
             // The permit stays with the thread, which outlives a cancelled request.
             let joined = tokio::task::spawn_blocking(move || {
-                (
-                    scanner.scan_all(&mut merge, &reads, &fetched),
-                    merge,
-                    permit,
-                )
+                let progress = scanner.scan_all(&mut merge, &reads, &fetched);
+                (progress, merge, permit)
             })
             .await;
             let progress;

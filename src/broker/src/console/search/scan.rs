@@ -43,7 +43,8 @@ impl Scanner {
         reads: &[Read],
         fetched: &[PartitionData],
     ) -> Progress {
-        let (mut progress, mut unserved) = (Progress::default(), Vec::new());
+        let mut progress = Progress::default();
+        let mut unserved = Vec::new();
         for (at, (read, data)) in reads.iter().zip(fetched).enumerate() {
             match self.scan(read, data) {
                 // Only the first partition of a fetch is sure to get a batch that exceeds its limit.
@@ -90,24 +91,16 @@ impl Scanner {
                 } else if record.offset < read.offsets.start {
                     continue;
                 }
-                if self
-                    .filter
-                    .as_ref()
-                    .is_none_or(|filter| filter.matches(&record))
-                {
-                    scanned.push(
-                        RecordPreview::new(read.partition, &record, self.shown_bytes),
-                        self.limit,
-                    );
+                let filter = self.filter.as_ref();
+                if filter.is_none_or(|filter| filter.matches(&record)) {
+                    let preview = RecordPreview::new(read.partition, &record, self.shown_bytes);
+                    scanned.push(preview, self.limit);
                 }
                 scanned.records += 1;
                 scanned.offsets.end = record.offset.saturating_add(1);
             }
-            scanned.offsets.end = scanned
-                .offsets
-                .end
-                .max(header.end_offset())
-                .min(read.offsets.end);
+            let end = scanned.offsets.end.max(header.end_offset());
+            scanned.offsets.end = end.min(read.offsets.end);
             if scanned.offsets.end == read.offsets.end {
                 break;
             }

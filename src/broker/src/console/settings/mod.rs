@@ -87,11 +87,8 @@ impl UserClient {
         let request = m::DescribeConfigsRequest::default()
             .with_resources(vec![resource])
             .with_include_documentation(true);
-        let result = only(
-            self.call_broker(BrokerId(broker), 4, request)
-                .await?
-                .results,
-        )?;
+        let response = self.call_broker(BrokerId(broker), 4, request).await?;
+        let result = only(response.results)?;
         check(result.error_code, result.error_message.as_deref())
             .map_err(|e| e.naming_acl("DescribeConfigs"))?;
         let settings = result.configs.iter().map(|config| {
@@ -115,20 +112,20 @@ impl UserClient {
     pub async fn preview_setting(self, change: SettingChange) -> Reply {
         self.alter_configs(change.request().with_validate_only(true))
             .await?;
-        let (image, broker) = (self.image(), self.services().node.config());
+        let image = self.image();
+        let broker = self.services().node.config();
         let current = image.topic_configs(&change.topic);
         let mut changed = current.clone();
         changed.remove(&change.name);
         changed.extend(change.value.map(|value| (change.name.clone(), value)));
         let [before, after] =
             [current, &changed].map(|overrides| TopicConfig::resolve(overrides, &broker));
-        let (mut effects, mut warnings) = (effects(&before, &after), Warnings::default());
+        let mut effects = effects(&before, &after);
+        let mut warnings = Warnings::default();
         if let Some(retention_ms) = shortened_retention_ms(&before, &after) {
             let partitions = partitions_of(&*self.topic(&change.topic)?, None)?;
-            let (oldest_kept, isolation) = (
-                Seek::Time(now_ms().saturating_sub(retention_ms)),
-                Isolation::ReadUncommitted,
-            );
+            let oldest_kept = Seek::Time(now_ms().saturating_sub(retention_ms));
+            let isolation = Isolation::ReadUncommitted;
             // Compaction leaves a gap between the log start offset and the first record.
             let firsts = self
                 .seek(&partitions, Seek::Time(0), isolation, &mut warnings)

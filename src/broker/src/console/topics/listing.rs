@@ -91,7 +91,8 @@ impl TopicRow {
 impl UserClient {
     pub async fn list_topics(self, query: TopicsQuery) -> Reply {
         let (sizes, warnings) = self.topic_sizes().await;
-        let (image, matches) = (self.image(), name_filter(&query.filter));
+        let image = self.image();
+        let matches = name_filter(&query.filter);
         let is_listed = |name: &str| {
             (query.internal || !is_internal_topic(name)) && matches(name) && self.sees_topic(name)
         };
@@ -121,7 +122,8 @@ impl UserClient {
     }
 
     async fn topic_sizes(&self) -> (BTreeMap<TopicId, TopicSize>, Warnings) {
-        let (mut sizes, mut warnings) = (BTreeMap::<_, TopicSize>::new(), Warnings::default());
+        let mut sizes = BTreeMap::<_, TopicSize>::new();
+        let mut warnings = Warnings::default();
         let calls = self
             .live_brokers()
             .into_iter()

@@ -24,9 +24,11 @@ pub(crate) struct PartitionsQuery {
 
 impl UserClient {
     pub async fn describe_partitions(self, query: PartitionsQuery) -> Reply {
-        let (topic, mut warnings) = (self.topic(&query.topic)?, Warnings::default());
+        let topic = self.topic(&query.topic)?;
+        let mut warnings = Warnings::default();
         let (states, paging) = page_of(topic.partitions.iter().collect(), query.page);
-        let (mut by_leader, mut numbers) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        let mut numbers = Vec::new();
         for &(number, state) in &states {
             numbers.push(*number);
             if let Some(leader) = state.leader {

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::end::{End, close};
 use super::session::Session;
-use crate::network::ConnectionParts;
+use strandline_api::Services;
 use strandline_api::response::{Answer, PendingResponse};
 
 /// Logins of one connection are at least this far apart.
@@ -93,7 +93,7 @@ impl Login {
     /// Looks at a frame before anything else does. `api` is its beginning, if it is a request.
     pub fn look(
         &mut self,
-        shared: &ConnectionParts,
+        shared: &Services,
         peer: &mut Peer,
         frame: &Bytes,
         api: Option<RequestedApi>,
@@ -123,11 +123,10 @@ impl Login {
                 }
                 Ok(Passage::Handler)
             }
-            _ => Err(close(
-                Cause::Authentication,
-                api,
-                "the client has not authenticated",
-            )),
+            _ => {
+                let reason = "the client has not authenticated";
+                Err(close(Cause::Authentication, api, reason))
+            }
         }
     }
 
@@ -169,7 +168,7 @@ impl Login {
 
     fn authenticate(
         &mut self,
-        shared: &ConnectionParts,
+        shared: &Services,
         peer: &mut Peer,
         frame: &Bytes,
         api: Option<RequestedApi>,
@@ -197,7 +196,7 @@ impl Login {
     }
 
     /// A message without headers, and its answer of the same kind. There is no way to say that it was refused.
-    fn bare(&mut self, shared: &ConnectionParts, peer: &mut Peer, message: &Bytes) -> Passage {
+    fn bare(&mut self, shared: &Services, peer: &mut Peer, message: &Bytes) -> Passage {
         let sasl = self.listener.sasl();
         match self.step(shared, &sasl, peer, message) {
             Ok(message) => {
@@ -214,7 +213,7 @@ impl Login {
     /// One message of the mechanism. `Err` has the reason for the log.
     fn step(
         &mut self,
-        shared: &ConnectionParts,
+        shared: &Services,
         settings: &SaslSettings,
         peer: &mut Peer,
         message: &[u8],
@@ -318,11 +317,8 @@ fn decode<T: Decodable>(frame: &Bytes, api: Option<RequestedApi>) -> Result<(Hea
     let supported = api.and_then(|api| strandline_wire::api::supported(api.key).zip(Some(api)));
     let supported = supported.filter(|(range, api)| (range.min..=range.max).contains(&api.version));
     let Some((range, _)) = supported else {
-        return Err(close(
-            Cause::Unsupported,
-            api,
-            "the version is not supported",
-        ));
+        let reason = "the version is not supported";
+        return Err(close(Cause::Unsupported, api, reason));
     };
     let request = RequestFrame::decode(frame.clone()).map_err(|e| malformed(e.to_string()))?;
     let version = request.api_version;

@@ -27,10 +27,10 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::network::ConnectionParts;
 use end::{End, close};
 use login::{Login, Passage};
 use reading::FrameReader;
+use strandline_api::RequestHandler;
 use strandline_api::response::{Answer, PendingResponse};
 use strandline_node::limits::memory::Allowance;
 use strandline_node::runtime::stop;
@@ -44,12 +44,13 @@ const PIPELINE: usize = 16;
 
 /// Serves a connection until either side ends it.
 pub async fn serve(
-    shared: Arc<ConnectionParts>,
+    handler: RequestHandler,
     stream: TcpStream,
     address: SocketAddr,
     listener: Arc<ListenerSecurity>,
     stop: CancellationToken,
 ) {
+    let shared = handler.services();
     let _ = stream.set_nodelay(true);
     let mut peer = Peer::new(format!("/{}", address.ip()).into(), listener.name.clone());
     peer.port = address.port();
@@ -81,7 +82,7 @@ pub async fn serve(
     let closed = stop.child_token();
     let writing = Box::pin(async {
         let written = tokio::select! {
-            written = write_answers(&shared, writer, answers) => written,
+            written = write_answers(&handler, writer, answers) => written,
             () = stop::after(&stop, stop::ANSWERS) => Ok(()),
         };
         if let Err(end) = written {
@@ -91,7 +92,7 @@ pub async fn serve(
     });
     let login = Login::new(listener.clone(), accepted.certificate);
     let reading = Box::pin(async {
-        let reading = read_requests(&shared, peer.clone(), login, &mut reader, queue);
+        let reading = read_requests(&handler, peer.clone(), login, &mut reader, queue);
         let result = tokio::select! {
             result = reading => result,
             () = closed.cancelled() => Ok(()),
@@ -103,7 +104,7 @@ pub async fn serve(
     });
     // The writer outlives the reader by the answers that are under way.
     tokio::join!(reading, writing);
-    shared.handler.connection_closed(&peer);
+    handler.connection_closed(&peer);
     drop_unread(&mut reader);
 }
 
@@ -120,12 +121,13 @@ fn drop_unread(reader: &mut ReadHalf) {
 }
 
 async fn read_requests(
-    shared: &Arc<ConnectionParts>,
+    handler: &RequestHandler,
     mut peer: Peer,
     mut login: Login,
     reader: &mut ReadHalf,
     queue: mpsc::Sender<Queued>,
 ) -> Result<(), End> {
+    let shared = handler.services();
     let mut frames = FrameReader {
         socket: reader,
         memory: &shared.memory.requests,
@@ -168,7 +170,7 @@ async fn read_requests(
             ),
         })?;
         // Boxed: a connection that waits for a request would otherwise hold these kilobytes.
-        let begun = shared.handler.begin(&peer, request).boxed().await;
+        let begun = handler.begin(&peer, request).boxed().await;
         let pending = begun.map_err(|error| match error {
             DecodeError::Unsupported => close(Cause::Unsupported, api, error),
             _ => close(Cause::Malformed, api, error),

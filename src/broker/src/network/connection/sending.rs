@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 
 use super::end::{End, close};
 use super::writing::make_progress;
-use crate::network::ConnectionParts;
+use strandline_api::Services;
 
 /// Pages that were in the page cache so long ago are taken to be there.
 const STAYS_CACHED: Duration = Duration::from_millis(20);
@@ -31,7 +31,7 @@ const TLS_PIECE_BYTES: usize = 128 << 10;
 /// The file may have become shorter since, on a replica that follows another leader now: the client, which was promised
 /// more, is closed and asks again.
 pub(super) async fn send_range(
-    shared: &ConnectionParts,
+    shared: &Services,
     writer: &mut WriteHalf,
     range: &mut FileRange,
 ) -> Result<bool, End> {
@@ -79,7 +79,7 @@ fn poll_send(
 
 /// Reads a piece, which is in the page cache, and hands all of it to TLS.
 async fn write_all(
-    shared: &ConnectionParts,
+    shared: &Services,
     writer: &mut WriteHalf,
     range: &FileRange,
     length: usize,

@@ -10,7 +10,7 @@ use strandline_security::sasl::Mechanism;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::network::ConnectionParts;
+use strandline_api::Services;
 
 pub(super) struct Session {
     pub mechanism: Mechanism,
@@ -35,7 +35,7 @@ pub(super) enum SessionEnded {
 impl Session {
     pub fn check(
         &self,
-        shared: &ConnectionParts,
+        shared: &Services,
         listener: &ListenerSecurity,
     ) -> Result<(), SessionEnded> {
         let principal = &self.principal;

@@ -24,8 +24,8 @@ use tokio::sync::mpsc;
 
 use super::end::{End, close};
 use super::sending::send_range;
-use crate::network::ConnectionParts;
 use strandline_api::response::{Answer, PendingResponse};
+use strandline_api::{RequestHandler, Services};
 
 /// Bytes that one write hands to the socket before other connections of the thread get their turn.
 const TURN_BYTES: usize = 256 << 10;
@@ -44,10 +44,11 @@ pub(super) struct Queued {
 }
 
 pub(super) async fn write_answers(
-    shared: &Arc<ConnectionParts>,
+    handler: &RequestHandler,
     mut writer: WriteHalf,
     mut answers: mpsc::Receiver<Queued>,
 ) -> Result<(), End> {
+    let shared = handler.services();
     let mut next = None;
     loop {
         let queued = match next.take() {
@@ -68,10 +69,12 @@ pub(super) async fn write_answers(
             write_frame(shared, &mut writer, frame, None).await?;
             continue;
         };
-        let shared = shared.clone();
+        // The threads of the tier send the responses with remote records.
+        let handler = handler.clone();
         let writing = async move {
+            let shared = handler.services();
             let governor = shared.tier.as_ref().map(|tier| &*tier.governor);
-            let written = write_frame(&shared, &mut writer, frame, governor).await;
+            let written = write_frame(shared, &mut writer, frame, governor).await;
             (writer, written)
         };
         // When the connection drops the handle, the write ends.
@@ -108,7 +111,7 @@ async fn add_ready(
 /// Writes all parts in turns of [`TURN_BYTES`]: bytes with vectored writes, parts of files by the kernel, or through TLS. Each turn
 /// waits for the `governor`, if there is one.
 async fn write_frame(
-    shared: &ConnectionParts,
+    shared: &Services,
     writer: &mut WriteHalf,
     frame: ResponseFrame,
     governor: Option<&Governor>,
@@ -149,7 +152,7 @@ async fn write_frame(
 }
 
 /// Returns once a stalled response keeps a deleted segment on the disk of a broker that evicts.
-async fn holds_evicted(shared: &ConnectionParts, files: &[Arc<File>]) -> End {
+async fn holds_evicted(shared: &Services, files: &[Arc<File>]) -> End {
     tokio::time::sleep(CONTENDED).await;
     let evicts = |tier: &Arc<Tier>| tier.eviction.evicted_bytes.load(Ordering::Relaxed) > 0;
     let is_deleted = |file: &Arc<File>| file.metadata().is_ok_and(|file| file.nlink() == 0);
@@ -162,7 +165,7 @@ async fn holds_evicted(shared: &ConnectionParts, files: &[Arc<File>]) -> End {
 
 /// Writes the bytes at the front, up to the first part of a file. Returns whether others get their turn.
 async fn write_bytes(
-    shared: &ConnectionParts,
+    shared: &Services,
     writer: &mut WriteHalf,
     parts: &mut VecDeque<Piece>,
 ) -> Result<bool, End> {
@@ -192,7 +195,7 @@ async fn write_bytes(
 }
 
 /// Hands the rest of a frame from TLS to the socket, which has no rest of its own.
-async fn flush(shared: &ConnectionParts, writer: &mut WriteHalf) -> Result<(), End> {
+async fn flush(shared: &Services, writer: &mut WriteHalf) -> Result<(), End> {
     if let WriteHalf::Tls(writer) = writer {
         let flush = |cx: &mut Context<'_>| Pin::new(&mut *writer).poll_flush(cx).map_ok(|()| 1);
         make_progress(shared, flush).await?;
@@ -203,7 +206,7 @@ async fn flush(shared: &ConnectionParts, writer: &mut WriteHalf) -> Result<(), E
 /// Lets the socket take a part of an answer. A client that takes nothing is closed after `connections.max.idle.ms`, and after
 /// [`CONTENDED`] if others wait for memory: its answer, and the requests behind it, hold some.
 pub(super) async fn make_progress(
-    shared: &ConnectionParts,
+    shared: &Services,
     mut write: impl FnMut(&mut Context<'_>) -> Poll<io::Result<usize>>,
 ) -> Result<usize, End> {
     let mut stalled = Duration::ZERO;

@@ -84,11 +84,8 @@ impl LedShare {
             let written = self.written.notified();
             {
                 let state = lock(&self.state);
-                if state
-                    .partition
-                    .as_ref()
-                    .is_some_and(|share| share.is_durable(ticket))
-                {
+                let share = state.partition.as_ref();
+                if share.is_some_and(|share| share.is_durable(ticket)) {
                     return Ok(());
                 }
                 state.closed.map_or(Ok(()), Err)?;
@@ -101,11 +98,8 @@ impl LedShare {
     /// changed the state while the group was empty.
     pub fn close_if_idle(&self) {
         let mut state = lock(&self.state);
-        if state
-            .partition
-            .as_ref()
-            .is_some_and(SharePartition::is_idle)
-        {
+        let share = state.partition.as_ref();
+        if share.is_some_and(SharePartition::is_idle) {
             self.close_locked(&mut state, Self::STALE);
         }
     }
@@ -133,16 +127,15 @@ impl LedShare {
     ) -> Result<T, ErrorCode> {
         state.closed.map_or(Ok(()), Err)?;
         let share = state.partition.as_mut().ok_or(Self::LOADING)?;
-        let (next, ticket) = (share.next_fetch_offset(config), share.ticket());
+        let next = share.next_fetch_offset(config);
+        let ticket = share.ticket();
         let expiry = share.next_expiry();
         let result = step(share);
         if (ticket, expiry) != (share.ticket(), share.next_expiry()) {
             self.work.notify_one();
         }
-        if share
-            .next_fetch_offset(config)
-            .is_some_and(|now| next.is_none_or(|before| now < before))
-        {
+        let after = share.next_fetch_offset(config);
+        if after.is_some_and(|after| next.is_none_or(|before| after < before)) {
             self.deliverable.notify_waiters();
         }
         Ok(result)
@@ -155,10 +148,8 @@ pub(super) async fn run(
     partition: Arc<Partition>,
     memory: Reservation,
 ) {
-    let served = service
-        .stop
-        .run_until_cancelled(serve(&service, &led, &partition, memory))
-        .await;
+    let serving = serve(&service, &led, &partition, memory);
+    let served = service.stop.run_until_cancelled(serving).await;
     let error = match served {
         Some(Err(error)) if error != ErrorCode::FencedLeaderEpoch => error,
         _ => ErrorCode::NotLeaderOrFollower,
@@ -176,24 +167,16 @@ async fn serve(
     memory: Reservation,
 ) -> Result<(), ErrorCode> {
     let leader_epoch = led.leader_epoch.0;
-    let stored = service
-        .states
-        .execute(&led.key, StateCommand::Read { leader_epoch })
-        .await?;
+    let read = StateCommand::Read { leader_epoch };
+    let stored = service.states.execute(&led.key, read).await?;
     lock(&led.state).partition = Some(SharePartition::new(&stored, leader_epoch, memory));
     led.deliverable.notify_waiters();
     while partition.is_leader()
         && !partition.is_offline()
         && partition.leader_epoch() == led.leader_epoch
     {
-        let (config, now) = (
-            service
-                .groups
-                .cluster()
-                .share_fetch_config(&led.key.group)
-                .delivery,
-            monotonic(),
-        );
+        let config = service.delivery_config(&led.key.group);
+        let now = monotonic();
         let (write, expiry) = led.step(&mut lock(&led.state), &config, |share| {
             share.expire_locks(&config, now);
             (share.pending_write(), share.next_expiry())
@@ -205,16 +188,12 @@ async fn serve(
             let wait_ms = expiry.map_or(CHECK_INTERVAL_MS, |at| {
                 at.ms_since(now).min(CHECK_INTERVAL_MS)
             });
-            let _ =
-                tokio::time::timeout(Duration::from_millis(wait_ms as u64), led.work.notified())
-                    .await;
+            let wait = Duration::from_millis(wait_ms as u64);
+            let _ = tokio::time::timeout(wait, led.work.notified()).await;
             continue;
         };
-        match service
-            .states
-            .execute(&led.key, StateCommand::Write(write))
-            .await
-        {
+        let write = StateCommand::Write(write);
+        match service.states.execute(&led.key, write).await {
             Ok(_) => {
                 led.step(&mut lock(&led.state), &config, |share| {
                     share.write_succeeded(ticket);

@@ -19,7 +19,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use strandline_coordinator::GroupMemory;
-use strandline_coordinator::share::{SessionKey, ShareKey, ShareSessions};
+use strandline_coordinator::share::{DeliveryConfig, SessionKey, ShareKey, ShareSessions};
 use strandline_replica::partition::Partition;
 use strandline_types::TopicIdPartition;
 use strandline_wire::ErrorCode;
@@ -101,12 +101,8 @@ impl ShareService {
         all.entry(group.to_owned())
             .or_default()
             .insert(partition.id(), led.clone());
-        self.tasks.spawn(leader::run(
-            self.clone(),
-            led.clone(),
-            partition.clone(),
-            memory,
-        ));
+        let task = leader::run(self.clone(), led.clone(), partition.clone(), memory);
+        self.tasks.spawn(task);
         Ok(led)
     }
 
@@ -116,11 +112,7 @@ impl ShareService {
             .get(&*member.group)
             .cloned()
             .unwrap_or_default();
-        let config = self
-            .groups
-            .cluster()
-            .share_fetch_config(&member.group)
-            .delivery;
+        let config = self.delivery_config(&member.group);
         for led in of_group.values() {
             // A share partition that is loading or closed has no locks.
             let _ = led.change(&config, |share| {
@@ -141,8 +133,13 @@ impl ShareService {
         self.states.running.shutdown().await;
     }
 
+    fn delivery_config(&self, group: &str) -> DeliveryConfig {
+        self.groups.cluster().share_fetch_config(group).delivery
+    }
+
     fn forget(&self, led: &Arc<LedShare>) {
-        let (mut all, key) = (lock(&self.led), &led.key);
+        let mut all = lock(&self.led);
+        let key = &led.key;
         if let Some(of_group) = all.get_mut(&key.group)
             && of_group
                 .get(&key.partition)

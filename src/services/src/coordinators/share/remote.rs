@@ -142,17 +142,13 @@ impl RemoteCoordinators {
                     _ => None,
                 };
                 let results = self.call(broker, commands, entry, |read| {
-                    let (state_epoch, start_offset, batches) =
-                        (read.state_epoch, read.start_offset, read.batches);
-                    of(
-                        read.error_code,
-                        ShareSnapshot {
-                            state_epoch,
-                            start_offset,
-                            batches,
-                            ..ShareSnapshot::default()
-                        },
-                    )
+                    let state = ShareSnapshot {
+                        state_epoch: read.state_epoch,
+                        start_offset: read.start_offset,
+                        batches: read.batches,
+                        ..ShareSnapshot::default()
+                    };
+                    of(read.error_code, state)
                 });
                 results.await
             }
@@ -191,34 +187,29 @@ impl RemoteCoordinators {
         StateResponse<R>: kafka_protocol::protocol::Decodable,
     {
         let entries = commands.iter().filter_map(|Waiting { key, command, .. }| {
-            Some((
-                key.partition.topic_id,
-                entry(key.partition.partition, command)?,
-            ))
+            let entry = entry(key.partition.partition, command)?;
+            Some((key.partition.topic_id, entry))
         });
-        let group_id = commands
-            .first()
-            .map(|first| first.key.group.clone())
-            .unwrap_or_default();
+        let group = commands.first().map(|first| first.key.group.clone());
         let request = StateRequest {
-            group_id,
+            group_id: group.unwrap_or_default(),
             topics: TopicData::group(entries),
         };
         let Ok(api) = ApiKey::try_from(<StateRequest<P> as Request>::KEY) else {
             return Vec::new();
         };
         let version = <StateRequest<P> as kafka_protocol::protocol::Message>::VERSIONS.max;
-        match self
-            .connections
-            .call::<StateResponse<R>>(broker, (api, version), &request, self.timeout)
-            .await
-        {
-            Ok(response) => response
-                .results
-                .into_iter()
-                .flat_map(|topic| topic.partitions)
-                .map(result)
-                .collect(),
+        let calling = self.connections.call::<StateResponse<R>>(
+            broker,
+            (api, version),
+            &request,
+            self.timeout,
+        );
+        match calling.await {
+            Ok(response) => {
+                let topics = response.results.into_iter();
+                topics.flat_map(|t| t.partitions).map(result).collect()
+            }
             Err(error) => {
                 tracing::debug!(%broker, %error, "a request to a share coordinator failed");
                 Vec::new()
@@ -230,12 +221,11 @@ impl RemoteCoordinators {
 /// Takes the oldest command whose caller still waits, and those that may share its request.
 fn take_request(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
     waiting.retain(|each| !each.result.is_closed());
-    let Some((group, kind)) = waiting
-        .first()
-        .map(|first| (first.key.group.clone(), discriminant(&first.command)))
-    else {
+    let Some(first) = waiting.first() else {
         return Vec::new();
     };
+    let group = first.key.group.clone();
+    let kind = discriminant(&first.command);
     let mut batches = 0;
     let fits = |each: &mut Waiting| {
         let fits = each.key.group == group

@@ -46,10 +46,8 @@ impl ShareStates {
         topics: Arc<TopicCreator>,
         connections: Arc<BrokerConnections>,
     ) -> Self {
-        let timeout_ms = node
-            .settings
-            .file()
-            .number_of(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS);
+        let file = node.settings.file();
+        let timeout_ms = file.number_of(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS);
         let timeout = Duration::from_millis(timeout_ms.max(1) as u64);
         Self {
             running: Coordinators::default(),
@@ -90,14 +88,14 @@ impl ShareStates {
             }
         };
         let result = tokio::time::timeout(self.timeout, attempts).await;
-        if matches!(
-            result,
-            Err(_) | Ok(Err(ErrorCode::ClusterAuthorizationFailed))
-        ) && self.failures.admit().is_some()
+        let failure = match result {
+            Err(_) => Some(last),
+            Ok(Err(error @ ErrorCode::ClusterAuthorizationFailed)) => Some(error),
+            Ok(_) => None,
+        };
+        if let Some(error) = failure
+            && self.failures.admit().is_some()
         {
-            let error = result
-                .as_ref()
-                .map_or(last, |_| ErrorCode::ClusterAuthorizationFailed);
             tracing::warn!(group = key.group, partition = %key.partition, %error, "a share coordinator is not available");
         }
         result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))

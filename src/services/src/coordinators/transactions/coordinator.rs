@@ -94,7 +94,8 @@ impl TransactionService {
             max_timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
             id_expiration_ms: broker.number_of(keys::TRANSACTIONAL_ID_EXPIRATION_MS),
         };
-        let (outbox, version) = (self.outbox.clone(), self.version.clone());
+        let outbox = self.outbox.clone();
+        let version = self.version.clone();
         let memory = memory.clone();
         let make = move |partition: &Partition| TransactionMachine {
             state: TransactionCoordinator::new(config, partition.leader_epoch().0, memory.clone())

@@ -204,7 +204,8 @@ async fn end(
     result: TransactionResult,
     result_from: &'static str,
 ) {
-    let (partition, producer) = (suspect.partition.clone(), suspect.transaction.producer);
+    let partition = suspect.partition.clone();
+    let producer = suspect.transaction.producer;
     let active = partition.run(move |owned| {
         let mut active = owned.log().producers().active();
         active.find(|active| active.producer_id == producer.id)
@@ -222,7 +223,8 @@ async fn end(
         transaction_version: 0,
     };
     let code = write_own_marker(service, &partition, marker).await;
-    let (partition, producer_id) = (&partition.topic_partition, producer.id);
+    let partition = &partition.topic_partition;
+    let producer_id = producer.id;
     // After the last two errors the marker is in the log, and waits for the followers.
     if let ErrorCode::None | ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend =
         code

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::TransactionService;
 use super::coordinator::Origin;
 use super::{Destination, write_markers};
+use crate::coordinators::serving::sleep_until;
 
 /// The version in which brokers send markers to each other; the transaction's version is a tagged field.
 const VERSION: i16 = 1;
@@ -95,7 +96,7 @@ pub async fn send_markers(
                 }
             }
             Some(()) = sender.reports.next() => {}
-            () = until(again_at) => {
+            () = sleep_until(again_at) => {
                 sender.again_at = None;
                 sender.sort(&service);
             }
@@ -122,24 +123,13 @@ async fn supply_producer_id(service: Arc<TransactionService>, coordinator: Origi
 
 /// Tells a coordinator of partitions that need no marker any more.
 async fn report(service: Arc<TransactionService>, (pending, partitions): Marked) {
-    let (id, marker) = (pending.transactional_id, pending.destination.marker);
+    let id = pending.transactional_id;
+    let marker = pending.destination.marker;
+    let epoch = marker.coordinator_epoch;
     let told = service.tell(pending.from, move |state, now| {
-        state.partitions_marked(
-            &id,
-            marker.producer.id,
-            marker.coordinator_epoch,
-            &partitions,
-            now,
-        )
+        state.partitions_marked(&id, marker.producer.id, epoch, &partitions, now)
     });
     told.await;
-}
-
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
-    }
 }
 
 impl TransactionMarkerSender {
@@ -153,16 +143,13 @@ impl TransactionMarkerSender {
                     transaction_version: markers.version,
                 };
                 let id: Arc<str> = markers.transactional_id.into();
-                let pending_markers =
-                    markers
-                        .partitions
-                        .into_iter()
-                        .map(|partition| PendingMarker {
-                            transactional_id: id.clone(),
-                            from: from.clone(),
-                            destination: Destination { marker, partition },
-                        });
-                self.waiting.extend(pending_markers);
+                for partition in markers.partitions {
+                    self.waiting.push(PendingMarker {
+                        transactional_id: id.clone(),
+                        from: from.clone(),
+                        destination: Destination { marker, partition },
+                    });
+                }
             }
             Effect::NeedProducerId => {
                 self.reports
@@ -216,11 +203,10 @@ impl TransactionMarkerSender {
                 continue;
             }
             self.busy.insert(*broker);
-            let pending_markers = {
-                let kept = queue.split_off(queue.len().min(SHARED));
-                std::mem::replace(queue, kept)
-            };
-            let (service, broker) = (service.clone(), *broker);
+            let kept = queue.split_off(queue.len().min(SHARED));
+            let pending_markers = std::mem::replace(queue, kept);
+            let service = service.clone();
+            let broker = *broker;
             self.in_flight.push(Box::pin(async move {
                 let codes = deliver(&service, broker, &pending_markers).await;
                 (broker, pending_markers.into_iter().zip(codes).collect())
@@ -232,10 +218,8 @@ impl TransactionMarkerSender {
     /// Returns the markers that are written, by transaction; the others are sent again, where that helps.
     fn delivered(&mut self, results: Vec<(PendingMarker, ErrorCode)>) -> Vec<Marked> {
         let mut done = BTreeMap::<_, Marked>::new();
-        for (pending, code) in results
-            .into_iter()
-            .filter(|(pending, _)| pending.is_wanted())
-        {
+        let results = results.into_iter();
+        for (pending, code) in results.filter(|(pending, _)| pending.is_wanted()) {
             let tp = &pending.destination.partition;
             match code {
                 // A broker that cannot take markers has no transactions.
@@ -287,11 +271,8 @@ async fn deliver(
     });
     let request = m::WriteTxnMarkersRequest::default().with_markers(markers.collect());
     let api = (ApiKey::WriteTxnMarkers, VERSION);
-    let response: Result<m::WriteTxnMarkersResponse, _> = service
-        .connections
-        .call(broker, api, &request, TIMEOUT)
-        .await;
-    let response = match response {
+    let sending = service.connections.call(broker, api, &request, TIMEOUT);
+    let response: m::WriteTxnMarkersResponse = match sending.await {
         Ok(response) => response,
         Err(error) => {
             tracing::debug!(%broker, %error, "markers could not be sent");

@@ -36,7 +36,8 @@ pub async fn write_markers(
 ) -> Vec<ErrorCode> {
     let mut codes = vec![ErrorCode::RequestTimedOut; destinations.len()];
     let mut appends: HashMap<u64, Markers> = HashMap::new();
-    let (mut of_groups, mut settled) = (Vec::new(), Vec::new());
+    let mut of_groups = Vec::new();
+    let mut settled = Vec::new();
     for (at, Destination { marker, partition }) in destinations.into_iter().enumerate() {
         if is_held(service, &partition, &marker) {
             settled.push((at, ErrorCode::NotEnoughReplicas));
@@ -64,11 +65,9 @@ pub async fn write_markers(
     let marked = join_all(
         of_groups
             .into_iter()
-            .map(|(at, partition, marker)| async move {
-                (
-                    at,
-                    mark_group_partition(service, partition, marker, deadline).await,
-                )
+            .map(|(at, number, marker)| async move {
+                let code = mark_group_partition(service, number, marker, deadline).await;
+                (at, code)
             }),
     );
     let (written, marked) = tokio::join!(written, marked);
@@ -87,7 +86,8 @@ pub(super) async fn write_own_marker(
     partition: &Partition,
     marker: ProducerMarker,
 ) -> ErrorCode {
-    let (tp, deadline) = (&partition.topic_partition, Instant::now() + TIMEOUT);
+    let tp = &partition.topic_partition;
+    let deadline = Instant::now() + TIMEOUT;
     if &*tp.topic == OFFSETS_TOPIC {
         return mark_group_partition(service, tp.partition, marker, deadline).await;
     }

@@ -49,7 +49,8 @@ pub(super) async fn remote_result(
             segments.next()
         };
         let Some(segment) = segment else { continue };
-        let (reader, end_offset) = (tier.clone(), segment.end_offset);
+        let reader = tier.clone();
+        let end_offset = segment.end_offset;
         // Connections to the store belong to the threads that opened them.
         let reading = async move { reader.reader.cache.side(&segment).await };
         let side = tier.spawn(reading).await;

@@ -45,16 +45,11 @@ impl PeerRequest for StatusRequest {
 
 impl StatusRequest {
     pub async fn serve(self, service: &TransactionService) -> Result<ByteVec, Infallible> {
-        let open: Vec<Open> = self
-            .0
-            .into_iter()
-            .map(|(id, epoch, topic, partition)| {
-                (
-                    Producer { id, epoch },
-                    TopicPartition::new(&*topic, partition),
-                )
-            })
-            .collect();
+        let open = self.0.into_iter().map(|(id, epoch, topic, partition)| {
+            let partition = TopicPartition::new(&*topic, partition);
+            (Producer { id, epoch }, partition)
+        });
+        let open: Vec<Open> = open.collect();
         Ok(Vec::from(ask_local_coordinators(service, &open).await.encode()).into())
     }
 }
@@ -147,12 +142,8 @@ async fn ask_broker(
     open: &[Open],
 ) -> Option<Statuses> {
     let entry = |(producer, at): &Open| {
-        (
-            producer.id,
-            producer.epoch,
-            at.topic.to_string(),
-            at.partition,
-        )
+        let topic = at.topic.to_string();
+        (producer.id, producer.epoch, topic, at.partition)
     };
     let request = StatusRequest(open.iter().map(entry).collect());
     let response = service.connections.request(broker, &request, TIMEOUT).await;

@@ -94,11 +94,8 @@ async fn ask_once(
         .with_topics(topics.collect());
     let request = m::AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
     let api = (ApiKey::AddPartitionsToTxn, VERSION);
-    let response: Result<m::AddPartitionsToTxnResponse, _> = service
-        .connections
-        .call(leader, api, &request, TIMEOUT)
-        .await;
-    let response = response.map_err(|error| {
+    let asking = service.connections.call(leader, api, &request, TIMEOUT);
+    let response: m::AddPartitionsToTxnResponse = asking.await.map_err(|error| {
         tracing::debug!(%leader, %error, "a transaction's coordinator cannot be reached");
         ErrorCode::NetworkException
     })?;

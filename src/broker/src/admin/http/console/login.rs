@@ -33,23 +33,18 @@ pub(in crate::admin::http) enum Login {
 impl Visit<'_> {
     pub(super) async fn log_in(&self, body: Body) -> Result<Response, ConsoleError> {
         let login = parse(&read_body(body, MAX_LOGIN_BYTES).await?)?;
-        let (listeners, image) = (
-            self.admission.login_listeners.clone(),
-            self.broker.node.quorum.image(),
-        );
+        let broker = self.handler.services();
+        let listeners = self.admission.login_listeners.clone();
+        let image = broker.node.quorum.image();
         let check = move || authenticate(&login, &listeners, &image.security);
         let Some(session) = self.state.control.authenticate(self.caller, check).await else {
-            return Ok(refused(
-                StatusCode::UNAUTHORIZED,
-                "authentication failed".into(),
-            ));
+            return Ok(refused(StatusCode::UNAUTHORIZED, "authentication failed"));
         };
         let fields = json!({"decision": "allowed", "mechanism": session.mechanism.name()});
-        self.broker.audit.note_named(
-            &self.peer(session.principal.clone()),
-            "POST /console/api/login",
-            fields,
-        );
+        let peer = self.peer(session.principal.clone());
+        broker
+            .audit
+            .note_named(&peer, "POST /console/api/login", fields);
         Ok(self.replace_cookie(&format!("{:032x}", self.state.sessions.begin(session))))
     }
 
@@ -60,16 +55,12 @@ impl Visit<'_> {
     /// A session ends when its user is deleted or gets another password.
     pub(super) fn session_user(&self) -> Option<Principal> {
         let session = self.state.sessions.get(self.session_id()?)?;
-        let listener = self
-            .admission
-            .login_listeners
-            .iter()
-            .find(|listener| listener.name == session.listener)?;
-        let version = with_users(
-            listener,
-            &self.broker.node.quorum.image().security,
-            |users| credential_version(users, session.mechanism, &session.principal),
-        );
+        let mut listeners = self.admission.login_listeners.iter();
+        let listener = listeners.find(|listener| listener.name == session.listener)?;
+        let image = self.handler.services().node.quorum.image();
+        let version = with_users(listener, &image.security, |users| {
+            credential_version(users, session.mechanism, &session.principal)
+        });
         (version == Some(session.credential_version)).then_some(session.principal)
     }
 
@@ -95,7 +86,7 @@ impl Visit<'_> {
             self.state.sessions.end(id);
         }
         let origin = self.headers.get(header::ORIGIN);
-        let has_tls = self.state.control.security.protocol.has_tls()
+        let has_tls = self.state.control.pages.security.protocol.has_tls()
             || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
         let secure = if has_tls { "; Secure" } else { "" };
         let cookie = format!(
@@ -179,9 +170,6 @@ fn credential_version(users: &Users<'_>, mechanism: Mechanism, user: &Principal)
         Mechanism::Scram(hash) => HASHER.hash_one(users.scram(user.name(), hash)?.stored_key),
         Mechanism::Bearer => 0,
     };
-    users
-        .settings
-        .mechanisms
-        .contains(&mechanism)
-        .then_some(version)
+    let is_enabled = users.settings.mechanisms.contains(&mechanism);
+    is_enabled.then_some(version)
 }

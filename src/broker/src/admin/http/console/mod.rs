@@ -36,8 +36,8 @@ use super::access::{AccessControl, refused};
 use super::admission::Admission;
 use super::listener::Caller;
 use super::{broker_only, not_yet};
-use crate::admin::Observed;
 use crate::console::{ConsoleError, UserClient};
+use strandline_api::RequestHandler;
 
 pub(super) const ENABLE: keys::BooleanKey = keys::STRANDLINE_CONSOLE_ENABLE;
 
@@ -68,7 +68,7 @@ struct ConsoleState {
 /// One request that has passed the checks of its origin and host.
 struct Visit<'a> {
     state: &'a ConsoleState,
-    broker: &'a Observed,
+    handler: &'a RequestHandler,
     caller: &'a Caller,
     headers: &'a HeaderMap,
     admission: Admission,
@@ -112,21 +112,21 @@ async fn api(
     body: Body,
 ) -> Response {
     let pages = &state.control.pages;
-    let broker = match broker_only(pages) {
-        Ok(broker) => broker,
+    let handler = match broker_only(pages) {
+        Ok(handler) => handler,
         Err(response) => return *response,
     };
-    let serving = async {
-        let visit = Visit {
-            state: &state,
-            broker,
-            caller: &caller,
-            headers: &headers,
-            admission,
-        };
-        visit.serve(&operation, body).await
+    let visit = Visit {
+        state: &state,
+        handler,
+        caller: &caller,
+        headers: &headers,
+        admission,
     };
-    let served = broker.node.stopping.run_until_cancelled(serving).await;
+    let stopping = &handler.services().node.stopping;
+    let served = stopping
+        .run_until_cancelled(visit.serve(&operation, body))
+        .await;
     served.map_or_else(|| not_yet(pages), IntoResponse::into_response)
 }
 
@@ -141,17 +141,13 @@ impl Visit<'_> {
         let Some(client) = self.client() else {
             return Ok(refused(
                 StatusCode::UNAUTHORIZED,
-                "authentication is required".into(),
+                "authentication is required",
             ));
         };
         // The other brokers cannot call it back for the requests that it forwards.
-        let node = &self.broker.node;
-        if node
-            .quorum
-            .image()
-            .balancing()
-            .is_decommissioned(BrokerId(node.id()))
-        {
+        let node = &self.handler.services().node;
+        let own = BrokerId(node.id());
+        if node.quorum.image().balancing().is_decommissioned(own) {
             return Err(ConsoleError::Unavailable(
                 "this broker is decommissioned; open the console of another one".into(),
             ));
@@ -169,16 +165,13 @@ impl Visit<'_> {
             .session_user()
             .or(self.admission.without_login.clone())?;
         Some(UserClient {
-            handler: self.broker.handler.clone(),
+            handler: self.handler.clone(),
             peer: self.peer(principal),
         })
     }
 
     fn peer(&self, principal: Principal) -> Peer {
-        let mut peer = Peer::new(
-            self.caller.address.ip().to_string().into(),
-            self.state.control.security.name.clone(),
-        );
+        let mut peer = self.state.control.peer(self.caller);
         peer.principal = principal;
         peer
     }
@@ -193,7 +186,7 @@ impl Visit<'_> {
                 "principal": client.peer.principal.as_str(),
                 "has_session": self.session_user().is_some(),
                 "describes_cluster": client.may(AclOperation::Describe, Resource::CLUSTER),
-                "broker": self.broker.node.id(),
+                "broker": self.handler.services().node.id(),
             })
         });
         let session = json!({

@@ -79,9 +79,6 @@ fn audit(client: &UserClient, operation: &str, parameters: &AuditedParameters) {
         fields.retain(|_, value| !value.is_null() && value.to_string().len() <= MAX_AUDITED_BYTES);
     }
     let audit = &client.handler.services().audit;
-    audit.note_named(
-        &client.peer,
-        &format!("POST /console/api/{operation}"),
-        fields,
-    );
+    let route = format!("POST /console/api/{operation}");
+    audit.note_named(&client.peer, &route, fields);
 }
