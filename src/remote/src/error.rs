@@ -59,3 +59,7 @@ pub enum RemoteLogError {
     #[error(transparent)]
     Task(#[from] JoinError),
 }
+
+pub(crate) fn ensure<E>(condition: bool, error: E) -> Result<(), E> {
+    if condition { Ok(()) } else { Err(error) }
+}

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -24,7 +24,7 @@ use strandline_types::Offset;
 
 use crate::scrub::verify::check_copies;
 use crate::upload::replica::observe_replica;
-use crate::{RemoteLogError, RemoteLogManager};
+use crate::{RemoteLogError, RemoteLogManager, lock};
 
 const TICK: Duration = Duration::from_millis(100);
 /// Without work, the logs are measured after this time, or when a hundredth of the space has gone.
@@ -58,23 +58,16 @@ struct DirectoryStatus {
 impl EvictionStatus {
     /// For `tier status`: the directories that have evicted segments or are above their limit.
     pub fn lines(&self) -> Vec<String> {
-        self.lock()
-            .values()
-            .filter_map(|status| status.line.clone())
-            .collect()
+        let directories = lock(&self.directories);
+        let lines = directories.values().map(|status| status.line.clone());
+        lines.flatten().collect()
     }
 
     /// The space that the disk cache must leave free on the file system of a log directory.
     pub(crate) fn headroom_bytes(&self, directory: usize) -> u64 {
-        self.lock()
+        lock(&self.directories)
             .get(&directory)
             .map_or(0, |status| status.headroom_bytes)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, DirectoryStatus>> {
-        self.directories
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,37 +99,32 @@ impl RemoteLogManager {
         partition: &Partition,
         end_offset: Offset,
     ) -> Result<(), RemoteLogError> {
-        let is_active = move |base_offset| base_offset < end_offset;
-        if partition
+        let active_base_offset = partition
             .view()
             .segments
             .last()
-            .is_some_and(|active| is_active(active.base_offset))
-        {
-            partition
-                .run(move |owned| {
-                    owned.change_log(|log| {
-                        if is_active(log.active_age().base_offset) {
-                            log.seal_active()
-                        } else {
-                            Ok(())
-                        }
-                    })
-                })
-                .await??;
+            .map(|last| last.base_offset);
+        if active_base_offset.is_none_or(|base_offset| base_offset >= end_offset) {
+            return Ok(());
         }
-        Ok(())
+        let sealing = partition.run(move |owned| {
+            owned.change_log(|log| {
+                if log.active_age().base_offset < end_offset {
+                    log.seal_active()
+                } else {
+                    Ok(())
+                }
+            })
+        });
+        Ok(sealing.await??)
     }
 }
 
 impl Evictor<'_> {
     async fn run(mut self) {
-        let RemoteLogManager {
-            node,
-            partitions,
-            tier,
-            ..
-        } = self.manager;
+        let node = &self.manager.node;
+        let partitions = &self.manager.partitions;
+        let statuses = &self.manager.tier.eviction.directories;
         let Some(dir) = partitions.log_dirs.dirs.get(self.directory) else {
             return;
         };
@@ -144,17 +132,14 @@ impl Evictor<'_> {
             let began = Instant::now();
             let config = node.config();
             let (disk, tiered) = self.measure().await;
-            let due_bytes = dir
-                .space
-                .available_bytes()
-                .saturating_sub(disk.capacity_bytes / 100);
+            let available_bytes = dir.space.available_bytes();
+            let due_bytes = available_bytes.saturating_sub(disk.capacity_bytes / 100);
             let headroom_bytes = if tiered.is_empty() {
                 0
             } else {
                 disk.capacity_bytes - disk.limit_bytes()
             };
-            tier.eviction
-                .lock()
+            lock(statuses)
                 .entry(self.directory)
                 .or_default()
                 .headroom_bytes = headroom_bytes;
@@ -164,11 +149,10 @@ impl Evictor<'_> {
                 Ok(0)
             };
             let is_over = disk.needs_plan() && disk.excess_bytes() > 0;
-            let error = result
-                .as_ref()
-                .err()
-                .map(ToString::to_string)
-                .or_else(|| self.failed.values().next().map(|(_, error)| error.clone()));
+            let error = match &result {
+                Err(error) => Some(error.to_string()),
+                Ok(_) => self.failed.values().next().map(|(_, error)| error.clone()),
+            };
             let line = (is_over || self.evicted_bytes > 0).then(|| {
                 let obstacle = error.filter(|_| is_over).map(|error| format!("; {error}"));
                 format!(
@@ -182,7 +166,7 @@ impl Evictor<'_> {
                     obstacle.unwrap_or_default()
                 )
             });
-            tier.eviction.lock().entry(self.directory).or_default().line = line;
+            lock(statuses).entry(self.directory).or_default().line = line;
             let pause = match result {
                 Ok(1..) => TICK,
                 _ if is_over => TICK * 10,
@@ -198,7 +182,7 @@ impl Evictor<'_> {
                 }
             }
         }
-        tier.eviction.lock().remove(&self.directory);
+        lock(statuses).remove(&self.directory);
     }
 
     /// Also returns the tiered replicas.
@@ -212,11 +196,8 @@ impl Evictor<'_> {
             dir.refresh_space().ok()?;
             let mut disk = DiskUse::default();
             let mut tiered = Vec::new();
-            for partition in partitions
-                .all()
-                .into_iter()
-                .filter(|partition| partition.log_dir() == directory)
-            {
+            let all = partitions.all().into_iter();
+            for partition in all.filter(|partition| partition.log_dir() == directory) {
                 let bytes = partition.view().local_bytes();
                 disk.log_bytes += bytes;
                 if partition.config().remote_storage_enable {
@@ -244,44 +225,27 @@ impl Evictor<'_> {
         disk: DiskUse,
         mut tiered: Vec<Arc<Partition>>,
     ) -> Result<usize, RemoteLogError> {
-        let RemoteLogManager {
-            node,
-            partitions,
-            tier,
-            ..
-        } = self.manager;
+        let RemoteLogManager { node, tier, .. } = self.manager;
+        let partitions = &self.manager.partitions;
         if node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 || !tier.is_owned() {
             return Err(RemoteLogError::NoEviction);
         }
         self.failed.retain(|_, (until, _)| *until > Instant::now());
         tiered.retain(|partition| !self.failed.contains_key(&partition.key()));
-        let observed = join_all(
-            tiered
-                .iter()
-                .map(|partition| observe_replica(node, partitions, Some(tier), partition)),
-        )
-        .await;
+        let observe = |partition| observe_replica(node, partitions, Some(tier), partition);
+        let observed = join_all(tiered.iter().map(Arc::as_ref).map(observe)).await;
         let (tiered, observed): (Vec<_>, Vec<_>) = tiered
             .iter()
             .zip(observed)
             .filter_map(|(partition, seen)| Some((partition, seen?)))
             .unzip();
-        let planned =
-            plan_eviction(disk, &observed)
-                .into_iter()
-                .filter_map(|(position, request)| {
-                    Some((*tiered.get(position)?, observed.get(position)?, request))
-                });
-        let checks: Vec<_> = planned
+        let checks: Vec<_> = plan_eviction(disk, &observed)
+            .into_iter()
+            .filter_map(|(at, request)| Some((*tiered.get(at)?, observed.get(at)?, request)))
             .map(|(partition, seen, request)| async move {
                 let began = Instant::now();
-                let checked = check_copies(
-                    tier,
-                    &seen.image,
-                    seen.partition,
-                    seen.replica.local_start_offset..request.end_offset,
-                )
-                .await;
+                let offsets = seen.replica.local_start_offset..request.end_offset;
+                let checked = check_copies(tier, &seen.image, seen.partition, offsets).await;
                 (partition, seen, checked.map(|()| request), began.elapsed())
             })
             .collect();
@@ -310,16 +274,13 @@ impl Evictor<'_> {
                 .collect();
             commit_evictions(node, &requests).await?;
             // A replica that fails here goes offline, or was removed.
-            let evicted = join_all(
-                part.iter()
-                    .map(|(partition, seen, request)| self.apply(partition, seen, request)),
-            )
-            .await;
-            let bytes: u64 = evicted.into_iter().flatten().sum();
+            let evictions = part
+                .iter()
+                .map(|(partition, seen, request)| self.apply(partition, seen, request));
+            let bytes: u64 = join_all(evictions).await.into_iter().flatten().sum();
             self.evicted_bytes += bytes;
-            tier.eviction
-                .evicted_bytes
-                .fetch_add(bytes, Ordering::Relaxed);
+            let total = &tier.eviction.evicted_bytes;
+            total.fetch_add(bytes, Ordering::Relaxed);
         }
         Ok(accepted.len())
     }
@@ -335,37 +296,22 @@ impl Evictor<'_> {
             return Ok(0);
         }
         RemoteLogManager::seal_below(partition, request.upload_end_offset).await?;
-        if request.end_offset == 0 {
+        let below = request.end_offset;
+        if below == 0 {
             return Ok(0);
         }
+        let deletion = LogChange::DeleteLocalSegments { below };
         self.manager
-            .change_log(
-                partition,
-                request.leader_epoch,
-                LogChange::DeleteLocalSegments {
-                    below: request.end_offset,
-                },
-            )
+            .change_log(partition, request.leader_epoch, deletion)
             .await?;
-        let start_offset = partition
-            .view()
-            .local_log_start_offset
-            .min(request.end_offset);
-        Ok(seen
-            .replica
-            .sealed
-            .iter()
-            .filter(|sealed| sealed.segment.end_offset <= start_offset)
-            .map(|sealed| sealed.segment.bytes)
-            .sum())
+        let start_offset = partition.view().local_log_start_offset.min(below);
+        let segments = seen.replica.sealed.iter().map(|sealed| &sealed.segment);
+        let evicted = segments.filter(|segment| segment.end_offset <= start_offset);
+        Ok(evicted.map(|segment| segment.bytes).sum())
     }
 
     fn is_committed(&self, request: &Eviction) -> bool {
-        self.manager
-            .node
-            .quorum
-            .image()
-            .eviction(request.partition)
-            .is_some_and(|state| state.covers(request))
+        let state = self.manager.node.quorum.image().eviction(request.partition);
+        state.is_some_and(|state| state.covers(request))
     }
 }

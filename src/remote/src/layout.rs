@@ -48,7 +48,8 @@ impl PartitionLayout {
         partition: &Partition,
     ) -> Option<Self> {
         let seen = observe_replica(node, partitions, tier, partition).await?;
-        let (replica, explanation) = (&seen.replica, Explanation::of(&seen, now_ms()));
+        let replica = &seen.replica;
+        let explanation = Explanation::of(&seen, now_ms());
         let remote = seen.image.remote_log(seen.partition);
         (replica.role == Role::Leader).then(|| Self {
             log_start_offset: replica.log_start_offset,

@@ -62,7 +62,9 @@ pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
 pub use upload::takeover::{Reconciler, take_over_partitions};
 
-use error::RemoteLogError;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use error::{RemoteLogError, ensure};
 use ownership::{OwnershipError, recheck};
 use read::state::state_at;
 use scrub::verify::verify_tier;
@@ -72,3 +74,8 @@ use upload::scratch::{Scratch, ScratchUse};
 use upload::sections::{Claimed, Compacted};
 use upload::segment_check::BatchCheck;
 use usage::broker_usage::BrokerUsage;
+
+/// Ignores poisoning: a release build aborts at the first panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

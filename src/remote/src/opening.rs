@@ -9,8 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use strandline_metadata::config::BrokerConfig;
-use strandline_metadata::config::keys;
+use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_metadata::controller::{other_remote_stores, remote_store_key};
 use strandline_node::config::{Settings, open_stores};
 use strandline_node::runtime::background_threads::BackgroundThreads;
@@ -88,7 +87,8 @@ pub async fn open_tier(
     }
     let processors = available_parallelism().map_or(1, usize::from);
     let threads = BackgroundThreads::start("cold", processors, FILE_THREADS)?;
-    let (own, cluster_id) = (settings.clone(), quorum.image().cluster_id.clone());
+    let own = settings.clone();
+    let cluster_id = quorum.image().cluster_id.clone();
     let patience = config.number_of(keys::STRANDLINE_REMOTE_STORE_STARTUP_TIMEOUT_MS);
     let patience = Duration::from_millis(patience.max(0) as u64);
     // Connections to the store belong to the threads that opened them.

@@ -104,13 +104,16 @@ pub(crate) async fn check(
     purpose: Purpose,
     adopt: &str,
 ) -> Result<Arc<ClusterImage>, OwnershipError> {
-    let (url, place) = (store.url(), store.place());
+    let url = store.url();
+    let place = store.place();
     if url.starts_with("memory:") {
         return Ok(quorum.image());
     }
     check_quorum(&quorum.image(), id)?;
     let mut check = OwnershipCheck::new(purpose, StoreSettings { url, adopt });
-    let (mut event, mut writes, mut failed_writes) = (Event::Continue, 0, 0);
+    let mut event = Event::Continue;
+    let mut writes = 0;
+    let mut failed_writes = 0;
     for _ in 0..MAX_EFFECTS {
         writes += usize::from(event == Event::Written);
         failed_writes += usize::from(event == Event::WriteFailed);

@@ -12,11 +12,9 @@ use strandline_replica::peer::PeerRequest;
 use strandline_tiering::restore_point::{PauseReport, Rewrites, Tail};
 use strandline_types::{BrokerId, Offset, RemoteLogSegmentId, TopicIdPartition};
 
-use crate::BrokerUsage;
-use crate::Recovery;
-use crate::recovery_error::RecoveryError;
 use crate::restore_point::parts::MessagePart;
 use crate::restore_point::tail_bundles::Uploaded;
+use crate::{BrokerUsage, Recovery, RecoveryError};
 
 /// The deadline of requests that do not hold up appends.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -106,10 +104,8 @@ impl Request {
             Self::Prepare(index) => {
                 recovery()?;
                 partitions.wait_until_applied(index).await;
-                partitions
-                    .leader_logs()
-                    .await
-                    .ok_or(RecoveryError::Abandoned)?;
+                let logs = partitions.leader_logs().await;
+                logs.ok_or(RecoveryError::Abandoned)?;
             }
             Self::Pause(attempt, limit) => recovery()?.pause(attempt, limit).await?,
             Self::Resume(attempt) => {
@@ -132,10 +128,8 @@ impl Request {
             }
             Self::ReadLog(id, offset) => return read_replica(node, partitions, id, offset).await,
             Self::Usage => {
-                let tier = &recovery()?.tier;
-                return Ok(Response::Usage(BrokerUsage::measure(
-                    node, partitions, tier,
-                )));
+                let usage = BrokerUsage::measure(node, partitions, &recovery()?.tier);
+                return Ok(Response::Usage(usage));
             }
             Self::RebuildPage(page) => recovery()?.tier.rebuild_page(page),
         }
@@ -154,11 +148,8 @@ async fn read_replica(
     id: TopicIdPartition,
     offset: Offset,
 ) -> Result<Response, RecoveryError> {
-    let partition = node
-        .quorum
-        .image()
-        .topic_by_id(id.topic_id)
-        .and_then(|topic| partitions.get(&topic.name, id.partition));
+    let topic = node.quorum.image().topic_by_id(id.topic_id).cloned();
+    let partition = topic.and_then(|topic| partitions.get(&topic.name, id.partition));
     let Some(partition) = partition.filter(|found| found.id() == id) else {
         return Err(unavailable("the replica is not open"));
     };
@@ -184,11 +175,9 @@ impl Recovery {
         limit: Duration,
     ) -> Result<Response, RecoveryError> {
         let connections = self.connections.clone();
-        let calling =
-            self.in_foreground(async move { connections.request(broker, &request, limit).await });
-        calling
-            .await?
-            .map_err(|error| RecoveryError::Broker(broker, error.to_string()))
+        let calling = async move { connections.request(broker, &request, limit).await };
+        let response = self.in_foreground(calling).await?;
+        response.map_err(|error| RecoveryError::Broker(broker, error.to_string()))
     }
 
     pub async fn usage_of(

@@ -167,15 +167,14 @@ impl PrefixKeeper {
             let keeps_old_format = image.feature_level(STRANDLINE_VERSION) < LEVEL_3;
             self.store.find_prefix(keeps_old_format).await
         };
-        finding
-            .await
-            .map_err(|error| error.of_any_store(self.id.as_deref()))
+        let found = finding.await;
+        found.map_err(|error| error.of_any_store(self.id.as_deref()))
     }
 
     async fn check(&self) -> Result<(), OwnershipError> {
-        let (id, purpose) = (self.id.as_deref(), Purpose::Acquire);
-        let checked = check(&self.store, id, &self.quorum, purpose, &self.adopt).await;
-        checked.map(|_| ())
+        let id = self.id.as_deref();
+        let checking = check(&self.store, id, &self.quorum, Purpose::Acquire, &self.adopt);
+        checking.await.map(drop)
     }
 
     /// Tries again until the broker may use the prefix.

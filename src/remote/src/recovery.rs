@@ -1,6 +1,6 @@
 //! The state that restore points, clones and scrubs of a running cluster share (ADR 67).
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use strandline_metadata::ClusterImage;
@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::restore_point::participant::Session;
 use crate::scrub::Scrubber;
-use crate::{RecoveryError, Tier, recheck};
+use crate::{RecoveryError, Tier, ensure, lock, recheck};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -63,36 +63,25 @@ impl Recovery {
 
     /// `None` while restore points are disabled.
     pub fn interval_ms(&self) -> Option<i64> {
-        Some(
-            self.node
-                .config()
-                .number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS),
-        )
-        .filter(|ms| *ms > 0 && !self.image().recovery().is_read_only())
+        let key = keys::STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS;
+        Some(self.node.config().number_of(key))
+            .filter(|ms| *ms > 0 && !self.image().recovery().is_read_only())
     }
 
     /// The age of the newest complete restore point, or else the time for which one has been due.
     pub fn age_ms(&self) -> i64 {
         match self.image().recovery().newest(PointState::Complete) {
             Some(point) => now_ms().saturating_sub(point.time_ms).max(0),
-            None => self
-                .enabled_since
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .elapsed()
-                .as_millis() as i64,
+            None => lock(&self.enabled_since).elapsed().as_millis() as i64,
         }
     }
 
     pub(crate) fn check_enabled(&self) -> Result<(), RecoveryError> {
         let image = self.image();
-        if image.recovery().is_read_only() {
-            return Err(RecoveryError::ReadOnly);
-        }
+        ensure(!image.recovery().is_read_only(), RecoveryError::ReadOnly)?;
         self.interval_ms().ok_or(RecoveryError::Disabled)?;
-        (image.feature_level(STRANDLINE_VERSION) >= LEVEL_3)
-            .then_some(())
-            .ok_or(RecoveryError::LevelTooLow)
+        let level = image.feature_level(STRANDLINE_VERSION);
+        ensure(level >= LEVEL_3, RecoveryError::LevelTooLow)
     }
 
     /// Whether this broker does the work of the whole cluster.
@@ -111,11 +100,8 @@ impl Recovery {
 
     /// An image with all that was committed before the call.
     pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, RecoveryError> {
-        self.node
-            .quorum
-            .current_image(CONFIRM_TIMEOUT)
-            .await
-            .ok_or(RecoveryError::TimedOut("the active controller"))
+        let image = self.node.quorum.current_image(CONFIRM_TIMEOUT).await;
+        image.ok_or(RecoveryError::TimedOut("the active controller"))
     }
 
     /// The first image that satisfies a condition. `subject` completes "timed out waiting for".

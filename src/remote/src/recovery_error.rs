@@ -70,3 +70,9 @@ pub enum RecoveryError {
     #[error(transparent)]
     Task(#[from] JoinError),
 }
+
+impl RecoveryError {
+    pub(crate) fn no_topic(name: &str) -> Self {
+        Self::NotFound(format!("topic {name} does not exist"))
+    }
+}

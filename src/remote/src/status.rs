@@ -1,7 +1,7 @@
 //! The status of each tiered partition, for `tier status` and the metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
@@ -9,6 +9,8 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{Observation, Role, Sealed, Step};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicPartition};
+
+use crate::lock;
 
 const PREFIX_NOT_OWNED: &str = "the prefix is not known to belong to this cluster, so nothing is uploaded or deleted; \
                                 the broker's log has the cause and the remedy";
@@ -59,13 +61,19 @@ struct Failure {
     next_try_ms: TimestampMs,
 }
 
-impl PartitionTierStatus {
-    pub fn step_failed(&mut self, step: Step, error: &str, at_ms: TimestampMs, delay_ms: i64) {
-        let failure = Failure {
-            error: format!("{}: {error}", step.name()),
+impl Failure {
+    fn new(work: &str, error: &str, at_ms: TimestampMs, delay_ms: i64) -> Self {
+        Self {
+            error: format!("{work}: {error}"),
             at_ms,
             next_try_ms: at_ms.saturating_add(delay_ms),
-        };
+        }
+    }
+}
+
+impl PartitionTierStatus {
+    pub fn step_failed(&mut self, step: Step, error: &str, at_ms: TimestampMs, delay_ms: i64) {
+        let failure = Failure::new(step.name(), error, at_ms, delay_ms);
         self.failing.insert(step, failure);
         self.show_last();
     }
@@ -79,16 +87,10 @@ impl PartitionTierStatus {
     /// `failure` has the error and the delay of the next attempt.
     pub(crate) fn note_rewrite(&mut self, work: &'static str, failure: Option<(String, i64)>) {
         self.rewrites.remove(work);
-        self.rewrites.extend(failure.map(|(error, delay_ms)| {
-            (
-                work,
-                Failure {
-                    error: format!("{work}: {error}"),
-                    at_ms: now_ms(),
-                    next_try_ms: now_ms().saturating_add(delay_ms),
-                },
-            )
-        }));
+        if let Some((error, delay_ms)) = failure {
+            let failure = Failure::new(work, &error, now_ms(), delay_ms);
+            self.rewrites.insert(work, failure);
+        }
         self.show_last();
     }
 
@@ -101,11 +103,8 @@ impl PartitionTierStatus {
             .map_or(-1, |first| first.base_offset.max(view.log_start_offset));
         self.remote_end_offset = if highest < 0 { -1 } else { highest + 1 };
         self.remote_bytes = log.map_or(0, |log| log.readable_bytes());
-        self.remote_segments = log.map_or(0, |log| {
-            log.readable()
-                .map(RemoteLogSegmentMetadata::segment_count)
-                .sum()
-        });
+        let entries = log.into_iter().flat_map(|log| log.readable());
+        self.remote_segments = entries.map(RemoteLogSegmentMetadata::segment_count).sum();
         self.leads = partition.is_leader();
         self.local_start_offset = view.local_log_start_offset;
         self.local_end_offset = view.log_end_offset;
@@ -132,7 +131,7 @@ pub struct TierStatus {
 
 impl TierStatus {
     pub fn update(&self, tp: &TopicPartition, change: impl FnOnce(&mut PartitionTierStatus)) {
-        let mut partitions = self.lock();
+        let mut partitions = lock(&self.partitions);
         let status = partitions
             .entry(tp.clone())
             .or_insert_with(|| PartitionTierStatus {
@@ -143,6 +142,10 @@ impl TierStatus {
                 ..PartitionTierStatus::default()
             });
         change(status);
+    }
+
+    pub(crate) fn note_copy(&self, partition: &TopicPartition) {
+        self.update(partition, |status| status.last_success_ms = Some(now_ms()));
     }
 
     /// The status of these partitions where they are tiered, and of all that a pass has looked at.
@@ -159,25 +162,17 @@ impl TierStatus {
     }
 
     pub fn retain(&self, keep: impl Fn(&TopicPartition) -> bool) {
-        self.lock().retain(|tp, _| keep(tp));
+        lock(&self.partitions).retain(|tp, _| keep(tp));
     }
 
     pub fn last_error(&self, partition: &TopicPartition) -> Option<String> {
-        self.lock().get(partition)?.last_error.clone()
+        lock(&self.partitions).get(partition)?.last_error.clone()
     }
 
     pub fn all(&self) -> Vec<PartitionTierStatus> {
-        self.lock().values().cloned().collect()
+        lock(&self.partitions).values().cloned().collect()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, PartitionTierStatus>> {
-        self.partitions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl TierStatus {
     /// Shows the collector's error in the status of the entry's partition, if this broker has a replica of it.
     pub(crate) fn note_deletion(
         &self,
@@ -189,14 +184,10 @@ impl TierStatus {
             return;
         };
         let tp = TopicPartition::new(&*topic.name, entry.partition.partition);
-        if let Some(status) = self.lock().get_mut(&tp) {
+        if let Some(status) = lock(&self.partitions).get_mut(&tp) {
             status.undeleted.take_if(|(id, _)| *id == entry.id);
-            let failure = error.map(|error| Failure {
-                error: format!("{}: {error}", Step::FinishDeletions.name()),
-                at_ms: now_ms(),
-                next_try_ms: now_ms(),
-            });
-            if let Some(failure) = failure {
+            if let Some(error) = error {
+                let failure = Failure::new(Step::FinishDeletions.name(), error, now_ms(), 0);
                 status.undeleted = Some((entry.id, failure));
             }
             status.show_last();

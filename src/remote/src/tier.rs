@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use strandline_metadata::ClusterImage;
-use strandline_metadata::config::BrokerConfig;
-use strandline_metadata::config::keys;
+use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache, FetchError};
 use strandline_tiering::governor::Governor;
 use strandline_tiering::lineage::holder;
@@ -24,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::status::TierStatus;
 use crate::upload::copy_slots::CopySlots;
-use crate::{compaction, eviction};
+use crate::{compaction, eviction, lock};
 use strandline_node::runtime::background_threads::BackgroundThreads;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::telemetry::log_limit::LogLimit;
@@ -76,6 +75,10 @@ fn rate(config: &BrokerConfig, key: keys::NumberKey) -> u64 {
     }
 }
 
+fn bytes(config: &BrokerConfig, key: keys::NumberKey) -> u64 {
+    config.number_of(key).max(0) as u64
+}
+
 pub fn uploader(store: RemoteStore, config: &BrokerConfig, throttle: Arc<Throttle>) -> Uploader {
     Uploader {
         store,
@@ -84,11 +87,7 @@ pub fn uploader(store: RemoteStore, config: &BrokerConfig, throttle: Arc<Throttl
             .filter(|id| !id.is_empty()),
         throttle,
         chunk_bytes: config.number_of(keys::STRANDLINE_REMOTE_CHUNK_BYTES) as u32,
-        memory: CopyMemory::new(
-            config
-                .number_of(keys::STRANDLINE_REMOTE_COPY_MEMORY_BYTES)
-                .max(0) as u64,
-        ),
+        memory: CopyMemory::new(bytes(config, keys::STRANDLINE_REMOTE_COPY_MEMORY_BYTES)),
         stop: CancellationToken::new(),
     }
 }
@@ -101,15 +100,13 @@ impl Tier {
         threads: BackgroundThreads,
         governor: Arc<Governor>,
     ) -> Result<Self, strandline_tiering::cache::DiskCacheError> {
-        let disk_bytes = config.number_of(keys::STRANDLINE_REMOTE_CACHE_BYTES).max(0) as u64;
+        let disk_bytes = bytes(config, keys::STRANDLINE_REMOTE_CACHE_BYTES);
         if disk_bytes == 0 && cache_dir.exists() {
             // Evicts the chunks of earlier runs. A directory with other files is left as it is.
             let _ = DiskCache::open(cache_dir, 0);
         }
         let cache = CacheConfig {
-            memory_bytes: config
-                .number_of(keys::STRANDLINE_REMOTE_CACHE_MEMORY_BYTES)
-                .max(0) as u64,
+            memory_bytes: bytes(config, keys::STRANDLINE_REMOTE_CACHE_MEMORY_BYTES),
             disk: (disk_bytes > 0).then(|| (cache_dir.to_path_buf(), disk_bytes)),
         };
         let reads = Arc::new(Throttle::new(rate(config, FETCH_RATE)));
@@ -172,9 +169,7 @@ impl Tier {
     /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
     pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
         self.failed_reads.fetch_add(1, Ordering::Relaxed);
-        let lines = self.read_lines.lock();
-        let mut lines = lines.unwrap_or_else(PoisonError::into_inner);
-        lines.line(partition, monotonic())
+        lock(&self.read_lines).line(partition, monotonic())
     }
 
     pub(crate) fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {

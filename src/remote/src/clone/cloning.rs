@@ -16,9 +16,9 @@ use strandline_types::{
 use uuid::Uuid;
 
 use super::source::{Defect, Source};
-use crate::Recovery;
 use crate::recovery_error::RecoveryError;
 use crate::restore_point::requests::{ListedPoint, finished_point};
+use crate::{Recovery, ensure};
 
 /// An election may make the source unavailable in a fresh restore point.
 const ATTEMPTS: usize = 3;
@@ -63,23 +63,21 @@ impl CloneRequest {
 
 impl Recovery {
     pub async fn clone_topic(&self, request: &CloneRequest) -> Result<CloneReport, RecoveryError> {
-        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        let topic = &request.topic;
+        let image = self.check_names(request).await?;
         if let Some(id) = request.point {
             return self.clone_from(&image, id, request).await;
         }
-        image
-            .topic(topic)
-            .ok_or_else(|| RecoveryError::NotFound(format!("topic {topic} does not exist")))?;
+        ensure(image.topic(topic).is_some(), RecoveryError::no_topic(topic))?;
         if is_opted_out(&image, topic) {
-            return Err(RecoveryError::Invalid(format!(
-                "topic {topic} has {POINT_TOPIC_KEY}=false"
-            )));
+            let reason = format!("topic {topic} has {POINT_TOPIC_KEY}=false");
+            return Err(RecoveryError::Invalid(reason));
         }
-        let (mut wanted, mut reason) = (PointRequest::Incremental, String::new());
+        let mut wanted = PointRequest::Incremental;
+        let mut reason = String::new();
         for _ in 0..ATTEMPTS {
-            let source = self
-                .named_source(self.fresh_point(wanted).await?, topic)
-                .await?;
+            let key = self.fresh_point(wanted).await?;
+            let source = self.named_source(key, topic).await?;
             let Some(defect) = source.defect(&self.tier.store).await? else {
                 return self.create_clone(&source, request, Vec::new()).await;
             };
@@ -96,24 +94,21 @@ impl Recovery {
         &self,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
-        let (topic, image) = (&request.topic, self.check_names(request).await?);
+        let topic = &request.topic;
+        let image = self.check_names(request).await?;
         if let Some(id) = request.point {
             return self.clone_from(&image, id, request).await;
         }
-        let points: Vec<_> = image
-            .recovery()
-            .points()
-            .rev()
-            .filter(|point| point.is_finished())
-            .copied()
-            .collect();
-        let (mut warnings, mut is_needed, mut found, mut seen) =
-            (Vec::new(), false, None, BTreeSet::new());
-        for point in points {
+        let mut warnings = Vec::new();
+        let mut is_needed = false;
+        let mut found = None;
+        let mut seen = BTreeSet::new();
+        let points = image.recovery().points().rev();
+        for point in points.filter(|point| point.is_finished()) {
             if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
                 continue;
             }
-            let source = match Source::read(&self.tier.store, PointKey::of(&point), topic).await {
+            let source = match Source::read(&self.tier.store, PointKey::of(point), topic).await {
                 Ok(Some(source)) if image.topic_by_id(source.topic.id).is_none() => source,
                 Ok(_) => continue,
                 Err(RecoveryError::Object(error)) if error.is_loss() => {
@@ -125,10 +120,10 @@ impl Recovery {
             };
             let is_new = seen.insert(source.topic.id);
             if found.is_some() {
+                let id = point.id;
                 warnings.extend(is_new.then(|| {
                     format!(
-                        "an earlier deleted topic had this name too; --point {} gives that one",
-                        point.id
+                        "an earlier deleted topic had this name too; --point {id} gives that one"
                     )
                 }));
             } else if let Some(defect) = source.defect(&self.tier.store).await? {
@@ -151,9 +146,8 @@ impl Recovery {
         id: u64,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
-        let source = self
-            .named_source(finished_point(image, id)?, &request.topic)
-            .await?;
+        let key = finished_point(image, id)?;
+        let source = self.named_source(key, &request.topic).await?;
         match source.defect(&self.tier.store).await? {
             Some(defect) => Err(RecoveryError::NotFound(defect.to_string())),
             None => self.create_clone(&source, request, Vec::new()).await,
@@ -161,11 +155,9 @@ impl Recovery {
     }
 
     async fn named_source(&self, key: PointKey, topic: &str) -> Result<Source, RecoveryError> {
-        Source::read(&self.tier.store, key, topic)
-            .await?
-            .ok_or_else(|| {
-                RecoveryError::NotFound(format!("restore point {} has no topic {topic}", key.id))
-            })
+        let source = Source::read(&self.tier.store, key, topic).await?;
+        let reason = || format!("restore point {} has no topic {topic}", key.id);
+        source.ok_or_else(|| RecoveryError::NotFound(reason()))
     }
 
     async fn check_names(
@@ -177,16 +169,14 @@ impl Recovery {
         for name in [&request.topic, to] {
             validate_topic_name(name).map_err(|error| RecoveryError::Invalid(error.to_string()))?;
             if is_internal_topic(name) || name == METADATA_TOPIC {
-                return Err(RecoveryError::Invalid(format!(
-                    "{name} is an internal topic"
-                )));
+                let reason = format!("{name} is an internal topic");
+                return Err(RecoveryError::Invalid(reason));
             }
         }
         let image = self.current_image().await?;
         if image.topic(to).is_some() {
-            return Err(RecoveryError::Invalid(format!(
-                "topic {to} already exists; give another name with --to"
-            )));
+            let reason = format!("topic {to} already exists; give another name with --to");
+            return Err(RecoveryError::Invalid(reason));
         }
         Ok(image)
     }
@@ -204,12 +194,11 @@ impl Recovery {
         } = source;
         let mut configs = image.topic_configs(&topic.name).clone();
         configs.retain(|key, _| !key.ends_with("throttled.replicas"));
-        configs.extend(
-            request
-                .retention_ms
-                .map(|ms| ("retention.ms".to_owned(), ms.to_string())),
-        );
-        let (name, id) = (request.to(), TopicId(Uuid::new_v4()));
+        if let Some(ms) = request.retention_ms {
+            configs.insert("retention.ms".to_owned(), ms.to_string());
+        }
+        let name = request.to();
+        let id = TopicId(Uuid::new_v4());
         let new = NewTopic {
             name: name.to_owned(),
             id,
@@ -218,19 +207,9 @@ impl Recovery {
             assignments: BTreeMap::new(),
             configs,
         };
-        let clone = clone_of(
-            point,
-            image,
-            topic,
-            new,
-            &source.committed_producers(&self.tier.store).await?,
-        );
-        let entries = || {
-            clone
-                .partitions
-                .iter()
-                .flat_map(|partition| &partition.entries)
-        };
+        let committed = source.committed_producers(&self.tier.store).await?;
+        let clone = clone_of(point, image, topic, new, &committed);
+        let entries = || clone.partitions.iter().flat_map(|log| &log.entries);
         if entries().count() > MAX_ENTRIES {
             return Err(RecoveryError::Invalid(format!(
                 "topic {} has more than {MAX_ENTRIES} remote segments outside manifest pages",
@@ -255,16 +234,11 @@ impl Recovery {
         let limit =
             Duration::from_secs(DOWNLOAD_SECONDS.saturating_add(report.downloaded_bytes >> 20));
         let is_done = |image: &ClusterImage| {
-            image
-                .pending_tails()
-                .all(|(partition, _)| partition.topic_id != id)
+            let mut pending = image.pending_tails();
+            pending.all(|(partition, _)| partition.topic_id != id)
         };
-        self.wait_for(
-            "the leaders of the new topic, which keep downloading; see their logs",
-            limit,
-            is_done,
-        )
-        .await?;
+        let subject = "the leaders of the new topic, which keep downloading; see their logs";
+        self.wait_for(subject, limit, is_done).await?;
         Ok(report)
     }
 }

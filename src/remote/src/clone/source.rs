@@ -57,35 +57,25 @@ impl Source {
     }
 
     pub fn tails(&self, topic: TopicId) -> impl Iterator<Item = &Tail> {
-        self.point
-            .tails
-            .iter()
-            .filter(move |(partition, _)| partition.topic_id == topic)
-            .map(|(_, tail)| tail)
+        let all = self.point.tails.iter();
+        all.filter_map(move |(partition, tail)| (partition.topic_id == topic).then_some(tail))
     }
 
     fn open_producers(&self) -> BTreeSet<i64> {
-        self.tails(self.topic.id)
-            .flat_map(|tail| &tail.open_producers)
-            .copied()
-            .collect()
+        let tails = self.tails(self.topic.id);
+        tails.flat_map(|tail| tail.open_producers.clone()).collect()
     }
 
     /// The coordinators' topic, if it must decide transactions of this one.
     fn transactions(&self) -> Option<TopicId> {
-        self.image
-            .topic(TRANSACTIONS_TOPIC)
-            .map(|topic| topic.id)
-            .filter(|_| !self.open_producers().is_empty())
+        let topic = self.image.topic(TRANSACTIONS_TOPIC)?;
+        (!self.open_producers().is_empty()).then_some(topic.id)
     }
 
     fn is_consistent(&self) -> bool {
         let needed = [Some(self.topic.id), self.transactions()];
-        !self
-            .point
-            .unavailable
-            .iter()
-            .any(|partition| needed.contains(&Some(partition.topic_id)))
+        let mut unavailable = self.point.unavailable.iter();
+        !unavailable.any(|partition| needed.contains(&Some(partition.topic_id)))
     }
 
     pub async fn defect(&self, store: &RemoteStore) -> Result<Option<Defect>, ObjectError> {
@@ -97,33 +87,22 @@ impl Source {
             runs.retain(|(partition, _)| partition.topic_id == self.topic.id);
             !runs.is_empty()
         });
-        let check = BundleCheck::within(
-            bundles
-                .keys()
-                .filter_map(|bundle| self.point.bundles.get(bundle))
-                .sum(),
-            MAX_VERIFIED_BYTES,
-        );
+        let sizes = bundles.keys().filter_map(|id| self.point.bundles.get(id));
+        let check = BundleCheck::within(sizes.sum(), MAX_VERIFIED_BYTES);
         let checks = futures::stream::iter(bundles)
             .map(|(bundle, runs)| lost_runs(store, bundle, runs, check));
         let lost: Vec<_> = checks.buffered(BUNDLES_AT_ONCE).try_collect().await?;
-        Ok(lost
-            .into_iter()
-            .flatten()
-            .next()
-            .map(|lost| Defect::LostBundle(self.point.key.id, lost.cause)))
+        let first = lost.into_iter().flatten().next();
+        Ok(first.map(|lost| Defect::LostBundle(self.point.key.id, lost.cause)))
     }
 
     /// A warning if one of the newest remote segments cannot be read.
     pub async fn faulty_segments(&self, store: &RemoteStore) -> Option<String> {
-        let objects =
-            futures::stream::iter(newest_objects(&self.image, Some(self.topic.id), MAX_PROBES));
-        let probes = objects.map(|(object, end)| async move { probe(store, &object, end).await });
-        let error = probes
-            .buffered(PROBES_AT_ONCE)
-            .try_collect::<()>()
-            .await
-            .err()?;
+        let objects = newest_objects(&self.image, Some(self.topic.id), MAX_PROBES);
+        let probes = futures::stream::iter(objects)
+            .map(|(object, end)| async move { probe(store, &object, end).await })
+            .buffered(PROBES_AT_ONCE);
+        let error = probes.try_collect::<()>().await.err()?;
         Some(format!("{error}; run `strandline tier scrub --repair`"))
     }
 
@@ -133,12 +112,11 @@ impl Source {
         &self,
         store: &RemoteStore,
     ) -> Result<BTreeSet<i64>, RecoveryError> {
-        let (mut open, mut committed) = (self.open_producers(), BTreeSet::new());
-        let tails = self
-            .transactions()
-            .into_iter()
-            .flat_map(|topic| self.tails(topic));
-        let mut runs: Vec<(usize, Run)> = tails
+        let mut open = self.open_producers();
+        let mut committed = BTreeSet::new();
+        let topics = self.transactions().into_iter();
+        let mut runs: Vec<(usize, Run)> = topics
+            .flat_map(|topic| self.tails(topic))
             .flat_map(|tail| tail.runs.iter().rev().copied().enumerate())
             .collect();
         runs.sort_by_key(|(depth, run)| (*depth, Reverse(run.bundle)));
@@ -165,12 +143,13 @@ fn last_states(batches: &[u8]) -> Option<BTreeMap<i64, TransactionState>> {
         let (at, header) = batch.ok()?;
         let mut records = Records::new(header, batches.get(at..)?.get(..header.size())?).ok()?;
         while let Some(record) = records.next_record().ok()? {
-            let decoded = record.key.as_ref().and_then(|key| {
-                TransactionRecord::decode(key, record.value.as_ref(), &record.headers)
-                    .ok()?
-                    .metadata
-            });
-            states.extend(decoded.map(|metadata| (metadata.producer.id, metadata.state)));
+            if let Some(key) = &record.key
+                && let Ok(decoded) =
+                    TransactionRecord::decode(key, record.value.as_ref(), &record.headers)
+                && let Some(metadata) = decoded.metadata
+            {
+                states.insert(metadata.producer.id, metadata.state);
+            }
         }
     }
     Some(states)

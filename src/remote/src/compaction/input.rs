@@ -18,7 +18,7 @@ use strandline_wire::batch::{
 use tokio::task::block_in_place;
 
 use super::Rewriter;
-use crate::RemoteLogError;
+use crate::{RemoteLogError, ensure};
 
 pub(super) struct Input<'a> {
     rewriter: &'a Rewriter<'a>,
@@ -33,22 +33,13 @@ impl<'a> Input<'a> {
         rewriter: &'a Rewriter<'a>,
         entry: &'a RemoteLogSegmentMetadata,
     ) -> Result<Self, RemoteLogError> {
-        rewriter
-            .is_current()
-            .then_some(())
-            .ok_or(RemoteLogError::Overtaken)?;
+        ensure(rewriter.is_current(), RemoteLogError::Overtaken)?;
         let side = rewriter.manager.tier.reader.cache.side(entry).await?;
-        let aborted = decode_transaction_index(
-            &side
-                .section(SectionKind::AbortedTransactions)
-                .unwrap_or_default(),
-        );
-        let aborted = aborted.ok_or_else(|| {
-            RemoteLogError::Corrupt(
-                entry.id,
-                "the list of aborted transactions is unreadable".into(),
-            )
-        })?;
+        let index = side.section(SectionKind::AbortedTransactions);
+        let Some(aborted) = decode_transaction_index(&index.unwrap_or_default()) else {
+            let reason = "the list of aborted transactions is unreadable";
+            return Err(RemoteLogError::Corrupt(entry.id, reason.into()));
+        };
         Ok(Self {
             rewriter,
             entry,
@@ -91,17 +82,14 @@ impl<'a> Input<'a> {
             && self.side.segment().is_ok_and(|own| {
                 own.id == self.entry.id && own.end_offset == self.entry.end_offset
             });
-        let sections = self
-            .side
-            .section(SectionKind::Keys)
-            .zip(self.side.section(SectionKind::Transactions));
+        let keys = self.side.section(SectionKind::Keys);
+        let sections = keys.zip(self.side.section(SectionKind::Transactions));
         let Some((keys, transactions)) = sections.filter(|_| is_own) else {
-            return self
-                .for_each_batch(|header, batch| {
-                    self.survey_batch(survey, header, batch)
-                        .map_err(|error| self.corrupt(error))
-                })
-                .await;
+            let surveying = self.for_each_batch(|header, batch| {
+                self.survey_batch(survey, header, batch)
+                    .map_err(|error| self.corrupt(error))
+            });
+            return surveying.await;
         };
         block_in_place(|| {
             for (hash, offset, is_tombstone) in decode_keys(&keys, self.entry.base_offset) {
@@ -149,13 +137,10 @@ impl<'a> Input<'a> {
             return Ok(());
         }
         let mut records = Records::new(*header, batch)?;
+        let topic_id = self.entry.partition.topic_id;
         while let Some(record) = records.next_view()? {
-            match (
-                record
-                    .key
-                    .map(|key| KeyHash::of(self.entry.partition.topic_id, key)),
-                record.value,
-            ) {
+            let hash = record.key.map(|key| KeyHash::of(topic_id, key));
+            match (hash, record.value) {
                 (None, _) => survey.note_garbage(record.offset),
                 (Some(hash), None) => survey.note_tombstone(hash, record.offset),
                 (Some(hash), Some(_)) => survey.note_value(hash, record.offset),
@@ -169,26 +154,25 @@ impl<'a> Input<'a> {
         &self,
         mut visit: impl FnMut(&BatchHeader, &[u8]) -> Result<(), RemoteLogError>,
     ) -> Result<(), RemoteLogError> {
-        let (tier, chunk_bytes) = (&self.rewriter.manager.tier, self.side.chunk_bytes as usize);
+        let tier = &self.rewriter.manager.tier;
+        let chunk_bytes = self.side.chunk_bytes as usize;
         // The buffer has the front of a batch, and then `filled` bytes of the next chunk.
-        let (mut buffer, mut filled, mut crc, mut chunk, mut left) =
-            (Vec::new(), 0, 0, 0, self.entry.log_bytes());
+        let mut buffer = Vec::new();
+        let mut filled = 0;
+        let mut crc = 0;
+        let mut chunk = 0;
+        let mut left = self.entry.log_bytes();
         for (extent, kind) in self.entry.extents() {
-            let mut stream = RangeStream::new(
-                tier.store.clone(),
-                self.entry.object_of(extent, kind),
-                extent.range(),
-            );
+            let object = self.entry.object_of(extent, kind);
+            let mut stream = RangeStream::new(tier.store.clone(), object, extent.range());
             while kind == ObjectKind::Log
                 && let Some(run) = stream.read(chunk_bytes - filled).await?
             {
                 tier.governor.pass(Way::FromBucket, run.len()).await;
                 buffer.extend_from_slice(&run);
-                (filled, crc, left) = (
-                    filled + run.len(),
-                    crc32c::crc32c_append(crc, &run),
-                    left.saturating_sub(run.len() as u64),
-                );
+                filled += run.len();
+                crc = crc32c::crc32c_append(crc, &run);
+                left = left.saturating_sub(run.len() as u64);
                 if filled < chunk_bytes && left > 0 {
                     continue;
                 }
@@ -201,10 +185,8 @@ impl<'a> Input<'a> {
                 (filled, crc, chunk) = (0, 0, chunk + 1);
             }
         }
-        buffer
-            .is_empty()
-            .then_some(())
-            .ok_or_else(|| self.corrupt("the last batch is incomplete"))
+        let incomplete = self.corrupt("the last batch is incomplete");
+        ensure(buffer.is_empty(), incomplete)
     }
 
     /// Returns the bytes of the whole batches.
@@ -234,9 +216,6 @@ impl<'a> Input<'a> {
         while let Some(wait) = throttle.wait(Instant::now()) {
             tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
         }
-        self.rewriter
-            .is_current()
-            .then_some(())
-            .ok_or(RemoteLogError::Overtaken)
+        ensure(self.rewriter.is_current(), RemoteLogError::Overtaken)
     }
 }

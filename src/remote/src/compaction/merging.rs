@@ -20,7 +20,7 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use tokio::task::block_in_place;
 
 use super::{Failures, Rewriter};
-use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, member_id};
+use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, ensure, member_id};
 
 /// Partitions whose inputs are read at the same time.
 const CONCURRENCY: usize = 8;
@@ -116,13 +116,9 @@ impl RemoteLogManager {
         members: &[(Rewriter<'_>, Merge)],
         failures: &mut Failures,
     ) -> Result<(), RemoteLogError> {
-        let mut writer = SegmentBundleWriter::begin(
-            &self.node,
-            &self.tier,
-            group.storage_class,
-            members.iter().map(|(_, merge)| merge.bytes).sum(),
-        )
-        .await?;
+        let bytes = members.iter().map(|(_, merge)| merge.bytes).sum();
+        let mut writer =
+            SegmentBundleWriter::begin(&self.node, &self.tier, group.storage_class, bytes).await?;
         let reads: Vec<_> = members
             .iter()
             .map(|(rewriter, merge)| rewriter.merge_in_memory(merge, member_id(writer.id)))
@@ -150,11 +146,8 @@ impl RemoteLogManager {
         let rejected = writer.finish().await?;
         for (rewriter, merge) in members {
             if let Some(refusal) = rejected.get(&rewriter.partition.id()) {
-                rewriter.merge_failed(
-                    merge,
-                    SubmitError::Refused(refusal.clone()).into(),
-                    failures,
-                );
+                let error = SubmitError::Refused(refusal.clone());
+                rewriter.merge_failed(merge, error.into(), failures);
             }
         }
         Ok(())
@@ -164,12 +157,9 @@ impl RemoteLogManager {
 impl Rewriter<'_> {
     fn check_inputs(&self, merge: &Merge) -> Result<(), RemoteLogError> {
         let log = self.log();
-        merge
-            .inputs
-            .iter()
-            .all(|input| log.get(input.base_offset, input.id) == Some(input))
-            .then_some(())
-            .ok_or(RemoteLogError::Overtaken)
+        let mut inputs = merge.inputs.iter();
+        let are_current = inputs.all(|input| log.get(input.base_offset, input.id) == Some(input));
+        ensure(are_current, RemoteLogError::Overtaken)
     }
 
     fn merge_failed(&self, merge: &Merge, error: RemoteLogError, failures: &mut Failures) {
@@ -183,16 +173,16 @@ impl Rewriter<'_> {
         id: RemoteLogSegmentId,
     ) -> Result<(RemoteLogSegmentMetadata, Vec<u8>, Bytes), RemoteLogError> {
         self.check_inputs(merge)?;
-        let (tier, mut log) = (&self.manager.tier, Vec::with_capacity(merge.bytes as usize));
+        let tier = &self.manager.tier;
+        let mut log = Vec::with_capacity(merge.bytes as usize);
         let written = self.write_batches(&merge.inputs, None, &mut log).await?;
         let (started, files, check) = self.describe_output(&merge.inputs, id, written)?;
         let (entry, side) = block_in_place(|| {
             tier.uploader
                 .describe(&started, &log, &files, check, Some(self.topic()))
         })?;
-        tier.rewrites
-            .merged_bytes
-            .fetch_add(entry.log_bytes(), Ordering::Relaxed);
+        let merged_bytes = &tier.rewrites.merged_bytes;
+        merged_bytes.fetch_add(entry.log_bytes(), Ordering::Relaxed);
         Ok((entry, log, side))
     }
 
@@ -200,11 +190,8 @@ impl Rewriter<'_> {
         let _claim = self.manager.rewriting.claim(&self.partition)?;
         self.check_inputs(merge)?;
         let output = self.upload_output(&merge.inputs, None).await?;
-        self.manager
-            .tier
-            .rewrites
-            .merged_bytes
-            .fetch_add(output.log_bytes(), Ordering::Relaxed);
+        let merged_bytes = &self.manager.tier.rewrites.merged_bytes;
+        merged_bytes.fetch_add(output.log_bytes(), Ordering::Relaxed);
         self.commit(TierAction::Replace(Replacement::of(&merge.inputs, output)))
             .await
     }

@@ -15,7 +15,7 @@ pub(crate) mod rounds;
 
 use std::collections::HashSet;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier, tiering_epoch};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
@@ -28,7 +28,8 @@ use strandline_replica::partition::Partition;
 use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use crate::upload::back_off::BackOff;
-use crate::{RemoteLogError, RemoteLogManager};
+use crate::upload::replica::leader_of;
+use crate::{RemoteLogError, RemoteLogManager, ensure, lock};
 
 /// An attempt may read a whole log, so it waits longer than other steps after repeated failures.
 const BACK_OFF_FACTOR: u32 = 10;
@@ -48,25 +49,20 @@ struct RewriteClaim<'a>(&'a Rewriting, u64);
 
 impl Rewriting {
     pub fn contains(&self, partition: &Partition) -> bool {
-        self.keys().contains(&partition.key())
+        lock(&self.0).contains(&partition.key())
     }
 
     fn claim(&self, partition: &Partition) -> Result<RewriteClaim<'_>, RemoteLogError> {
-        if self.keys().insert(partition.key()) {
-            Ok(RewriteClaim(self, partition.key()))
-        } else {
-            Err(RemoteLogError::Overtaken)
-        }
-    }
-
-    fn keys(&self) -> MutexGuard<'_, HashSet<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let is_free = lock(&self.0).insert(partition.key());
+        ensure(is_free, RemoteLogError::Overtaken)?;
+        Ok(RewriteClaim(self, partition.key()))
     }
 }
 
 impl Drop for RewriteClaim<'_> {
     fn drop(&mut self) {
-        self.0.keys().remove(&self.1);
+        let Self(rewriting, key) = self;
+        lock(&rewriting.0).remove(key);
     }
 }
 
@@ -82,10 +78,8 @@ pub(crate) struct Rewriter<'a> {
 impl<'a> Rewriter<'a> {
     /// `None` unless this broker may rewrite the partition's remote segments.
     fn of(manager: &'a RemoteLogManager, partition: Arc<Partition>) -> Option<Self> {
-        let (leader, image) = (
-            (BrokerId(manager.node.id()), partition.leader_epoch()),
-            manager.node.quorum.image(),
-        );
+        let leader = (BrokerId(manager.node.id()), partition.leader_epoch());
+        let image = manager.node.quorum.image();
         image.remote_log(partition.id())?;
         let is_allowed = image.feature_level(STRANDLINE_VERSION) >= LEVEL_3
             && !image.recovery().pauses_retention();
@@ -107,26 +101,19 @@ impl<'a> Rewriter<'a> {
     }
 
     fn is_current(&self) -> bool {
+        let id = self.partition.id();
+        let epoch = tiering_epoch(&self.image, id);
         self.partition.is_leader()
             && !self.partition.is_taking_over()
             && self.manager.tier.is_owned()
-            && leads_tier(
-                &self.manager.node.quorum.image(),
-                self.partition.id(),
-                self.leader,
-                tiering_epoch(&self.image, self.partition.id()),
-            )
+            && leads_tier(&self.manager.node.quorum.image(), id, self.leader, epoch)
     }
 
     /// The remote log as it is now.
     fn log(&self) -> Arc<RemoteLogImage> {
-        self.manager
-            .node
-            .quorum
-            .image()
-            .remote_state(self.partition.id())
-            .cloned()
-            .unwrap_or_default()
+        let image = self.manager.node.quorum.image();
+        let log = image.remote_state(self.partition.id());
+        log.cloned().unwrap_or_default()
     }
 
     fn topic(&self) -> &str {
@@ -162,10 +149,8 @@ impl Failures {
 
     fn result(&self, node: &Node) -> Result<(), Incomplete> {
         let image = node.quorum.image();
-        let leader = |id: &_| image.partition(*id).and_then(|state| state.leader);
-        let failed = self
-            .back_off
-            .count(|id| leader(id) == Some(BrokerId(node.id())));
+        let is_led = |id: &_| leader_of(&image, *id) == Some(BrokerId(node.id()));
+        let failed = self.back_off.count(is_led);
         Incomplete::check(failed, "partition(s) wait for a retry")
     }
 

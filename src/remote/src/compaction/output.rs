@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
-use strandline_log::{AbortedTransaction, encode_transaction_index};
+use strandline_log::AbortedTransaction;
 use strandline_metadata::config::storage_class;
 use strandline_metadata::controller::TierAction;
 use strandline_node::runtime::clock::now_ms;
@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use super::Rewriter;
 use super::input::Input;
+use crate::upload::copying::scratch_files;
 use crate::upload::sections;
 use crate::{BatchCheck, Claimed, RemoteLogError, Scratch, ScratchUse};
 
@@ -37,8 +38,14 @@ pub(super) struct Written {
     leader_epochs: String,
 }
 
+impl Written {
+    fn note_aborted(&mut self, aborted: AbortedTransaction) {
+        self.aborted.entry(aborted.last_offset).or_insert(aborted);
+    }
+}
+
 /// Derives the indexes from the batches. Leader epochs and producers stay those of the inputs.
-struct OutputCheck {
+pub(super) struct OutputCheck {
     batches: BatchCheck,
     written: Written,
     epochs: Vec<EpochStart>,
@@ -50,14 +57,10 @@ impl SegmentCheck for OutputCheck {
     }
 
     fn finish(&mut self) -> Result<Walked, (u64, String)> {
-        let Written {
-            producer_snapshot,
-            leader_epochs,
-            ..
-        } = std::mem::take(&mut self.written);
+        let written = std::mem::take(&mut self.written);
         Ok(Walked {
-            producer_snapshot,
-            leader_epochs,
+            producer_snapshot: written.producer_snapshot,
+            leader_epochs: written.leader_epochs,
             segment_leader_epochs: self.epochs.clone(),
             ..self.batches.finish()?
         })
@@ -87,11 +90,9 @@ impl Rewriter<'_> {
         files.log.clone_from(&scratch.get_ref().path);
         self.commit(TierAction::StartRewrite(started.clone()))
             .await?;
-        let uploader = manager
-            .tier
-            .uploader
-            .with_storage_class(storage_class(self.image.topic_configs(self.topic())))
-            .with_part_bytes(part_bytes);
+        let class = storage_class(self.image.topic_configs(self.topic()));
+        let uploader = manager.tier.uploader.with_storage_class(class);
+        let uploader = uploader.with_part_bytes(part_bytes);
         Ok(Box::pin(uploader.upload_named(&started, &files, check, Some(self.topic()))).await?)
     }
 
@@ -101,55 +102,30 @@ impl Rewriter<'_> {
         inputs: &[RemoteLogSegmentMetadata],
         id: RemoteLogSegmentId,
         written: Written,
-    ) -> Result<
-        (
-            RemoteLogSegmentMetadata,
-            SegmentFiles,
-            Box<dyn SegmentCheck>,
-        ),
-        RemoteLogError,
-    > {
-        let started = output_of(
-            inputs,
-            id,
-            self.leader,
-            self.manager.tier.uploader.planned(written.bytes),
-        )
-        .ok_or(RemoteLogError::Overtaken)?;
-        let (config, epochs, aborted) = (
-            self.partition.config(),
-            started.segment_leader_epochs.clone(),
-            written.aborted.values().copied().collect::<Vec<_>>(),
-        );
-        let files = SegmentFiles {
-            log: PathBuf::new(),
-            transaction_index: PathBuf::new(),
-            aborted_transactions: encode_transaction_index(&aborted),
-            describes_itself: true,
-        };
+    ) -> Result<(RemoteLogSegmentMetadata, SegmentFiles, Box<OutputCheck>), RemoteLogError> {
+        let planned = self.manager.tier.uploader.planned(written.bytes);
+        let started =
+            output_of(inputs, id, self.leader, planned).ok_or(RemoteLogError::Overtaken)?;
+        let config = self.partition.config();
+        let epochs = started.segment_leader_epochs.clone();
+        let aborted: Vec<_> = written.aborted.values().copied().collect();
+        let files = scratch_files(PathBuf::new(), &aborted);
+        let topic_id = started.partition.topic_id;
+        let compacted = sections::Compacted { topic_id, aborted };
         let batches = BatchCheck::new(Claimed {
             base_offset: started.base_offset,
             end_offset: started.end_offset,
             index_interval_bytes: config.index_interval_bytes as u64,
             lineage: epochs.clone(),
-            compacted: config
-                .cleanup_policy
-                .compact
-                .then_some(sections::Compacted {
-                    topic_id: started.partition.topic_id,
-                    aborted,
-                }),
+            compacted: config.cleanup_policy.compact.then_some(compacted),
             ..Claimed::default()
         });
-        Ok((
-            started,
-            files,
-            Box::new(OutputCheck {
-                batches,
-                written,
-                epochs,
-            }),
-        ))
+        let check = OutputCheck {
+            batches,
+            written,
+            epochs,
+        };
+        Ok((started, files, Box::new(check)))
     }
 
     /// Where inputs overlap, the first one gives the batches.
@@ -159,11 +135,12 @@ impl Rewriter<'_> {
         dead: Option<&DeadRecords>,
         out: &mut impl Write,
     ) -> Result<Written, RemoteLogError> {
-        let (mut written, mut end_offset, mut dropped_last) = (Written::default(), 0, None);
+        let mut written = Written::default();
+        let mut end_offset = 0;
+        let mut dropped_last = None;
         let mut still_open = Vec::new();
-        let horizon = DeleteHorizon::OfTombstones(
-            now_ms().saturating_add(self.partition.config().delete_retention_ms),
-        );
+        let horizon_ms = now_ms().saturating_add(self.partition.config().delete_retention_ms);
+        let horizon = DeleteHorizon::OfTombstones(horizon_ms);
         for entry in inputs {
             if entry.end_offset <= end_offset {
                 continue;
@@ -197,10 +174,7 @@ impl Rewriter<'_> {
                         Compacted::Changed(new) => new,
                     };
                     if let Some(aborted) = aborted.filter(|_| header.record_count > 0) {
-                        written
-                            .aborted
-                            .entry(aborted.last_offset)
-                            .or_insert(aborted);
+                        written.note_aborted(aborted);
                     }
                     written.bytes += kept.len() as u64;
                     Ok(out.write_all(kept)?)
@@ -214,10 +188,7 @@ impl Rewriter<'_> {
         }
         // A salvage ends these transactions with their true result.
         for aborted in still_open {
-            written
-                .aborted
-                .entry(aborted.last_offset)
-                .or_insert(aborted);
+            written.note_aborted(aborted);
         }
         // The last batch moves a consumer to the segment's end.
         let last = dropped_last.as_ref().map(placeholder).unwrap_or_default();

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use strandline_metadata::config::TopicConfig;
-use strandline_metadata::config::keys;
+use strandline_metadata::config::{TopicConfig, keys};
 use strandline_metadata::controller::{Replacement, TierAction};
 use strandline_metadata::{ClusterImage, CompactionFence};
 use strandline_node::Node;
@@ -19,7 +18,7 @@ use tokio::task::block_in_place;
 
 use super::input::Input;
 use super::{Failures, Rewriter};
-use crate::{RemoteLogError, RemoteLogManager, ScratchUse};
+use crate::{RemoteLogError, RemoteLogManager, ScratchUse, ensure};
 
 pub struct RemoteCompaction {
     manager: Arc<RemoteLogManager>,
@@ -56,33 +55,25 @@ impl Task for RemoteCompaction {
 
 impl Rewriter<'_> {
     async fn compact(&self) -> Result<(), RemoteLogError> {
-        let (manager, id) = (self.manager, self.partition.id());
+        let manager = self.manager;
+        let id = self.partition.id();
         let Some((rules, log)) = self.rules(&self.image).zip(self.image.remote_log(id)) else {
             return Ok(());
         };
         // Behind a hole, a tombstone might not meet all values of its key.
-        let (state, start) = (
-            self.image.compaction(id),
-            self.partition.view().log_start_offset,
-        );
+        let state = self.image.compaction(id);
+        let start = self.partition.view().log_start_offset;
         let end = log.covered_until(start);
         let entries: Vec<_> = log
             .readable()
             .filter(|entry| entry.end_offset > start && entry.base_offset < end && !entry.is_gap())
             .cloned()
             .collect();
-        let removal_offset = match rules.removal_offset(&state, end, now_ms()) {
-            Some(_) => rules.removal_offset(
-                &state,
-                manager
-                    .cleaner
-                    .cleaned_by_replicas(&self.partition)
-                    .await
-                    .min(end),
-                now_ms(),
-            ),
-            None => None,
-        };
+        let mut removal_offset = rules.removal_offset(&state, end, now_ms());
+        if removal_offset.is_some() {
+            let cleaned = manager.cleaner.cleaned_by_replicas(&self.partition).await;
+            removal_offset = rules.removal_offset(&state, cleaned.min(end), now_ms());
+        }
         if end < state.cleaned_offset
             || removal_offset.is_none() && !rules.may_be_due(&entries, &state, now_ms())
         {
@@ -102,21 +93,13 @@ impl Rewriter<'_> {
     }
 
     fn rules(&self, image: &ClusterImage) -> Option<RoundRules> {
-        let broker = self
-            .partition
-            .config()
-            .cleanup_policy
-            .compact
-            .then(|| self.manager.node.config())?;
-        let is_enabled = broker
-            .get("log.cleaner.enable")
-            .is_none_or(|on| on != "false")
+        let is_compacted = self.partition.config().cleanup_policy.compact;
+        let broker = is_compacted.then(|| self.manager.node.config())?;
+        let is_enabled = broker.get("log.cleaner.enable").as_deref() != Some("false")
             && broker.number_of(keys::LOG_CLEANER_THREADS) > 0;
-        RoundRules::of(
-            &TopicConfig::resolve(image.topic_configs(self.topic()), &broker),
-            broker.number_of(keys::STRANDLINE_REMOTE_COMPACTION_MIN_BYTES) as u64,
-        )
-        .filter(|_| is_enabled)
+        let config = TopicConfig::resolve(image.topic_configs(self.topic()), &broker);
+        let min_bytes = broker.number_of(keys::STRANDLINE_REMOTE_COMPACTION_MIN_BYTES) as u64;
+        RoundRules::of(&config, min_bytes).filter(|_| is_enabled)
     }
 
     fn fence(&self) -> CompactionFence {
@@ -126,10 +109,9 @@ impl Rewriter<'_> {
     /// The controller's fence covers the topic's own settings. This check also covers the broker's defaults.
     fn check_rules(&self, rules: &RoundRules) -> Result<(), RemoteLogError> {
         let image = self.manager.node.quorum.image();
-        (self.rules(&image) == Some(*rules)
-            && image.compaction_fence(self.partition.id()) == self.fence())
-        .then_some(())
-        .ok_or(RemoteLogError::Overtaken)
+        let is_unchanged = self.rules(&image) == Some(*rules)
+            && image.compaction_fence(self.partition.id()) == self.fence();
+        ensure(is_unchanged, RemoteLogError::Overtaken)
     }
 
     /// Retention may delete a segment during the round, which then continues without it.
@@ -144,10 +126,8 @@ impl Rewriter<'_> {
         rules: &RoundRules,
     ) -> Result<(), RemoteLogError> {
         // After a `DeleteRecords`, the next leader must not serve the values that this round leaves out.
-        self.commit(TierAction::AdvanceLogStart(
-            self.partition.view().log_start_offset,
-        ))
-        .await?;
+        let start = self.partition.view().log_start_offset;
+        self.commit(TierAction::AdvanceLogStart(start)).await?;
         let groups = overlap_groups(segments, plan);
         let dead = self.find_dead_records(&groups, plan).await?;
         let rewrites = block_in_place(|| plan_rewrites(&groups, plan, rules, &dead));
@@ -160,19 +140,12 @@ impl Rewriter<'_> {
                 }
             }
         }
-        let state = plan.state_after(
-            &self.image.compaction(self.partition.id()),
-            &dead,
-            &rewrites,
-            now_ms(),
-        );
+        let before = self.image.compaction(self.partition.id());
+        let state = plan.state_after(&before, &dead, &rewrites, now_ms());
         self.commit(TierAction::FinishCompaction(self.fence(), state))
             .await?;
-        self.manager
-            .tier
-            .rewrites
-            .rounds
-            .fetch_add(1, Ordering::Relaxed);
+        let rounds = &self.manager.tier.rewrites.rounds;
+        rounds.fetch_add(1, Ordering::Relaxed);
         tracing::debug!(partition = %self.partition.topic_partition, ?plan, outputs = rewrites.outputs.len(), "the remote segments were compacted");
         Ok(())
     }
@@ -183,15 +156,9 @@ impl Rewriter<'_> {
         plan: &RoundPlan,
     ) -> Result<DeadRecords, RemoteLogError> {
         // The local cleaner may use all of its buffer at the same time.
-        let mut survey = Survey::new(
-            *plan,
-            self.manager
-                .node
-                .config()
-                .number_of(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)
-                .max(1 << 16) as usize
-                / 2,
-        );
+        let buffer_key = keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
+        let buffer_bytes = self.manager.node.config().number_of(buffer_key);
+        let mut survey = Survey::new(*plan, buffer_bytes.max(1 << 16) as usize / 2);
         loop {
             for group in groups.iter().rev() {
                 for segment in *group {
@@ -219,22 +186,17 @@ impl Rewriter<'_> {
             return Ok(());
         }
         for entry in self.log().readable() {
-            if entry.page().is_some()
-                && inputs
-                    .iter()
-                    .any(|input| (entry.base_offset..entry.end_offset).contains(&input.base_offset))
-            {
+            let offsets = entry.base_offset..entry.end_offset;
+            let mut starts = inputs.iter().map(|input| input.base_offset);
+            if entry.page().is_some() && starts.any(|start| offsets.contains(&start)) {
                 let segments = self.manager.tier.page(entry).await?.left(entry).to_vec();
                 self.commit(TierAction::ExpandPage(entry.clone(), segments))
                     .await?;
             }
         }
         let output = self.upload_output(inputs, Some(dead)).await?;
-        self.manager
-            .tier
-            .rewrites
-            .compacted_bytes
-            .fetch_add(output.log_bytes(), Ordering::Relaxed);
+        let compacted_bytes = &self.manager.tier.rewrites.compacted_bytes;
+        compacted_bytes.fetch_add(output.log_bytes(), Ordering::Relaxed);
         self.check_rules(rules)?;
         self.commit(TierAction::Replace(Replacement {
             fence: Some(self.fence()),

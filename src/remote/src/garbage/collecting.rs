@@ -139,16 +139,14 @@ impl RemoteLogManager {
     ) -> Vec<CollectError> {
         let refusals = self.confirm_stores(&batch).await;
         let refusal = |garbage: &Garbage| {
-            let mut refused = refusals.iter();
-            let refused = refused.find(|(store, _)| lies_in(garbage, *store));
-            refused.map(|(_, error)| {
-                error
-                    .clone()
-                    .map_or(CollectError::NotOwned, CollectError::Ownership)
-            })
+            let (_, error) = refusals.iter().find(|(id, _)| lies_in(garbage, *id))?;
+            let error = error.clone();
+            Some(error.map_or(CollectError::NotOwned, CollectError::Ownership))
         };
         let mut results = Vec::new();
-        let (mut entries, mut topics, mut bundles) = (Vec::new(), Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut topics = Vec::new();
+        let mut bundles = Vec::new();
         for garbage in batch {
             match (refusal(&garbage), garbage) {
                 (Some(error), garbage) => results.push((garbage, Err(error))),
@@ -169,7 +167,8 @@ impl RemoteLogManager {
             .map(|(topic, id)| async move { (topic, self.purge(image, id).await) });
         results.extend(purges.buffer_unordered(PURGES).collect::<Vec<_>>().await);
 
-        let (mut commands, mut errors) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut errors = Vec::new();
         for (garbage, result) in results {
             if let Garbage::Entry(entry) = &garbage {
                 let error = result.as_ref().err().map(ToString::to_string);
@@ -208,11 +207,8 @@ impl RemoteLogManager {
     }
 
     async fn purge(&self, image: &ClusterImage, id: TopicId) -> Result<(), CollectError> {
-        let mut deleted = image.purging();
-        let topic = deleted
-            .find(|(other, _)| **other == id)
-            .map(|(_, name)| &**name);
-        let topic = topic.unwrap_or_default();
+        let deleted = image.purging().find(|(other, _)| **other == id);
+        let topic = deleted.map_or("", |(_, name)| &**name);
         let pins = Pins::of(image);
         let is_shared =
             |object: &ObjectName| image.is_shared(object) || pins.holds_object(id, object);

@@ -99,10 +99,8 @@ pub async fn look_for_orphans(
     tier: &Tier,
     request: OrphanRequest,
 ) -> Result<OrphanReport, OrphanError> {
-    let grace = node
-        .config()
-        .number_of(keys::STRANDLINE_REMOTE_ORPHAN_GRACE_MS)
-        .max(60_000) as u64;
+    let grace_key = keys::STRANDLINE_REMOTE_ORPHAN_GRACE_MS;
+    let grace = node.config().number_of(grace_key).max(60_000) as u64;
     let (mode, max_share) = match request {
         OrphanRequest::Report => (SweepMode::DryRun, SWEEP_MAX_SHARE),
         OrphanRequest::Remove => (SweepMode::Delete, SWEEP_MAX_SHARE),
@@ -123,14 +121,16 @@ pub async fn look_for_orphans(
     let not_owned = tier.store.all().filter(|(_, store)| !store.is_owned());
     let not_owned = not_owned.map(|(_, store)| store.place().to_owned());
     let not_owned = not_owned.collect();
-    let (known, cache) = (known_objects(&image), &tier.reader.cache);
+    let known = known_objects(&image);
+    let cache = &tier.reader.cache;
     let found = find_orphans(&tier.store, cache, &known, &rules, SystemTime::now()).await;
     let (mut sweep, orphans) = found?;
     let mut left = (sweep.orphans, sweep.orphan_bytes);
     if mode == SweepMode::Delete {
         let known = known_objects(&*confirm_all(node, tier).await?);
         sweep.deleted = remove_orphans(&tier.store, cache, orphans, &known).await?;
-        let (deleted, bytes) = (sweep.deleted, sweep.orphan_bytes);
+        let deleted = sweep.deleted;
+        let bytes = sweep.orphan_bytes;
         tracing::warn!(deleted, bytes, "an operator has deleted orphans");
         left = (0, 0);
     }

@@ -26,23 +26,15 @@ impl Task for CacheReserve {
         let Self { partitions, tier } = self;
         let cache = tier.reader.cache.clone();
         let reserved_bytes = reserve_bytes(&node.config());
-        let usable = partitions.log_dirs.usable();
-        let mut reserves: Vec<_> = usable
-            .map(|(index, dir)| {
-                (
-                    dir.path.clone(),
-                    reserved_bytes.saturating_add(tier.eviction.headroom_bytes(index)),
-                )
-            })
-            .collect();
+        let mut reserves = Vec::new();
+        for (index, dir) in partitions.log_dirs.usable() {
+            let bytes = reserved_bytes.saturating_add(tier.eviction.headroom_bytes(index));
+            reserves.push((dir.path.clone(), bytes));
+        }
         reserves.push((node.settings.metadata_dir.clone(), reserved_bytes));
         let shrinking = tokio::task::spawn_blocking(move || {
             if let Some(disk) = cache.disk() {
-                disk.respect_reserves(
-                    reserves
-                        .iter()
-                        .map(|(path, bytes)| (path.as_path(), *bytes)),
-                );
+                disk.respect_reserves(reserves.iter().map(|(path, bytes)| (&**path, *bytes)));
             }
         });
         shrinking.await

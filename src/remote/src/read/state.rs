@@ -41,7 +41,8 @@ pub async fn state_at(
     if segment.is_gap() {
         return Ok((known, ProducerState::default()));
     }
-    let (reader, end) = (tier.clone(), segment.end_offset);
+    let reader = tier.clone();
+    let end = segment.end_offset;
     let reading = async move { reader.reader.state_at_end(&segment).await };
     // Connections to the store belong to the threads that opened them.
     let (lineage, snapshot) = tier.spawn(reading).await??;

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 
 use strandline_log::{identify, lock_directory, write_atomically};
 use strandline_metadata::ClusterImage;
-use strandline_node::config::{Settings, SettingsError, invalid};
+use strandline_node::config::{
+    Settings, SettingsError, invalid, metadata_parent, metadata_property,
+};
 use strandline_tiering::restore::RestoreClaim;
 use strandline_types::BrokerId;
 
 use super::RestoreError;
-use strandline_node::config::{metadata_parent, metadata_property};
 
 const CLAIM: &str = ".restore-claim";
 const SCRATCH: &str = ".restore-segment";
@@ -53,10 +54,8 @@ fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, Restore
 
 impl<'a> Directories<'a> {
     pub fn of(settings: &'a Settings) -> Self {
-        let (metadata, logs) = (
-            metadata_parent(settings),
-            settings.log_dirs.iter().filter(|_| settings.roles.broker),
-        );
+        let metadata = metadata_parent(settings);
+        let logs = settings.log_dirs.iter().filter(|_| settings.roles.broker);
         Self {
             settings,
             metadata,
@@ -70,17 +69,14 @@ impl<'a> Directories<'a> {
             return Err(RestoreError::NotController);
         }
         let path = self.metadata.join(CLAIM);
-        let claim = if_exists(
-            &path,
-            fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?)),
-        )?;
+        let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        let claim = if_exists(&path, read)?;
         for directory in &self.all {
-            for entry in if_exists(directory, fs::read_dir(directory))?
-                .into_iter()
-                .flatten()
-            {
+            let entries = if_exists(directory, fs::read_dir(directory))?;
+            for entry in entries.into_iter().flatten() {
                 let entry = entry.map_err(failed(directory))?;
-                let (path, name) = (entry.path(), entry.file_name());
+                let path = entry.path();
+                let name = entry.file_name();
                 let is_harmless = name == "lost+found"
                     || name.as_encoded_bytes().starts_with(b".") && path.is_file()
                     || path == self.settings.cache_dir
@@ -119,12 +115,10 @@ impl<'a> Directories<'a> {
     }
 
     pub fn format(&self, image: ClusterImage) -> Result<(), RestoreError> {
-        let (settings, cluster_id) = (self.settings, image.cluster_id.as_deref());
-        let directory_id = identify(self.metadata, settings.node_id, cluster_id)?;
-        let address = settings
-            .controller_listener
-            .as_ref()
-            .map(|(_, address)| address.clone());
+        let settings = self.settings;
+        let directory_id = identify(self.metadata, settings.node_id, image.cluster_id.as_deref())?;
+        let listener = settings.controller_listener.as_ref();
+        let address = listener.map(|(_, address)| address.clone());
         Ok(strandline_quorum::bootstrap(
             &settings.metadata_dir,
             BrokerId(settings.node_id),

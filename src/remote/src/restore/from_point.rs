@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use strandline_metadata::config::keys;
+use strandline_metadata::features::{mismatch, supported};
 use strandline_metadata::recovery::{POINT_INTERVAL, POINT_KEY};
 use strandline_metadata::{
     ClusterImage, ConfigResource, MetadataRecord, TopicImage, UnplacedTopic, UnplacedTopics,
@@ -21,7 +22,7 @@ use strandline_types::{Offset, TopicIdPartition};
 
 use super::directories::Directories;
 use super::error::RestoreError;
-use super::identity::{first_leader_epoch, restores_before};
+use super::identity::{first_leader_epoch, number_above};
 use super::report::RestoreReport;
 use super::{PointChoice, Restore};
 
@@ -47,20 +48,12 @@ impl Restore<'_> {
             return Err(RestoreError::NamesWithPoint);
         }
         let mut chosen = self.choose(&listed).await?;
-        let epochs = chosen
-            .image
-            .topics()
-            .flat_map(|topic| topic.partitions.values())
-            .map(|state| state.leader_epoch);
-        let first = chosen
-            .image
-            .recovery()
-            .state
-            .restore
-            .map(|restore| restore.first_leader_epoch);
-        claim.number = claim
-            .number
-            .max(restores_before(epochs.chain(first).max().unwrap_or_default()).saturating_add(1));
+        let topics = chosen.image.topics();
+        let states = topics.flat_map(|topic| topic.partitions.values());
+        let epochs = states.map(|state| state.leader_epoch);
+        let earlier = chosen.image.recovery().state.restore;
+        let first = earlier.map(|restore| restore.first_leader_epoch);
+        number_above(&mut claim, epochs.chain(first).max().unwrap_or_default());
         let mut unplaced = self.place(&chosen.image, &claim)?;
         if self.options.is_dry_run {
             return Ok(RestoreReport::of_point(&chosen, &unplaced));
@@ -75,13 +68,10 @@ impl Restore<'_> {
                 "the old cluster is still running, and its further records are not restored".into(),
             );
         }
-        let (mut report, mut image) = (
-            RestoreReport::of_point(&chosen, &unplaced),
-            ClusterImage::default(),
-        );
-        let records = restored_records(&chosen.point, &chosen.image)
-            .chain(inherited_points(chosen.image.recovery(), &listed));
-        records
+        let mut report = RestoreReport::of_point(&chosen, &unplaced);
+        let mut image = ClusterImage::default();
+        restored_records(&chosen.point, &chosen.image)
+            .chain(inherited_points(chosen.image.recovery(), &listed))
             .chain([MetadataRecord::UnplacedTopics(Some(unplaced))])
             .for_each(|record| image.apply(record));
         self.format(image, &claim, directories, &mut report).await?;
@@ -95,14 +85,13 @@ impl Restore<'_> {
             PointChoice::Time(time_ms) => key.time_ms <= time_ms,
             _ => true,
         });
-        let (mut skipped, mut partial) = (Vec::new(), None);
+        let mut skipped = Vec::new();
+        let mut partial = None;
         for key in admitted {
             if !key.is_complete && !self.options.allows_partial {
+                let id = key.id;
                 partial.get_or_insert_with(|| {
-                    format!(
-                        "restore point {} is partial, and needs --allow-partial",
-                        key.id
-                    )
+                    format!("restore point {id} is partial, and needs --allow-partial")
                 });
                 continue;
             }
@@ -121,36 +110,25 @@ impl Restore<'_> {
                 lost: BTreeMap::new(),
                 warnings: skipped,
             };
-            if let Some(reason) = strandline_metadata::features::mismatch(
-                &chosen.image,
-                &strandline_metadata::features::supported(),
-            ) {
+            if let Some(reason) = mismatch(&chosen.image, &supported()) {
                 return Err(RestoreError::Unsupported(reason));
             }
             chosen.has_secrets = self.add_secrets(&object, &mut chosen.image)?;
             self.verify(&mut chosen).await?;
             if !self.options.is_read_only {
-                chosen
-                    .warnings
-                    .extend(self.expiry_warnings(&chosen, listed));
+                let expiring = self.expiry_warnings(&chosen, listed);
+                chosen.warnings.extend(expiring);
             }
             if let Some(newest) = listed.last().filter(|newest| *newest != key) {
-                chosen.warnings.extend(
-                    self.revived_access(&chosen.image, *newest)
-                        .await
-                        .unwrap_or_default(),
-                );
+                let revived = self.revived_access(&chosen.image, *newest).await;
+                chosen.warnings.extend(revived.unwrap_or_default());
             }
             return Ok(chosen);
         }
-        let reasons = skipped
-            .into_iter()
-            .chain(partial)
-            .map(|reason| format!("; {reason}"))
-            .collect();
+        let reasons = skipped.into_iter().chain(partial);
         Err(RestoreError::NoPoint {
             place: self.stores.place().to_owned(),
-            reasons,
+            reasons: reasons.map(|reason| format!("; {reason}")).collect(),
         })
     }
 
@@ -180,11 +158,8 @@ impl Restore<'_> {
         object: &PointObject,
         image: &mut ClusterImage,
     ) -> Result<bool, RestoreError> {
-        let Some(sealed) = object
-            .secrets
-            .as_ref()
-            .filter(|_| !self.options.skips_secrets)
-        else {
+        let is_wanted = !self.options.skips_secrets;
+        let Some(sealed) = object.secrets.as_ref().filter(|_| is_wanted) else {
             return Ok(false);
         };
         let key = secret(&self.settings.file(), POINT_KEY)?.ok_or(RestoreError::NoKey)?;
@@ -200,7 +175,8 @@ impl Restore<'_> {
         let (object, point) = read_point(&self.stores, newest).await.ok()?;
         let mut image = decode_image(&point.image).ok()?;
         let has_users = self.add_secrets(&object, &mut image).unwrap_or(false);
-        let (older, newer) = (&older.security, &image.security);
+        let older = &older.security;
+        let newer = &image.security;
         let acls = older.acls().symmetric_difference(newer.acls()).map(|acl| {
             let effect = if older.acls().contains(acl) {
                 "a deleted ACL comes back"
@@ -219,12 +195,9 @@ impl Restore<'_> {
         let users = older.scram().iter().filter(|(user, credentials)| {
             has_users && newer.scram().get(*user) != Some(credentials)
         });
-        Some(
-            acls.chain(users.map(|(user, _)| {
-                format!("a changed or deleted password of user {user:?} comes back")
-            }))
-            .collect(),
-        )
+        let users = users
+            .map(|(user, _)| format!("a changed or deleted password of user {user:?} comes back"));
+        Some(acls.chain(users).collect())
     }
 
     /// Each topic keeps its replication factor, as far as the brokers allow.
@@ -237,21 +210,17 @@ impl Restore<'_> {
             |topic: &Arc<TopicImage>| u16::try_from(topic.replication_factor()).unwrap_or(u16::MAX);
         let (brokers, replication_factor) =
             self.placement(image.topics().map(factor).max().unwrap_or(1))?;
+        let given = self.options.replication_factor;
         let topics = image.topics().map(|topic| UnplacedTopic {
             id: topic.id,
             name: topic.name.to_string(),
             partitions: topic.partitions.len() as i32,
-            replication_factor: Some(
-                self.options
-                    .replication_factor
-                    .unwrap_or(factor(topic).min(brokers)),
-            ),
+            replication_factor: Some(given.unwrap_or(factor(topic).min(brokers))),
         });
-        let leader_epoch = first_leader_epoch(claim).ok_or(RestoreError::NoLeaderEpochs)?;
         Ok(UnplacedTopics {
             brokers,
             replication_factor,
-            leader_epoch,
+            leader_epoch: first_leader_epoch(claim)?,
             topics: topics.collect(),
         })
     }

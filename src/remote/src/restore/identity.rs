@@ -9,23 +9,24 @@ use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord};
 use strandline_tiering::restore::RestoreClaim;
 use strandline_types::{LeaderEpoch, PrefixHistory};
 
+use super::RestoreError;
+
 const EPOCHS_PER_RESTORE: u32 = 1 << 20;
 const PRODUCER_IDS_PER_RESTORE: i64 = 1 << 40;
 const UPLOADS_PER_RESTORE: u64 = 1 << 32;
 
-/// The number of the restore whose range has this epoch. The claims may be missing in a copy of the bucket.
-pub fn restores_before(epoch: LeaderEpoch) -> u32 {
-    epoch.0.unsigned_abs() / EPOCHS_PER_RESTORE
+/// Numbers the claim above the restore whose range has this epoch. The claims may be missing in a
+/// copy of the bucket.
+pub fn number_above(claim: &mut RestoreClaim, epoch: LeaderEpoch) {
+    let before = epoch.0.unsigned_abs() / EPOCHS_PER_RESTORE;
+    claim.number = claim.number.max(before.saturating_add(1));
 }
 
-/// `None` if no range is left.
-pub fn first_leader_epoch(claim: &RestoreClaim) -> Option<LeaderEpoch> {
-    claim
-        .number
-        .checked_mul(EPOCHS_PER_RESTORE)?
-        .try_into()
-        .ok()
-        .map(LeaderEpoch)
+/// Fails if no range is left.
+pub fn first_leader_epoch(claim: &RestoreClaim) -> Result<LeaderEpoch, RestoreError> {
+    let first = claim.number.checked_mul(EPOCHS_PER_RESTORE);
+    let first = first.and_then(|first| first.try_into().ok());
+    first.map(LeaderEpoch).ok_or(RestoreError::NoLeaderEpochs)
 }
 
 /// Gives the image the cluster id, the stores and the new ranges. Returns an unfinished restore.
@@ -37,11 +38,8 @@ pub fn add_identity(
     let first_producer_id = PRODUCER_IDS_PER_RESTORE
         .saturating_mul(claim.number.into())
         .max(image.next_producer_id);
-    let newest = image
-        .recovery()
-        .points()
-        .map(|point| point.id)
-        .fold(image.newest_upload(), u64::max);
+    let points = image.recovery().points().map(|point| point.id);
+    let newest = points.fold(image.newest_upload(), u64::max);
     // Each range begins at a multiple, so it lies above those of earlier restores that the bucket no longer shows.
     let range = (newest / UPLOADS_PER_RESTORE)
         .saturating_add(1)

@@ -105,19 +105,13 @@ pub fn restore<'a>(
 /// Lists the restore points from the bucket alone.
 pub async fn list_restore_points(settings: &Settings) -> Result<PointList, RestoreError> {
     let stores = open(settings).await?;
-    let restore_points: Vec<_> = list_points(&stores)
-        .await?
-        .into_iter()
-        .map(Into::into)
-        .collect();
-    let warning = restore_points.is_empty().then(|| {
-        format!(
-            "{} has no restore point; check the prefix, and {POINT_INTERVAL}",
-            stores.place()
-        )
-    });
+    let keys = list_points(&stores).await?;
+    let place = stores.place();
+    let warning = keys
+        .is_empty()
+        .then(|| format!("{place} has no restore point; check the prefix, and {POINT_INTERVAL}"));
     Ok(PointList {
-        restore_points,
+        restore_points: keys.into_iter().map(Into::into).collect(),
         warnings: warning.into_iter().collect(),
     })
 }
@@ -125,10 +119,8 @@ pub async fn list_restore_points(settings: &Settings) -> Result<PointList, Resto
 async fn open(settings: &Settings) -> Result<RemoteStore, RestoreError> {
     let stores = open_stores(settings).await?.ok_or(RestoreError::NoStore)?;
     for (id, store) in stores.all() {
-        store
-            .find_prefix(false)
-            .await
-            .map_err(|error| error.of_any_store(id))?;
+        let found = store.find_prefix(false).await;
+        found.map_err(|error| error.of_any_store(id))?;
     }
     Ok(stores)
 }
@@ -142,7 +134,8 @@ struct Restore<'a> {
 
 impl Restore<'_> {
     async fn run(self) -> Result<RestoreReport, RestoreError> {
-        let (options, directories) = (self.options, Directories::of(self.settings));
+        let options = self.options;
+        let directories = Directories::of(self.settings);
         self.placement(1)?;
         let (interrupted, mut warnings) = match directories.check() {
             Err(error) if options.is_dry_run => (None, vec![error.to_string()]),
@@ -167,25 +160,18 @@ impl Restore<'_> {
 
     /// The number of brokers, and the default replication factor. `needed` is the highest known one.
     fn placement(&self, needed: u16) -> Result<(u16, u16), RestoreError> {
-        let configured = self
-            .settings
-            .file()
-            .number_of(keys::DEFAULT_REPLICATION_FACTOR)
-            .try_into()
-            .unwrap_or(1_u16);
-        let replication_factor = self
-            .options
-            .replication_factor
-            .unwrap_or(configured.min(self.options.brokers.unwrap_or(u16::MAX)));
+        let options = self.options;
+        let config = self.settings.file();
+        let configured = config.number_of(keys::DEFAULT_REPLICATION_FACTOR);
+        let configured = u16::try_from(configured).unwrap_or(1);
+        let possible = configured.min(options.brokers.unwrap_or(u16::MAX));
+        let replication_factor = options.replication_factor.unwrap_or(possible);
         let expected = if self.settings.roles.broker {
             self.settings.voters.len().try_into().unwrap_or(0)
         } else {
-            self.options.replication_factor.unwrap_or(needed)
+            options.replication_factor.unwrap_or(needed)
         };
-        let brokers = self
-            .options
-            .brokers
-            .unwrap_or(replication_factor.max(expected));
+        let brokers = options.brokers.unwrap_or(replication_factor.max(expected));
         if !(1..=brokers).contains(&replication_factor) {
             return Err(RestoreError::ReplicationFactor {
                 replication_factor,
@@ -205,10 +191,8 @@ impl Restore<'_> {
             return directories.begin(claim);
         }
         for (id, store) in self.stores.all() {
-            store
-                .prepare()
-                .await
-                .map_err(|error| error.of_any_store(id))?;
+            let prepared = store.prepare().await;
+            prepared.map_err(|error| error.of_any_store(id))?;
         }
         let locks = directories.begin(claim)?;
         self.check_rivals(claim, directories).await?;
@@ -226,38 +210,26 @@ impl Restore<'_> {
         directories: &Directories<'_>,
         report: &mut RestoreReport,
     ) -> Result<(), RestoreError> {
-        let restore = add_identity(
-            &mut image,
-            claim,
-            first_leader_epoch(claim).ok_or(RestoreError::NoLeaderEpochs)?,
-        );
+        let restore = add_identity(&mut image, claim, first_leader_epoch(claim)?);
         let is_read_only = self.options.is_read_only;
-        let last_id = image
-            .recovery()
-            .points()
-            .next_back()
-            .map_or(0, |point| point.id);
+        let last = image.recovery().points().next_back();
+        let last_id = last.map_or(0, |point| point.id);
         let restore = Some(RestoreState {
             is_read_only,
             is_finished: last_id == 0 && !is_read_only,
             ..restore
         });
-        image.apply(
-            RecoveryRecord::State(RecoveryState {
-                last_id,
-                restore,
-                ..RecoveryState::default()
-            })
-            .into(),
-        );
-        self.options
-            .records
-            .iter()
-            .for_each(|record| image.apply(record.clone()));
-        (report.cluster_id, report.retention_paused) = (
-            Some(claim.cluster_id.clone()),
-            image.recovery().pauses_retention(),
-        );
+        let state = RecoveryState {
+            last_id,
+            restore,
+            ..RecoveryState::default()
+        };
+        image.apply(RecoveryRecord::State(state).into());
+        for record in &self.options.records {
+            image.apply(record.clone());
+        }
+        report.cluster_id = Some(claim.cluster_id.clone());
+        report.retention_paused = image.recovery().pauses_retention();
         if !is_read_only {
             self.check_rivals(claim, directories).await?;
         }
@@ -284,47 +256,33 @@ impl Restore<'_> {
     }
 
     async fn new_claim(&self, warnings: &mut Vec<String>) -> Result<RestoreClaim, RestoreError> {
-        let last = read_claims(&self.stores)
-            .await?
-            .into_iter()
-            .max_by_key(|claim| claim.number);
+        let claims = read_claims(&self.stores).await?;
+        let last = claims.into_iter().max_by_key(|claim| claim.number);
         let mut stores = Vec::new();
         for (id, store) in self.stores.all() {
             stores.push(StoreHandover::new(id, read_marks(store).await?));
         }
+        let last_number = last.as_ref().map_or(0, |last| last.number);
+        let cluster_id = self.settings.cluster_id.clone();
         let claim = RestoreClaim {
             id: Uuid::new_v4(),
-            number: last
-                .as_ref()
-                .map_or(0, |last| last.number)
-                .saturating_add(1),
-            cluster_id: self
-                .settings
-                .cluster_id
-                .clone()
-                .unwrap_or_else(|| base64_id(Uuid::new_v4())),
+            number: last_number.saturating_add(1),
+            cluster_id: cluster_id.unwrap_or_else(|| base64_id(Uuid::new_v4())),
             node_id: self.settings.node_id,
             stores,
         };
         let last = last.filter(|_| !self.options.is_read_only);
-        self.overrule(
-            objections(self.settings, &claim, last.as_ref()).await,
-            warnings,
-        )?;
+        let objections = objections(self.settings, &claim, last.as_ref()).await;
+        self.overrule(objections, warnings)?;
         Ok(claim)
     }
 
     /// The operator has accepted the objections to this claim, but not those to another prefix.
     async fn resumed(&self, claim: RestoreClaim) -> Result<RestoreClaim, RestoreError> {
-        let mut fits = self.stores.all().map(|(id, _)| id).eq(claim
-            .stores
-            .iter()
-            .map(|handover| handover.store.as_deref()))
-            && self
-                .settings
-                .cluster_id
-                .as_ref()
-                .is_none_or(|id| *id == claim.cluster_id);
+        let claimed = claim.stores.iter().map(|one| one.store.as_deref());
+        let cluster_id = self.settings.cluster_id.as_ref();
+        let mut fits = self.stores.all().map(|(id, _)| id).eq(claimed)
+            && cluster_id.is_none_or(|id| *id == claim.cluster_id);
         for ((_, store), handover) in self.stores.all().zip(&claim.stores) {
             let marker = read_marks(store).await?.marker;
             fits &= marker == handover.previous_marker

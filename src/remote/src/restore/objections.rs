@@ -23,10 +23,8 @@ pub(super) async fn objections(
             last.node_id
         ));
     }
-    let markers = claim
-        .stores
-        .iter()
-        .filter_map(|handover| handover.previous_marker.as_ref());
+    let handovers = claim.stores.iter();
+    let markers = handovers.filter_map(|handover| handover.previous_marker.as_ref());
     let owners: BTreeSet<&str> = markers.map(|marker| marker.cluster_id.as_str()).collect();
     if owners.contains(claim.cluster_id.as_str()) {
         all.push(
@@ -36,21 +34,14 @@ pub(super) async fn objections(
         );
     }
     if owners.len() > 1 {
-        all.push(format!(
-            "the stores belong to different clusters: {}",
-            Vec::from_iter(owners).join(", ")
-        ));
+        let owners = Vec::from_iter(owners).join(", ");
+        all.push(format!("the stores belong to different clusters: {owners}"));
     }
-    let addresses: BTreeSet<_> = settings
-        .voters
-        .values()
-        .chain(&settings.controller_contacts)
-        .collect();
+    let voters = settings.voters.values();
+    let addresses: BTreeSet<_> = voters.chain(&settings.controller_contacts).collect();
     let probes = addresses.into_iter().map(|address| async move {
-        tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
-            .await
-            .ok()?
-            .ok()?;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+        connected.ok()?.ok()?;
         Some(format!(
             "the controller address {address} accepts connections. Stop all nodes before a restore"
         ))

@@ -92,7 +92,8 @@ pub struct OffsetRange {
 
 impl RestoreReport {
     pub(super) fn of_point(chosen: &Chosen, unplaced: &UnplacedTopics) -> Self {
-        let (image, mut warnings) = (&chosen.image, chosen.warnings.clone());
+        let image = &chosen.image;
+        let mut warnings = chosen.warnings.clone();
         let topics: Vec<_> = unplaced
             .topics
             .iter()
@@ -110,15 +111,7 @@ impl RestoreReport {
                     .replication_factor
                     .unwrap_or(unplaced.replication_factor),
                 partitions: (0..topic.partitions)
-                    .filter_map(|partition| {
-                        partition_of_point(
-                            chosen,
-                            TopicIdPartition {
-                                topic_id: topic.id,
-                                partition,
-                            },
-                        )
-                    })
+                    .filter_map(|partition| partition_of_point(chosen, topic.id, partition))
                     .collect(),
             })
             .collect();
@@ -132,17 +125,14 @@ impl RestoreReport {
             warnings.push("the restore is partial: transactions may be incomplete, and committed offsets may lie beyond a partition's end".into());
         }
         let no_secrets = (!chosen.has_secrets).then_some("SCRAM users and dynamic passwords (strandline.remote.restore.point.key); --add-scram adds a first user");
+        let factors = topics.iter().map(|topic| topic.replication_factor);
         Self {
             cluster_id: None,
             restore_point: Some(chosen.point.key.into()),
             read_only: false,
             retention_paused: true,
             brokers: unplaced.brokers,
-            replication_factor: topics
-                .iter()
-                .map(|topic| topic.replication_factor)
-                .max()
-                .unwrap_or(unplaced.replication_factor),
+            replication_factor: factors.max().unwrap_or(unplaced.replication_factor),
             topics,
             unusable_objects: Vec::new(),
             not_recovered: NOT_IN_POINT.into_iter().chain(no_secrets).collect(),
@@ -191,6 +181,7 @@ fn topic(id: TopicId, topic: &SalvagedTopic, replication_factor: u16) -> Restore
 fn partition(partition: PartitionId, log: &SalvagedLog) -> RestoredPartition {
     let segments = || log.entries.iter().filter(|entry| !entry.is_gap());
 
+    let newest_ms = segments().map(|segment| segment.max_timestamp_ms).max();
     RestoredPartition {
         partition,
         start_offset: log.offsets.start,
@@ -199,23 +190,29 @@ fn partition(partition: PartitionId, log: &SalvagedLog) -> RestoredPartition {
         tail_bytes: 0,
         was_unavailable: false,
         bytes: segments().map(RemoteLogSegmentMetadata::log_bytes).sum(),
-        max_timestamp_ms: segments()
-            .map(|segment| segment.max_timestamp_ms)
-            .max()
-            .filter(|newest| *newest >= 0),
+        max_timestamp_ms: newest_ms.filter(|newest| *newest >= 0),
         lost: log.lost.iter().map(range).collect(),
         diverged: log.diverged.iter().map(range).collect(),
     }
 }
 
-fn partition_of_point(chosen: &Chosen, id: TopicIdPartition) -> Option<RestoredPartition> {
+fn partition_of_point(
+    chosen: &Chosen,
+    topic_id: TopicId,
+    partition: PartitionId,
+) -> Option<RestoredPartition> {
+    let id = TopicIdPartition {
+        topic_id,
+        partition,
+    };
     let tail = chosen.point.tails.get(&id)?;
     let remote = chosen.image.remote_log(id).cloned().unwrap_or_default();
     let segments = || remote.readable().filter(|entry| !entry.is_gap());
     let opted_out = Some(remote.covered_until(tail.log_start_offset)..tail.start_offset)
         .filter(|offsets| !offsets.is_empty());
+    let lost = opted_out.iter().chain(chosen.lost.get(&id));
     Some(RestoredPartition {
-        partition: id.partition,
+        partition,
         start_offset: tail.log_start_offset,
         end_offset: tail.end_offset,
         segments: segments()
@@ -225,11 +222,7 @@ fn partition_of_point(chosen: &Chosen, id: TopicIdPartition) -> Option<RestoredP
         tail_bytes: tail.bytes(),
         was_unavailable: chosen.point.unavailable.contains(&id),
         max_timestamp_ms: None,
-        lost: opted_out
-            .iter()
-            .chain(chosen.lost.get(&id))
-            .map(range)
-            .collect(),
+        lost: lost.map(range).collect(),
         diverged: Vec::new(),
     })
 }

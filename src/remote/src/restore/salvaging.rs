@@ -11,10 +11,9 @@ use strandline_tiering::throttle::Throttle;
 use super::Restore;
 use super::directories::Directories;
 use super::error::RestoreError;
-use super::identity::{first_leader_epoch, restores_before};
+use super::identity::{first_leader_epoch, number_above};
 use super::report::RestoreReport;
-use crate::restore::salvage;
-use crate::restore::salvage::Salvage;
+use crate::restore::salvage::{self, Salvage};
 use crate::uploader;
 
 impl Restore<'_> {
@@ -28,10 +27,8 @@ impl Restore<'_> {
         let (brokers, replication_factor) = self.placement(1)?;
         let uploads = list_uploads(&self.stores).await?;
         let mut found = self.scan(&uploads).await?;
-        claim.number = claim
-            .number
-            .max(restores_before(found.highest_leader_epoch).saturating_add(1));
-        let leader_epoch = first_leader_epoch(&claim).ok_or(RestoreError::NoLeaderEpochs)?;
+        number_above(&mut claim, found.highest_leader_epoch);
+        let leader_epoch = first_leader_epoch(&claim)?;
         let unplaced = UnplacedTopics {
             brokers,
             replication_factor,
@@ -44,10 +41,9 @@ impl Restore<'_> {
         let _locks = self.take_over(&claim, directories).await?;
         let mut warnings = Vec::new();
         if self.options.is_read_only {
-            warnings.push(
-                "a read-only salvage cannot serve segments whose side objects are unusable"
-                    .to_owned(),
-            );
+            let warning =
+                "a read-only salvage cannot serve segments whose side objects are unusable";
+            warnings.push(warning.to_owned());
         } else {
             // Until now, a running cluster could delete objects.
             let remaining = list_uploads(&self.stores).await?;
@@ -57,25 +53,14 @@ impl Restore<'_> {
                 found = self.scan(&remaining).await?;
             }
         }
-        let (mut report, config) = (
-            RestoreReport {
-                warnings,
-                ..RestoreReport::of_salvage(&found, &unplaced)
-            },
-            self.settings.file(),
-        );
+        let mut report = RestoreReport::of_salvage(&found, &unplaced);
+        report.warnings = warnings;
+        let config = self.settings.file();
         if !self.options.is_read_only {
-            let writer = uploader(
-                self.stores.clone(),
-                &config,
-                Arc::new(Throttle::new(u64::MAX)),
-            );
-            Box::pin(salvage::complete(
-                &mut found,
-                &writer,
-                &directories.scratch(),
-            ))
-            .await?;
+            let unlimited = Arc::new(Throttle::new(u64::MAX));
+            let writer = uploader(self.stores.clone(), &config, unlimited);
+            let scratch = directories.scratch();
+            Box::pin(salvage::complete(&mut found, &writer, &scratch)).await?;
         }
         let mut image = salvage::first_image(found, unplaced, &config);
         inherited_points(&RecoveryImage::default(), points).for_each(|record| image.apply(record));
@@ -86,14 +71,11 @@ impl Restore<'_> {
     async fn scan(&self, uploads: &Inventory) -> Result<Salvage, RestoreError> {
         let mut salvage = salvage::scan(&self.stores, uploads, self.progress).await?;
         if salvage.topics.is_empty() {
+            let count = salvage.unusable.len();
+            let place = self.stores.place().to_owned();
             return Err(match salvage.unusable.first().cloned() {
-                Some(first) => RestoreError::OnlyUnusable {
-                    count: salvage.unusable.len(),
-                    first,
-                },
-                None => RestoreError::NoSegments {
-                    place: self.stores.place().to_owned(),
-                },
+                Some(first) => RestoreError::OnlyUnusable { count, first },
+                None => RestoreError::NoSegments { place },
             });
         }
         salvage::choose_names(&mut salvage.topics, &self.options.names)?;

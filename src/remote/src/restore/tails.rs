@@ -7,7 +7,7 @@
 //! | all flushed | the next attempt only commits |
 //! | `TailsRestored` committed | an ordinary takeover; the followers copy the log |
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use strandline_log::AppendError;
@@ -21,11 +21,10 @@ use strandline_tiering::restore_point::{PointKey, RestorePoint, Tail, read_point
 use strandline_types::{BrokerId, LeaderEpoch, Offset, RemoteLogSegmentMetadata, TopicIdPartition};
 use tokio::sync::Semaphore;
 
-use crate::Tier;
-use crate::error::RemoteLogError;
 use crate::eviction::commit_evictions;
 use crate::read::state::state_at;
 use crate::upload::takeover::Reconciler;
+use crate::{RemoteLogError, Tier, ensure, lock};
 
 /// Partitions that download at the same time, and requests of each.
 const PARTITIONS: usize = 32;
@@ -58,9 +57,9 @@ impl<T> Gathered<T> {
 
     /// Returns all that the caller must commit during its turn.
     async fn add(&self, item: T) -> (tokio::sync::MutexGuard<'_, ()>, Vec<T>) {
-        let waiting = || self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting().push(item);
-        (self.turn.lock().await, std::mem::take(&mut *waiting()))
+        lock(&self.waiting).push(item);
+        let turn = self.turn.lock().await;
+        (turn, std::mem::take(&mut *lock(&self.waiting)))
     }
 }
 
@@ -94,18 +93,11 @@ impl Reconciler {
             self.begin_log(tier, partition, epoch, tail).await?;
         }
         let missing = partition.view().log_end_offset..pending.end_offset;
-        let runs: Vec<_> = tail
-            .runs
-            .iter()
-            .filter(|run| run.end_offset > missing.start && run.end_offset <= missing.end)
-            .copied()
-            .collect();
+        let mut runs = tail.runs.clone();
+        runs.retain(|run| run.end_offset > missing.start && run.end_offset <= missing.end);
         for runs in runs.chunks(RUNS_AHEAD) {
-            let _room = tier
-                .uploader
-                .memory
-                .room(runs.iter().map(|run| run.length).sum())
-                .await;
+            let bytes = runs.iter().map(|run| run.length).sum();
+            let _room = tier.uploader.memory.room(bytes).await;
             let reads: Vec<_> = runs
                 .iter()
                 .map(|&run| {
@@ -151,14 +143,11 @@ impl Reconciler {
             .image()
             .recovery()
             .point(id)
-            .map(PointKey::of)
-            .ok_or(RemoteLogError::NoTail(id))?;
+            .map(PointKey::of);
+        let key = key.ok_or(RemoteLogError::NoTail(id))?;
         let store = tier.store.clone();
-        let point = Arc::new(
-            tier.spawn(async move { read_point(&store, key).await })
-                .await??
-                .1,
-        );
+        let reading = tier.spawn(async move { read_point(&store, key).await });
+        let point = Arc::new(reading.await??.1);
         *cached = Arc::downgrade(&point);
         Ok(point)
     }
@@ -170,11 +159,9 @@ impl Reconciler {
         epoch: LeaderEpoch,
         tail: &Tail,
     ) -> Result<(), RemoteLogError> {
-        let (start, log_start, epochs) = (
-            tail.start_offset,
-            tail.log_start_offset,
-            tail.epochs.clone(),
-        );
+        let start = tail.start_offset;
+        let log_start = tail.log_start_offset;
+        let epochs = tail.epochs.clone();
         self.commit_remote_only(partition.id(), start).await?;
         let remote = self.node.quorum.image().remote_log(partition.id()).cloned();
         let (_, producers) = match remote
@@ -200,10 +187,8 @@ impl Reconciler {
     ) -> Result<(), RemoteLogError> {
         let quorum = &self.node.quorum;
         let image = quorum.image();
-        let entries = image
-            .remote_log(partition)
-            .into_iter()
-            .flat_map(|log| log.readable());
+        let remote = image.remote_log(partition);
+        let entries = remote.into_iter().flat_map(|log| log.readable());
         let newest_record_ms = entries
             .filter(|entry| entry.base_offset < offset)
             .map(RemoteLogSegmentMetadata::newest_record_ms)
@@ -221,9 +206,7 @@ impl Reconciler {
         commit_evictions(&self.node, &all).await?;
         let state = quorum.image().eviction(partition);
         let is_committed = state.is_none_or(|state| state.covers(&request));
-        is_committed
-            .then_some(())
-            .ok_or(RemoteLogError::EvictionNotCommitted)
+        ensure(is_committed, RemoteLogError::EvictionNotCommitted)
     }
 
     /// A tail that another partition's command failed to commit is still pending, and comes here again.
@@ -236,10 +219,8 @@ impl Reconciler {
         if !all.is_empty() {
             let manager = self.partitions.clone();
             tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;
-            self.node
-                .quorum
-                .submit(RecoveryCommand::TailsRestored(BrokerId(self.node.id()), all).into())
-                .await?;
+            let command = RecoveryCommand::TailsRestored(BrokerId(self.node.id()), all);
+            self.node.quorum.submit(command.into()).await?;
         }
         Ok(())
     }

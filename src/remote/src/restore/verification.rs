@@ -19,19 +19,19 @@ impl Restore<'_> {
     pub(super) async fn verify(&self, chosen: &mut Chosen) -> Result<(), RestoreError> {
         let bundles = chosen.point.runs_by_bundle();
         let mut objects = newest_objects(&chosen.image, None, MAX_PROBES + 1);
-        if objects.len() > MAX_PROBES
-            || chosen
-                .image
-                .remote_logs()
-                .any(|(_, log)| log.readable().any(|entry| entry.page().is_some()))
-        {
+        let mut entries = chosen
+            .image
+            .remote_logs()
+            .flat_map(|(_, log)| log.readable());
+        if objects.len() > MAX_PROBES || entries.any(|entry| entry.page().is_some()) {
             chosen.warnings.push(
                 "only the newest remote segments were checked; `strandline tier scrub` checks all"
                     .into(),
             );
         }
         objects.truncate(MAX_PROBES);
-        let (all, mut done) = (bundles.len().saturating_add(objects.len()), 0..);
+        let all = bundles.len().saturating_add(objects.len());
+        let mut done = 0..;
         let mut advance = || (self.progress)(done.next().unwrap_or(all), all);
         let limit = if self.options.is_dry_run {
             u64::MAX

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt};
 use strandline_replica::partition::LeaderLog;
+use strandline_replica::peer::to_bytes;
 use strandline_tiering::restore_point::{Capture, PauseReport, Rewrites, Tail};
 use strandline_types::TopicIdPartition;
 use tokio::sync::oneshot;
@@ -16,10 +17,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::parts::MessagePart;
 use super::tail_bundles::upload_tails;
-use crate::Recovery;
 use crate::peer::Attempt;
-use crate::recovery_error::RecoveryError;
-use strandline_replica::peer::to_bytes;
+use crate::{Recovery, RecoveryError};
 
 /// No request pauses appends for longer.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
@@ -66,10 +65,8 @@ impl Recovery {
         session.take();
         let deadline = tokio::time::Instant::now() + limit.min(MAX_PAUSE);
         let capturing = async {
-            (
-                self.partitions.pause_appends().await,
-                self.partitions.leader_logs().await,
-            )
+            let pause = self.partitions.pause_appends().await;
+            (pause, self.partitions.leader_logs().await)
         };
         let Ok((pause, Some(logs))) = tokio::time::timeout_at(deadline, capturing).await else {
             return Err(RecoveryError::TimedOut("the appends in progress"));
@@ -96,13 +93,10 @@ impl Recovery {
         if let Some((resume, holding)) = session.pause.take() {
             session.was_paused = resume.send(()).is_ok() && holding.await?;
         }
+        let logs = session.logs.iter();
         Ok(PauseReport {
             was_paused: session.was_paused,
-            captures: session
-                .logs
-                .iter()
-                .map(|log| (log.partition.id(), capture(log)))
-                .collect(),
+            captures: logs.map(|log| (log.partition.id(), capture(log))).collect(),
         })
     }
 
@@ -120,12 +114,8 @@ impl Recovery {
                 .drain(..)
                 .filter_map(|log| Some((tails.remove(&log.partition.id())?, log)))
                 .collect();
-            let uploading = self.tier.spawn(upload_tails(
-                self.tier.clone(),
-                attempt.point,
-                logs,
-                rewrites,
-            ));
+            let uploading = upload_tails(self.tier.clone(), attempt.point, logs, rewrites);
+            let uploading = self.tier.spawn(uploading);
             let response = async { Ok(to_bytes(&uploading.await??).into()) };
             let response = response.map_err(Arc::new);
             session.upload = Some(response.boxed().shared());

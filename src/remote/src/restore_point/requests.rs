@@ -10,9 +10,7 @@ use strandline_tiering::restore_point::{PointKey, read_point};
 use strandline_types::TimestampMs;
 
 use super::schedule::recovery_warning;
-use crate::Recovery;
-use crate::recovery_error::RecoveryError;
-use crate::{PartitionVerification, verify_tier};
+use crate::{PartitionVerification, Recovery, RecoveryError, verify_tier};
 
 /// The first restore point uploads every local log that is not tiered.
 const POINT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -45,11 +43,9 @@ impl From<PointKey> for ListedPoint {
 }
 
 pub(crate) fn finished_point(image: &ClusterImage, id: u64) -> Result<PointKey, RecoveryError> {
-    let point = image
-        .recovery()
-        .point(id)
-        .filter(|point| point.is_finished());
+    let point = image.recovery().point(id);
     point
+        .filter(|point| point.is_finished())
         .map(PointKey::of)
         .ok_or_else(|| RecoveryError::NotFound(format!("this cluster has no restore point {id}")))
 }
@@ -61,13 +57,10 @@ impl Recovery {
         topic: Option<&str>,
     ) -> Result<Vec<PartitionVerification>, RecoveryError> {
         let image = self.current_image().await?;
-        let topics =
-            match topic {
-                None => image.topics().cloned().collect(),
-                Some(name) => vec![image.topic(name).cloned().ok_or_else(|| {
-                    RecoveryError::NotFound(format!("topic {name} does not exist"))
-                })?],
-            };
+        let topics = match topic.map(|name| image.topic(name).ok_or(name)) {
+            None => image.topics().cloned().collect(),
+            Some(found) => vec![found.map_err(RecoveryError::no_topic)?.clone()],
+        };
         let mut all = verify_tier(&self.node, &self.tier, topics).await;
         if topic.is_none() {
             let mut points = PartitionVerification {
@@ -91,21 +84,14 @@ impl Recovery {
 
     pub fn list_points(&self) -> PointList {
         let image = self.image();
-        let finished = image
-            .recovery()
-            .points()
-            .filter(|point| point.is_finished());
-        let last_error = image
-            .recovery()
-            .state
-            .last_error
-            .as_ref()
-            .map(|error| format!("the last attempt gave no complete restore point: {error}"));
-        let obstacle = self
-            .check_enabled()
-            .err()
-            .map(|error| error.to_string())
-            .or(last_error);
+        let recovery = image.recovery();
+        let finished = recovery.points().filter(|point| point.is_finished());
+        let last_error = recovery.state.last_error.as_ref();
+        let obstacle = match self.check_enabled() {
+            Err(error) => Some(error.to_string()),
+            Ok(()) => last_error
+                .map(|error| format!("the last attempt gave no complete restore point: {error}")),
+        };
         PointList {
             restore_points: finished.map(|point| PointKey::of(point).into()).collect(),
             warnings: obstacle
@@ -120,18 +106,14 @@ impl Recovery {
         self.check_enabled()?;
         let image = self.current_image().await?;
         if image.unplaced_topics().is_some() {
-            return Err(RecoveryError::Unavailable(
-                "the restored cluster still waits for its brokers".into(),
-            ));
+            let reason = "the restored cluster still waits for its brokers";
+            return Err(RecoveryError::Unavailable(reason.into()));
         }
         let before = &image.recovery().state;
         self.commit(RecoveryCommand::RequestPoint(request)).await?;
         let fresh = |image: &ClusterImage| {
-            image
-                .recovery()
-                .newest_finished()
-                .map(PointKey::of)
-                .filter(|key| key.id > before.last_id)
+            let newest = image.recovery().newest_finished().map(PointKey::of);
+            newest.filter(|key| key.id > before.last_id)
         };
         let has_ended = |image: &ClusterImage| {
             fresh(image).is_some() || image.recovery().state.failures > before.failures
@@ -139,12 +121,8 @@ impl Recovery {
         let image = self
             .wait_for("a restore point", POINT_TIMEOUT, has_ended)
             .await?;
-        let error = image
-            .recovery()
-            .state
-            .last_error
-            .as_deref()
-            .unwrap_or_default();
+        let state = &image.recovery().state;
+        let error = state.last_error.as_deref().unwrap_or_default();
         fresh(&image).ok_or_else(|| {
             RecoveryError::Unavailable(format!("no restore point was taken: {error}"))
         })

@@ -1,7 +1,7 @@
 //! The loops of recovery. The first active broker takes the restore points, because a controller may
 //! have no access to the bucket. The quorum admits only one at a time, whoever takes it.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::ClusterImage;
@@ -15,8 +15,7 @@ use strandline_tiering::restore_point::RestorePoint;
 use strandline_types::LogWindow;
 use thiserror::Error;
 
-use crate::Recovery;
-use crate::recovery_error::RecoveryError;
+use crate::{Recovery, RecoveryError, lock};
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -139,8 +138,7 @@ impl Recovery {
             let image = self.image();
             let too_low = match self.check_enabled() {
                 Err(RecoveryError::Disabled) => {
-                    let since = self.enabled_since.lock();
-                    *since.unwrap_or_else(PoisonError::into_inner) = Instant::now();
+                    *lock(&self.enabled_since) = Instant::now();
                     None
                 }
                 Err(error @ RecoveryError::LevelTooLow) => Some(error.to_string()),
@@ -172,20 +170,15 @@ impl Recovery {
         let mut successor = None;
         if image.recovery().state.superseded_by.is_none() {
             let took_prefix = |handover: &StoreHandover| {
-                handover
-                    .previous_marker
-                    .as_ref()
-                    .is_some_and(|marker| Some(marker.store_id) == own)
+                let marker = handover.previous_marker.as_ref();
+                marker.is_some_and(|marker| Some(marker.store_id) == own)
             };
             let claims = read_claims(&self.tier.store).await?.into_iter();
             successor = claims
                 .filter(|claim| claim.stores.iter().any(took_prefix))
                 .max_by_key(|claim| claim.number);
         }
-        self.commit(RecoveryCommand::Supersede(
-            successor.map(|claim| claim.cluster_id),
-        ))
-        .await
-        .map(drop)
+        let command = RecoveryCommand::Supersede(successor.map(|claim| claim.cluster_id));
+        self.commit(command).await.map(drop)
     }
 }

@@ -20,8 +20,7 @@ use strandline_tiering::upload::PART_BYTES;
 use strandline_types::{Offset, TopicIdPartition};
 use strandline_wire::batch::split_batches;
 
-use crate::Tier;
-use crate::recovery_error::RecoveryError;
+use crate::{RecoveryError, Tier};
 
 const BUNDLE_BYTES: u64 = PART_BYTES as u64;
 const READ_BYTES: usize = 1 << 20;
@@ -50,11 +49,11 @@ pub(crate) async fn upload_tails(
     rewrites: Rewrites,
 ) -> Result<Uploaded, RecoveryError> {
     if !tier.store.is_owned() {
-        return Err(RecoveryError::Unavailable(
-            "the bucket prefix is not known to belong to this cluster".into(),
-        ));
+        let reason = "the bucket prefix is not known to belong to this cluster";
+        return Err(RecoveryError::Unavailable(reason.into()));
     }
-    let (deadline, mut committed) = (Instant::now() + COMMIT_TIMEOUT, Vec::new());
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    let mut committed = Vec::new();
     for (tail, log) in captured {
         if is_committed(&log, deadline).await {
             committed.push((tail, log));
@@ -65,10 +64,8 @@ pub(crate) async fn upload_tails(
         .into_iter()
         .map(|group| write_group(&tier, point, group))
         .collect();
-    let (mut writers, mut all) = (
-        futures::stream::iter(writers).buffer_unordered(CONCURRENCY),
-        Uploaded::default(),
-    );
+    let mut writers = futures::stream::iter(writers).buffer_unordered(CONCURRENCY);
+    let mut all = Uploaded::default();
     while let Some(uploaded) = writers.try_next().await? {
         all.tails.extend(uploaded.tails);
         all.bundles.extend(uploaded.bundles);
@@ -100,19 +97,21 @@ fn plan_groups(
     captured: Vec<(Tail, LeaderLog)>,
     rewrites: &Rewrites,
 ) -> Vec<Vec<(Tail, LeaderLog)>> {
-    let (mut plans, mut logs) = (Vec::new(), BTreeMap::new());
+    let mut plans = Vec::new();
+    let mut logs = BTreeMap::new();
     for (tail, log) in captured {
-        plans.extend(
-            plan_tail(tail, &log, rewrites)
-                .map_err(RecoveryError::from)
-                .inspect_err(|error| report_unreadable(&log, error)),
-        );
+        match plan_tail(tail, &log, rewrites) {
+            Ok(plan) => plans.push(plan),
+            Err(error) => report_unreadable(&log, &error.into()),
+        }
         logs.insert(log.partition.id(), log);
     }
     merge_small_runs(&mut plans, BUNDLE_BYTES);
     // Partitions of one topic have one retention.
     plans.sort_by_key(|plan| (plan.missing_bytes >= OWN_BUNDLE_BYTES, plan.partition));
-    let (mut groups, mut group, mut bytes) = (Vec::new(), Vec::new(), 0_u64);
+    let mut groups = Vec::new();
+    let mut group = Vec::new();
+    let mut bytes = 0_u64;
     for plan in plans {
         bytes = bytes.saturating_add(plan.missing_bytes);
         if bytes > BUNDLE_BYTES || plan.missing_bytes >= OWN_BUNDLE_BYTES {
@@ -126,12 +125,8 @@ fn plan_groups(
 }
 
 fn plan_tail(tail: Tail, log: &LeaderLog, rewrites: &Rewrites) -> Result<TailPlan, ReadError> {
-    let clean = match log
-        .partition
-        .cleaned
-        .get(Reach::BehindCopies)
-        .zip(tail.runs.last())
-    {
+    let cleaned_offset = log.partition.cleaned.get(Reach::BehindCopies);
+    let clean = match cleaned_offset.zip(tail.runs.last()) {
         Some((end_offset, last)) => Some(CleanPart {
             end_offset,
             bytes_of_runs: log.view.bytes_of(tail.start_offset..last.end_offset)?,
@@ -145,12 +140,9 @@ fn plan_tail(tail: Tail, log: &LeaderLog, rewrites: &Rewrites) -> Result<TailPla
         missing_bytes: 0,
     };
     plan.drop_wasteful_runs(rewrites);
-    plan.missing_bytes = plan
-        .tail
-        .missing()
-        .into_iter()
-        .map(|offsets| log.view.bytes_of(offsets))
-        .sum::<Result<_, _>>()?;
+    for offsets in plan.tail.missing() {
+        plan.missing_bytes += log.view.bytes_of(offsets)?;
+    }
     Ok(plan)
 }
 
@@ -281,11 +273,9 @@ impl TailBundleWriter<'_> {
 
     async fn flush(&mut self) -> Result<(), RecoveryError> {
         if !self.bytes.is_empty() {
-            let (length, _) = self
-                .tier
-                .uploader
-                .upload_object(&self.id.object(), std::mem::take(&mut self.bytes).into())
-                .await?;
+            let object = self.id.object();
+            let bytes = std::mem::take(&mut self.bytes).into();
+            let (length, _) = self.tier.uploader.upload_object(&object, bytes).await?;
             self.uploaded.bundles.insert(self.id, length);
             self.id.random = rand::random();
         }

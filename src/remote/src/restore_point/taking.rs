@@ -19,6 +19,7 @@ use strandline_metadata::recovery::{POINT_KEY, PointRequest};
 use strandline_metadata::{ClusterImage, encode_records};
 use strandline_node::config::secret;
 use strandline_node::runtime::clock::now_ms;
+use strandline_replica::peer::to_bytes;
 use strandline_security::sealed::seal;
 use strandline_tiering::restore_point::{
     Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_tail_bundles,
@@ -28,10 +29,8 @@ use strandline_types::{BrokerId, TopicIdPartition};
 
 use super::parts::MessagePart;
 use super::tail_bundles::Uploaded;
-use crate::Recovery;
 use crate::peer::{Attempt, CALL_TIMEOUT, Request, Response};
-use crate::recovery_error::RecoveryError;
-use strandline_replica::peer::to_bytes;
+use crate::{Recovery, RecoveryError};
 
 /// The longest pause of each attempt, without the round trips.
 const PAUSES_MS: [u64; 3] = [50, 150, 450];
@@ -54,23 +53,18 @@ impl Recovery {
         let config = self.node.config();
         let key = tokio::task::spawn_blocking(move || secret(&config, POINT_KEY)).await??;
         let before = self.verify_owner().await?;
-        let (id, time_ms) = (before.newest_upload().saturating_add(1), now_ms());
-        let started = self
-            .commit(RecoveryCommand::StartPoint { id, time_ms })
-            .await?;
+        let id = before.newest_upload().saturating_add(1);
+        let time_ms = now_ms();
+        let start = RecoveryCommand::StartPoint { id, time_ms };
+        let started = self.commit(start).await?;
         let previous = match before.recovery().state.request {
             Some(PointRequest::Full) => None,
             // An operator relies on this one, so it does not wait for the listing of the next cleanup.
             Some(PointRequest::Incremental) => {
                 let listed = list_tail_bundles(&self.tier.store).await?;
-                self.previous_point(&started, cached)
-                    .await?
-                    .filter(|point| {
-                        point
-                            .bundles
-                            .keys()
-                            .all(|bundle| listed.binary_search(bundle).is_ok())
-                    })
+                let is_listed = |bundle: &_| listed.binary_search(bundle).is_ok();
+                let previous = self.previous_point(&started, cached).await?;
+                previous.filter(|point| point.bundles.keys().all(is_listed))
             }
             None => self.previous_point(&started, cached).await?,
         };
@@ -110,10 +104,8 @@ impl Recovery {
         if !self.current_image().await?.recovery().is_started(id) {
             return Err(RecoveryError::Abandoned);
         }
-        self.tier
-            .uploader
-            .upload_object(&point.key.object(), encoded)
-            .await?;
+        let object = point.key.object();
+        self.tier.uploader.upload_object(&object, encoded).await?;
         let error =
             (!point.key.is_complete).then(|| describe_partial(&point, &image, errors.first()));
         self.commit(RecoveryCommand::FinishPoint {
@@ -153,16 +145,13 @@ impl Recovery {
     ) -> Result<(Attempt, Draft, Vec<RecoveryError>), RecoveryError> {
         let mut last = None;
         for (number, pause_ms) in (0..).zip(PAUSES_MS) {
-            let (attempt, before) = (Attempt { point, number }, self.image());
-            let limit = Duration::from_millis(pause_ms).saturating_add(
-                self.node
-                    .quorum
-                    .round_trip()
-                    .saturating_mul(PAUSE_ROUND_TRIPS),
-            );
-            let (reports, errors) = self
-                .in_foreground(self.clone().pause_all(before.clone(), attempt, limit))
-                .await?;
+            let attempt = Attempt { point, number };
+            let before = self.image();
+            let round_trip = self.node.quorum.round_trip();
+            let limit = Duration::from_millis(pause_ms)
+                .saturating_add(round_trip.saturating_mul(PAUSE_ROUND_TRIPS));
+            let pausing = self.clone().pause_all(before.clone(), attempt, limit);
+            let (reports, errors) = self.in_foreground(pausing).await?;
             let draft = Draft::new(&before, self.current_image().await?, &reports, previous);
             if last.insert((attempt, draft, errors)).1.has_all_leaders() {
                 break;
@@ -180,19 +169,16 @@ impl Recovery {
         limit: Duration,
     ) -> (BTreeMap<BrokerId, PauseReport>, Vec<RecoveryError>) {
         let mut brokers: Vec<_> = image.live_brokers().map(|broker| broker.id).collect();
-        let (mut reports, mut errors) = (BTreeMap::new(), Vec::new());
+        let mut reports = BTreeMap::new();
+        let mut errors = Vec::new();
         // The first round opens the connections, and finds the brokers that would hold up the others.
         for (request, timeout) in [
             (Request::Prepare(image.applied_index), PREPARE_TIMEOUT),
             (Request::Pause(attempt, limit), limit),
             (Request::Resume(attempt), CALL_TIMEOUT),
         ] {
-            let responses = join_all(
-                brokers
-                    .iter()
-                    .map(|broker| self.call(*broker, request.clone(), timeout)),
-            )
-            .await;
+            let call = |broker| self.call(broker, request.clone(), timeout);
+            let responses = join_all(brokers.iter().copied().map(call)).await;
             for (broker, response) in std::mem::take(&mut brokers).into_iter().zip(responses) {
                 match response {
                     Ok(Response::Resumed(report)) => {
@@ -245,18 +231,11 @@ fn describe_partial(
     cause: Option<&RecoveryError>,
 ) -> String {
     let name = |id: &TopicIdPartition| {
-        Some(format!(
-            "{}-{}",
-            image.topic_by_id(id.topic_id)?.name,
-            id.partition
-        ))
+        let topic = image.topic_by_id(id.topic_id)?;
+        Some(format!("{}-{}", topic.name, id.partition))
     };
-    let named: Vec<_> = point
-        .unavailable
-        .iter()
-        .take(NAMED)
-        .filter_map(name)
-        .collect();
+    let first = point.unavailable.iter().take(NAMED);
+    let named: Vec<_> = first.filter_map(name).collect();
     let cause = cause.map(|error| format!(" ({error})")).unwrap_or_default();
     format!(
         "{} partition(s) were unavailable, such as {}{cause}",

@@ -4,7 +4,6 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use strandline_metadata::config::storage_class;
 use strandline_metadata::controller::{Replacement, TierAction, TierRequest};
 use strandline_quorum::SubmitError;
 use strandline_tiering::crc32c;
@@ -13,9 +12,9 @@ use strandline_types::{Contents, RemoteLogSegmentMetadata, TopicIdPartition};
 
 use super::Step;
 use super::inspection::Target;
+use super::repair::{no_copy, no_leader, storage_class_of};
 use super::side::TransactionScan;
-use crate::RecoveryError;
-use crate::{SegmentBundleWriter, member_id};
+use crate::{RecoveryError, SegmentBundleWriter, member_id};
 
 impl Step<'_> {
     /// Returns the source of the batches.
@@ -23,32 +22,23 @@ impl Step<'_> {
         &mut self,
         entry: &RemoteLogSegmentMetadata,
     ) -> Result<String, RecoveryError> {
-        let (recovery, image) = (self.recovery, self.recovery.image());
-        let is_readable = image
-            .remote_log(entry.partition)
-            .and_then(|log| log.get(entry.base_offset, entry.id))
-            == Some(entry);
-        let Some(log) = Target::all_of(entry)
-            .into_iter()
-            .next()
-            .filter(|_| is_readable)
-        else {
+        let recovery = self.recovery;
+        let image = recovery.image();
+        let remote = image.remote_log(entry.partition);
+        let is_readable =
+            remote.and_then(|log| log.get(entry.base_offset, entry.id)) == Some(entry);
+        let Some(log) = Target::all_of(entry).next().filter(|_| is_readable) else {
             return Ok("the same source as its log object".into());
         };
-        let leader = image
-            .partition(entry.partition)
-            .and_then(|state| Some((state.leader?, state.leader_epoch)));
-        let leader = leader
-            .ok_or_else(|| RecoveryError::Unavailable("the partition has no leader".into()))?;
+        let state = image.partition(entry.partition).ok_or_else(no_leader)?;
+        let leader = (state.leader.ok_or_else(no_leader)?, state.leader_epoch);
         let (batches, source) = self.intact_batches(&log).await?;
-        let (mut scratch, mut scan) =
-            (self.scratch(log.extent.length)?, TransactionScan::default());
+        let mut scratch = self.scratch(log.extent.length)?;
+        let mut scan = TransactionScan::default();
         scratch.file.write_all(&batches)?;
         scan.add(&batches);
 
-        let class = image
-            .topic_by_id(entry.partition.topic_id)
-            .and_then(|topic| storage_class(image.topic_configs(&topic.name)));
+        let class = storage_class_of(&image, entry.partition.topic_id);
         // The side object needs upload memory of its own, so the bundle reserves none.
         let mut writer =
             SegmentBundleWriter::begin(&recovery.node, &recovery.tier, class, 0).await?;
@@ -57,25 +47,15 @@ impl Step<'_> {
             contents: Contents::own(log.recorded(), (0, 0)),
             ..entry.clone()
         };
-        let side = self
-            .derive_side(entry, &copy, &scratch, scan)
-            .await?
-            .build();
-        writer.add(copy, &batches, &side, |output| {
-            TierRequest::new(
-                &image,
-                entry.partition,
-                leader,
-                TierAction::Replace(Replacement::of(std::slice::from_ref(entry), output)),
-            )
+        let side = self.derive_side(entry, &copy, &scratch, scan).await?;
+        writer.add(copy, &batches, &side.build(), |output| {
+            let action = TierAction::Replace(Replacement::of(std::slice::from_ref(entry), output));
+            TierRequest::new(&image, entry.partition, leader, action)
         });
-        writer
-            .finish()
-            .await?
-            .pop_first()
-            .map_or(Ok(source), |(_, refusal)| {
-                Err(SubmitError::Refused(refusal).into())
-            })
+        match writer.finish().await?.pop_first() {
+            Some((_, refusal)) => Err(SubmitError::Refused(refusal).into()),
+            None => Ok(source),
+        }
     }
 
     async fn intact_batches(&mut self, log: &Target) -> Result<(Bytes, String), RecoveryError> {
@@ -84,32 +64,18 @@ impl Step<'_> {
         {
             return Ok((batches, "its batches".into()));
         }
-        let (own, mut batches) = (log.entry.partition, std::io::Cursor::new(Vec::new()));
-        let cloned_from = self
-            .image
-            .remote_state(own)
-            .and_then(|remote| remote.origin().source);
-        for topic_id in [
-            Some(own.topic_id),
-            cloned_from.map(|source| source.topic_id),
-        ]
-        .into_iter()
-        .flatten()
-        {
-            if let Some(source) = self
-                .copy_batches(
-                    TopicIdPartition { topic_id, ..own },
-                    log.entry.base_offset,
-                    log.recorded(),
-                    &mut batches,
-                )
-                .await?
-            {
+        let own = log.entry.partition;
+        let offset = log.entry.base_offset;
+        let mut batches = std::io::Cursor::new(Vec::new());
+        let remote = self.image.remote_state(own);
+        let cloned_from = remote.and_then(|remote| Some(remote.origin().source?.topic_id));
+        for topic_id in std::iter::once(own.topic_id).chain(cloned_from) {
+            let partition = TopicIdPartition { topic_id, ..own };
+            let copying = self.copy_batches(partition, offset, log.recorded(), &mut batches);
+            if let Some(source) = copying.await? {
                 return Ok((batches.into_inner().into(), source));
             }
         }
-        Err(RecoveryError::NotFound(
-            "no replica and no bundle has these records".into(),
-        ))
+        Err(no_copy())
     }
 }

@@ -11,8 +11,7 @@ use strandline_wire::batch::split_batches;
 
 use super::Step;
 use crate::RecoveryError;
-use crate::peer::READ_BYTES;
-use crate::peer::{CALL_TIMEOUT, Request, Response};
+use crate::peer::{CALL_TIMEOUT, READ_BYTES, Request, Response};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum BatchSource {
@@ -40,11 +39,8 @@ impl Step<'_> {
         (length, crc): (u64, u32),
         out: &mut (impl Write + Seek),
     ) -> Result<Option<String>, RecoveryError> {
-        let replicas = self
-            .image
-            .partition(partition)
-            .into_iter()
-            .flat_map(|state| &state.replicas);
+        let state = self.image.partition(partition);
+        let replicas = state.into_iter().flat_map(|state| &state.replicas);
         let live = replicas
             .filter(|broker| self.image.is_active(**broker))
             .map(|broker| BatchSource::Replica(*broker));
@@ -54,8 +50,10 @@ impl Step<'_> {
         // Compaction makes the sources differ, so each gets a turn as the preferred one.
         for _ in 0..sources.len() {
             out.rewind()?;
-            let (mut next, mut left, mut found, mut used) =
-                (offset, length as usize, 0, BTreeSet::new());
+            let mut next = offset;
+            let mut left = length as usize;
+            let mut found = 0;
+            let mut used = BTreeSet::new();
             while left > 0
                 && let Some((source, mut batches, end)) =
                     self.read_any(&sources, partition, next).await
@@ -63,11 +61,9 @@ impl Step<'_> {
                 batches.truncate(left);
                 out.write_all(&batches)?;
                 used.insert(source.to_string());
-                (next, left, found) = (
-                    end,
-                    left.saturating_sub(batches.len()),
-                    crc32c::crc32c_append(found, &batches),
-                );
+                next = end;
+                left = left.saturating_sub(batches.len());
+                found = crc32c::crc32c_append(found, &batches);
             }
             if (left, found) == (0, crc) {
                 return Ok(Some(Vec::from_iter(used).join(", ")));
@@ -111,24 +107,19 @@ impl Step<'_> {
         offset: Offset,
     ) -> Option<Bytes> {
         match source {
-            BatchSource::Replica(broker) => match self
-                .recovery
-                .call(broker, Request::ReadLog(partition, offset), CALL_TIMEOUT)
-                .await
-            {
-                Ok(Response::Batches(batches)) => Some(batches.into()),
-                _ => None,
-            },
-            BatchSource::RemoteSegments => Some(
-                self.recovery
-                    .tier
-                    .read(&self.recovery.image(), partition, &[], offset, READ_BYTES)
-                    .await
-                    .ok()??
-                    .slices
-                    .concat()
-                    .into(),
-            ),
+            BatchSource::Replica(broker) => {
+                let request = Request::ReadLog(partition, offset);
+                match self.recovery.call(broker, request, CALL_TIMEOUT).await {
+                    Ok(Response::Batches(batches)) => Some(batches.into()),
+                    _ => None,
+                }
+            }
+            BatchSource::RemoteSegments => {
+                let tier = &self.recovery.tier;
+                let image = self.recovery.image();
+                let read = tier.read(&image, partition, &[], offset, READ_BYTES).await;
+                Some(read.ok()??.slices.concat().into())
+            }
             BatchSource::Bundles => {
                 self.load_runs(partition).await;
                 for run in &self.runs.as_ref()?.1 {
@@ -145,11 +136,7 @@ impl Step<'_> {
 
     /// Newest first. A restore point that cannot be read is no source.
     async fn load_runs(&mut self, partition: TopicIdPartition) {
-        if self
-            .runs
-            .as_ref()
-            .is_some_and(|(loaded, _)| *loaded == partition)
-        {
+        if matches!(self.runs, Some((loaded, _)) if loaded == partition) {
             return;
         }
         let mut runs = BTreeMap::new();
@@ -157,15 +144,9 @@ impl Step<'_> {
             if entry.is_finished()
                 && let Ok((_, mut point)) = read_point(self.store(), PointKey::of(entry)).await
             {
-                runs.extend(
-                    point
-                        .tails
-                        .remove(&partition)
-                        .unwrap_or_default()
-                        .runs
-                        .into_iter()
-                        .map(|run| ((run.bundle, run.position), run)),
-                );
+                for run in point.tails.remove(&partition).unwrap_or_default().runs {
+                    runs.insert((run.bundle, run.position), run);
+                }
             }
         }
         self.runs = Some((partition, runs.into_values().rev().collect()));

@@ -12,8 +12,7 @@ use strandline_tiering::upload::SegmentCheck;
 use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 
 use super::report::{Fault, FaultKind};
-use crate::RecoveryError;
-use crate::{BatchCheck, Claimed};
+use crate::{BatchCheck, Claimed, RecoveryError};
 
 const RANGE_BYTES: u64 = 8 << 20;
 
@@ -29,15 +28,12 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub fn all_of(entry: &RemoteLogSegmentMetadata) -> Vec<Self> {
-        entry
-            .extents()
-            .map(|(extent, kind)| Self {
-                entry: entry.clone(),
-                extent: extent.clone(),
-                kind,
-            })
-            .collect()
+    pub fn all_of(entry: &RemoteLogSegmentMetadata) -> impl Iterator<Item = Self> {
+        entry.extents().map(|(extent, kind)| Self {
+            entry: entry.clone(),
+            extent: extent.clone(),
+            kind,
+        })
     }
 
     pub fn object(&self) -> ObjectName {
@@ -65,12 +61,8 @@ pub(super) async fn stream(
 ) -> Result<u32, ObjectError> {
     let mut crc = 0;
     for start in range.clone().step_by(RANGE_BYTES as usize) {
-        let part = read_range(
-            store,
-            object,
-            Some(start..start.saturating_add(RANGE_BYTES).min(range.end)),
-        )
-        .await?;
+        let end = start.saturating_add(RANGE_BYTES).min(range.end);
+        let part = read_range(store, object, Some(start..end)).await?;
         crc = crc32c::crc32c_append(crc, &part);
         sink(&part);
     }
@@ -100,19 +92,19 @@ pub(super) async fn inspect(
     store: &RemoteStore,
     target: Target,
 ) -> Result<Option<Finding>, RecoveryError> {
-    Ok(confirmed(store, || check(store, &target))
-        .await?
-        .unwrap_or_else(|error| {
-            Some(Finding {
-                target,
-                fault: Fault::from(&error),
-                foreign: None,
-            })
-        }))
+    let checked = confirmed(store, || check(store, &target)).await?;
+    Ok(checked.unwrap_or_else(|error| {
+        Some(Finding {
+            target,
+            fault: Fault::from(&error),
+            foreign: None,
+        })
+    }))
 }
 
 async fn check(store: &RemoteStore, target: &Target) -> Result<Option<Finding>, ObjectError> {
-    let (object, extent) = (target.object(), &target.extent);
+    let object = target.object();
+    let extent = &target.extent;
     let end = extent.offset.saturating_add(extent.length);
     match stream(store, &object, extent.offset..end, |_| ()).await {
         Ok(crc) if crc == extent.crc32c => return Ok(None),

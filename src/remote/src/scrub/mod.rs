@@ -15,7 +15,7 @@
 //! | `side` | rebuilds a side object from its log object |
 //! | `background` | the task that scrubs within a rate |
 //! | `segment_repair` | the task that repairs local segments |
-//! | `verify` | compares remote segments with the local log |
+//! | `verify` | checks the sizes of objects, and manifest pages against side objects |
 
 pub(crate) mod background;
 mod bundled;
@@ -100,9 +100,8 @@ fn first_point(image: &ClusterImage) -> Position {
 }
 
 fn cost(report: &ScrubReport) -> u64 {
-    report
-        .bytes
-        .saturating_add(report.objects.saturating_mul(OBJECT_BYTES))
+    let request_bytes = report.objects.saturating_mul(OBJECT_BYTES);
+    report.bytes.saturating_add(request_bytes)
 }
 
 impl Recovery {
@@ -122,15 +121,8 @@ impl Recovery {
             return Err(RecoveryError::ReadOnly);
         }
         let image = self.current_image().await?;
-        let unknown = |name| RecoveryError::NotFound(format!("topic {name} does not exist"));
-        let topic = topic
-            .map(|name| {
-                image
-                    .topic(name)
-                    .map(|topic| topic.id)
-                    .ok_or_else(|| unknown(name))
-            })
-            .transpose()?;
+        let topic = topic.map(|name| image.topic(name).map(|topic| topic.id).ok_or(name));
+        let topic = topic.transpose().map_err(RecoveryError::no_topic)?;
         let points = first_point(&image);
         let mut step = Step {
             recovery: self,
@@ -172,20 +164,18 @@ impl Recovery {
 
     /// The faults of the restore points and their bundles.
     pub(crate) async fn scrub_points(self: &Arc<Self>) -> Result<Vec<Fault>, RecoveryError> {
-        let mut report = ScrubReport {
-            next: Some(
-                Cursor {
-                    position: first_point(&self.image()),
-                    ..Cursor::default()
-                }
-                .to_text(),
-            ),
-            ..ScrubReport::default()
+        let first = Cursor {
+            position: first_point(&self.image()),
+            faults: 0,
         };
-        while let Some(cursor) = report.next.take() {
-            report.add(self.scrub(ScrubMode::Check, None, Some(&cursor)).await?);
+        let mut next = Some(first.to_text());
+        let mut faults = Vec::new();
+        while let Some(cursor) = next {
+            let step = self.scrub(ScrubMode::Check, None, Some(&cursor)).await?;
+            faults.extend(step.faults);
+            next = step.next;
         }
-        Ok(report.faults)
+        Ok(faults)
     }
 
     /// A check never lowers the count, because its caller chooses the cursor.
@@ -193,33 +183,21 @@ impl Recovery {
         let image = self.image();
         let before = &image.recovery().state.scrub;
         if faults > before.faults && image.feature_level(STRANDLINE_VERSION) >= LEVEL_3 {
-            self.commit(RecoveryCommand::NoteScrub(ScrubState {
-                faults,
-                ..before.clone()
-            }))
-            .await?;
+            let mut state = before.clone();
+            state.faults = faults;
+            self.commit(RecoveryCommand::NoteScrub(state)).await?;
         }
         Ok(())
     }
 
     fn note(&self, report: &ScrubReport) {
-        self.scrubber
-            .objects
-            .fetch_add(report.objects, Ordering::Relaxed);
-        self.scrubber
-            .bytes
-            .fetch_add(report.bytes, Ordering::Relaxed);
-        for Fault {
-            object,
-            kind,
-            repaired_from,
-            ..
-        } in &report.faults
-        {
-            self.scrubber
-                .repairs
-                .fetch_add(repaired_from.is_some().into(), Ordering::Relaxed);
-            tracing::warn!(object, %kind, repaired_from, "a scrub has found a faulty object");
+        let totals = &self.scrubber;
+        totals.objects.fetch_add(report.objects, Ordering::Relaxed);
+        totals.bytes.fetch_add(report.bytes, Ordering::Relaxed);
+        for fault in &report.faults {
+            let repairs = fault.repaired_from.is_some().into();
+            totals.repairs.fetch_add(repairs, Ordering::Relaxed);
+            tracing::warn!(object = fault.object, kind = %fault.kind, repaired_from = fault.repaired_from, "a scrub has found a faulty object");
         }
     }
 

@@ -24,21 +24,19 @@ impl Step<'_> {
         last: u64,
         mut from: Option<TailBundleId>,
     ) -> Result<Option<Position>, RecoveryError> {
-        let points = self
-            .image
-            .recovery()
-            .points()
-            .filter(|point| point.is_finished() && point.id > checked && point.id <= last);
+        let points = self.image.recovery().points();
+        let points =
+            points.filter(|point| point.is_finished() && point.id > checked && point.id <= last);
         let keys: Vec<_> = points.map(PointKey::of).collect();
         for key in keys {
-            let (object, point) =
-                match confirmed(self.store(), || read_point(self.store(), key)).await? {
-                    Ok(read) => read,
-                    Err(error) => {
-                        self.note_point(key, &error).await?;
-                        continue;
-                    }
-                };
+            let read = confirmed(self.store(), || read_point(self.store(), key)).await?;
+            let (object, point) = match read {
+                Ok(read) => read,
+                Err(error) => {
+                    self.note_point(key, &error).await?;
+                    continue;
+                }
+            };
             let first = from.take();
             if first.is_none() {
                 self.count(object.body.len() as u64);
@@ -62,13 +60,9 @@ impl Step<'_> {
     }
 
     async fn is_retained(&self, key: PointKey) -> Result<bool, RecoveryError> {
-        Ok(self
-            .recovery
-            .current_image()
-            .await?
-            .recovery()
-            .point(key.id)
-            .is_some_and(PointEntry::is_finished))
+        let image = self.recovery.current_image().await?;
+        let point = image.recovery().point(key.id);
+        Ok(point.is_some_and(PointEntry::is_finished))
     }
 
     async fn note_point(
@@ -89,18 +83,14 @@ impl Step<'_> {
     /// The object has no copy, so a new restore point takes its place.
     async fn replace_point(&self, key: PointKey) -> Result<String, RecoveryError> {
         let new = self.recovery.fresh_point(PointRequest::Incremental).await?;
-        self.recovery
-            .commit(RecoveryCommand::ExpirePoints(vec![key.id]))
-            .await?;
+        let expiry = RecoveryCommand::ExpirePoints(vec![key.id]);
+        self.recovery.commit(expiry).await?;
         if self.is_retained(key).await? {
-            return Err(RecoveryError::Unavailable(
-                "a restore or a clone still needs the restore point".into(),
-            ));
+            let reason = "a restore or a clone still needs the restore point";
+            return Err(RecoveryError::Unavailable(reason.into()));
         }
-        Ok(format!(
-            "the new restore point {}, which replaces it",
-            new.id
-        ))
+        let id = new.id;
+        Ok(format!("the new restore point {id}, which replaces it"))
     }
 
     async fn check_bundle(
@@ -109,10 +99,8 @@ impl Step<'_> {
         bundle: TailBundleId,
         runs: &[(TopicIdPartition, Run)],
     ) -> Result<(), RecoveryError> {
-        let (object, length) = (
-            bundle.object(),
-            point.bundles.get(&bundle).copied().unwrap_or_default(),
-        );
+        let object = bundle.object();
+        let length = point.bundles.get(&bundle).copied().unwrap_or_default();
         self.count(length);
         let is_whole = |read: &Result<Bytes, _>| {
             read.as_ref()
@@ -131,14 +119,11 @@ impl Step<'_> {
             Err(error) => error.into(),
         };
         let mut bytes = Vec::from(read.unwrap_or_default());
-        let lost: Vec<_> = runs
-            .iter()
-            .filter(|(_, run)| run.within(&bytes).is_none())
-            .copied()
-            .collect();
-        lost.iter().for_each(|(partition, run)| {
+        let mut lost = runs.to_vec();
+        lost.retain(|(_, run)| run.within(&bytes).is_none());
+        for (partition, run) in &lost {
             fault.affects(&self.image, *partition, run.base_offset..run.end_offset);
-        });
+        }
         if self.mode == ScrubMode::Repair && fault.kind != FaultKind::Unreadable {
             bytes.resize(length as usize, 0);
             fault.note_repair(self.repair_bundle(&object, bytes, lost).await);
@@ -163,39 +148,22 @@ impl Step<'_> {
         for (partition, run) in lost {
             let mut place =
                 std::io::Cursor::new(bytes.get_mut(run.position as usize..).unwrap_or_default());
-            let copied = self
-                .copy_batches(
-                    partition,
-                    run.base_offset,
-                    (run.length, run.crc32c),
-                    &mut place,
-                )
-                .await?;
+            let recorded = (run.length, run.crc32c);
+            let copying = self.copy_batches(partition, run.base_offset, recorded, &mut place);
+            let copied = copying.await?;
             sources.insert(copied.ok_or_else(|| RecoveryError::NotFound("no exact copy exists; only the restore points that name the bundle lack these records".into()))?);
         }
-        self.check_writable(object).await?;
-        self.recovery
-            .tier
-            .uploader
-            .upload_object(object, bytes.into())
-            .await?;
+        self.overwrite(object, bytes.into()).await?;
         Ok(Vec::from_iter(sources).join(", "))
     }
 
     async fn stop_using(&self, bundle: TailBundleId) -> Result<(), RecoveryError> {
-        let newest = self
-            .recovery
-            .image()
-            .recovery()
-            .newest_finished()
-            .map(PointKey::of);
-        if let Some(key) = newest
-            && read_point(self.store(), key)
-                .await?
-                .1
-                .bundles
-                .contains_key(&bundle)
-        {
+        let newest = self.recovery.image().recovery().newest_finished().copied();
+        let Some(key) = newest.as_ref().map(PointKey::of) else {
+            return Ok(());
+        };
+        let named = read_point(self.store(), key).await?.1.bundles;
+        if named.contains_key(&bundle) {
             self.recovery.fresh_point(PointRequest::Full).await?;
         }
         Ok(())

@@ -8,18 +8,19 @@ use std::cmp::Reverse;
 use std::io::Write;
 use std::time::Duration;
 
+use bytes::Bytes;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::storage_class;
 use strandline_tiering::manifest::{page_objects, rebuild_in};
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore_point::ObjectError;
-use strandline_types::{ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
+use strandline_types::{ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata, TopicId};
 
 use super::Step;
 use super::inspection::{Finding, Target, batch_check, stream};
-use crate::RecoveryError;
 use crate::peer::{CALL_TIMEOUT, Request};
-use crate::{Scratch, ScratchUse, recheck};
+use crate::upload::replica::leader_of;
+use crate::{RecoveryError, Scratch, ScratchUse, recheck};
 
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,14 +31,22 @@ fn quarantined(beside: &ObjectName, (length, crc): (u64, u32)) -> ObjectName {
     }
 }
 
+pub(super) fn no_leader() -> RecoveryError {
+    RecoveryError::Unavailable("the partition has no leader".into())
+}
+
+pub(super) fn no_copy() -> RecoveryError {
+    RecoveryError::NotFound("no replica and no bundle has these records".into())
+}
+
+pub(super) fn storage_class_of(image: &ClusterImage, topic: TopicId) -> Option<&'static str> {
+    storage_class(image.topic_configs(&image.topic_by_id(topic)?.name))
+}
+
 impl Step<'_> {
     pub(super) async fn repair_segments(&mut self, findings: &mut [Finding]) {
-        for Finding {
-            target,
-            fault,
-            foreign,
-        } in findings.iter_mut()
-        {
+        for finding in findings.iter_mut() {
+            let Finding { target, fault, .. } = finding;
             if target.entry.bundle().is_some() {
                 continue;
             }
@@ -47,13 +56,11 @@ impl Step<'_> {
             {
                 fault.detail =
                     Some("an object that holds parts of several segments is not repaired".into());
-            } else if let Some(found) = *foreign {
+            } else if let Some(found) = finding.foreign {
                 let object = target.object();
-                fault.detail = self
-                    .copy_object(&object, &quarantined(&object, found), found)
-                    .await
-                    .err()
-                    .map(|error| error.to_string());
+                let aside = quarantined(&object, found);
+                let copied = self.copy_object(&object, &aside, found).await;
+                fault.detail = copied.err().map(|error| error.to_string());
             }
         }
         // A side object needs its log object, and the markers in later segments.
@@ -74,11 +81,10 @@ impl Step<'_> {
     }
 
     async fn repair_log(&mut self, target: &Target) -> Result<String, RecoveryError> {
-        let (object, recorded) = (target.object(), target.recorded());
-        match self
-            .copy_object(&quarantined(&object, recorded), &object, recorded)
-            .await
-        {
+        let object = target.object();
+        let recorded = target.recorded();
+        let aside = quarantined(&object, recorded);
+        match self.copy_object(&aside, &object, recorded).await {
             Err(RecoveryError::Object(_)) => {}
             copied => return copied.map(|()| "the object with which it was swapped".into()),
         }
@@ -86,17 +92,9 @@ impl Step<'_> {
         let partition =
             ObjectKey::parse(&object.key).map_or(target.entry.partition, |key| key.partition);
         let mut scratch = self.scratch(recorded.0)?;
-        let source = self
-            .copy_batches(
-                partition,
-                target.entry.base_offset,
-                recorded,
-                &mut scratch.file,
-            )
-            .await?;
-        let source = source.ok_or_else(|| {
-            RecoveryError::NotFound("no replica and no bundle has these records".into())
-        })?;
+        let offset = target.entry.base_offset;
+        let copying = self.copy_batches(partition, offset, recorded, &mut scratch.file);
+        let source = copying.await?.ok_or_else(no_copy)?;
         self.upload(&object, &scratch).await.map(|()| source)
     }
 
@@ -116,20 +114,13 @@ impl Step<'_> {
             }
             rebuild_in(self.store(), &self.image, entry).await?;
         }
-        let leader = self
-            .image
-            .partition(entry.partition)
-            .and_then(|state| state.leader);
-        let leader = leader
-            .ok_or_else(|| RecoveryError::Unavailable("the partition has no leader".into()))?;
-        self.recovery
-            .call(leader, Request::RebuildPage(entry.id), CALL_TIMEOUT)
-            .await?;
+        let leader = leader_of(&self.image, entry.partition).ok_or_else(no_leader)?;
+        let request = Request::RebuildPage(entry.id);
+        self.recovery.call(leader, request, CALL_TIMEOUT).await?;
         let is_replaced = |image: &ClusterImage| {
-            !image
-                .remote_log(entry.partition)
-                .and_then(|log| log.find(entry.id))
-                .is_some_and(RemoteLogSegmentMetadata::is_readable)
+            let log = image.remote_log(entry.partition);
+            let page = log.and_then(|log| log.find(entry.id));
+            !page.is_some_and(RemoteLogSegmentMetadata::is_readable)
         };
         self.recovery
             .wait_for("the leader to rebuild the page", PAGE_TIMEOUT, is_replaced)
@@ -156,7 +147,8 @@ impl Step<'_> {
         object: &ObjectName,
         length: u64,
     ) -> Result<(Scratch, u32), RecoveryError> {
-        let (mut scratch, mut written) = (self.scratch(length)?, Ok(()));
+        let mut scratch = self.scratch(length)?;
+        let mut written = Ok(());
         let crc = stream(self.store(), object, 0..length, |part| {
             if written.is_ok() {
                 written = scratch.file.write_all(part);
@@ -168,23 +160,26 @@ impl Step<'_> {
 
     async fn upload(&self, object: &ObjectName, scratch: &Scratch) -> Result<(), RecoveryError> {
         self.check_writable(object).await?;
-        let topic = ObjectKey::parse(&object.key)
-            .and_then(|key| self.image.topic_by_id(key.partition.topic_id));
-        let uploader = self.recovery.tier.uploader.with_storage_class(
-            topic.and_then(|topic| storage_class(self.image.topic_configs(&topic.name))),
-        );
+        let key = ObjectKey::parse(&object.key);
+        let class = key.and_then(|key| storage_class_of(&self.image, key.partition.topic_id));
+        let uploader = self.recovery.tier.uploader.with_storage_class(class);
         Ok(Box::pin(uploader.upload_file(object, &scratch.path, Box::new(batch_check()))).await?)
     }
 
-    pub(super) async fn check_writable(&self, object: &ObjectName) -> Result<(), RecoveryError> {
+    pub(super) async fn overwrite(
+        &self,
+        object: &ObjectName,
+        bytes: Bytes,
+    ) -> Result<(), RecoveryError> {
+        self.check_writable(object).await?;
+        let uploader = &self.recovery.tier.uploader;
+        Ok(uploader.upload_object(object, bytes).await.map(drop)?)
+    }
+
+    async fn check_writable(&self, object: &ObjectName) -> Result<(), RecoveryError> {
         let (store, _) = self.store().locate(object)?;
-        recheck(
-            store,
-            object.store.as_deref(),
-            &self.recovery.node.quorum,
-            Purpose::Verify,
-        )
-        .await?;
+        let quorum = &self.recovery.node.quorum;
+        recheck(store, object.store.as_deref(), quorum, Purpose::Verify).await?;
         Ok(())
     }
 

@@ -28,10 +28,8 @@ pub struct ScrubReport {
 
 impl ScrubReport {
     pub fn unrepaired(&self) -> usize {
-        self.faults
-            .iter()
-            .filter(|fault| fault.repaired_from.is_none())
-            .count()
+        let faults = self.faults.iter();
+        faults.filter(|fault| fault.repaired_from.is_none()).count()
     }
 
     /// Adds the next step.

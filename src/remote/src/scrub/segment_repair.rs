@@ -17,12 +17,12 @@ use strandline_node::Node;
 use strandline_node::tasks::{Incomplete, Task};
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::{Partition, PartitionManager};
-use strandline_types::{BrokerId, LeaderEpoch, Offset};
+use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use strandline_wire::batch::split_batches;
 
-use crate::RecoveryError;
-use crate::Tier;
 use crate::peer::{CALL_TIMEOUT, READ_BYTES, Request, Response};
+use crate::upload::replica::leader_of;
+use crate::{RecoveryError, Tier};
 
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(60);
@@ -159,26 +159,14 @@ impl SegmentRepairer {
                 .all(|(_, header)| header.base_offset >= offsets.end)
         };
         let is_compacted = partition.config().cleanup_policy.compact;
-        let replicas = image
-            .partition(id)
-            .map(|state| {
-                if is_compacted {
-                    &state.isr
-                } else {
-                    &state.replicas
-                }
-            })
-            .cloned()
-            .unwrap_or_default();
-        for broker in replicas
-            .into_iter()
-            .filter(|broker| broker.0 != self.node.id())
-        {
-            let response = self
-                .connections
-                .request(broker, &Request::ReadLog(id, offsets.start), CALL_TIMEOUT)
-                .await;
-            if !matches!(response, Ok(Response::Batches(batches)) if lacks(&batches)) {
+        let replicas = match image.partition(id) {
+            Some(state) if is_compacted => state.isr.clone(),
+            Some(state) => state.replicas.clone(),
+            None => Vec::new(),
+        };
+        for broker in replicas.into_iter().filter(|id| id.0 != self.node.id()) {
+            let batches = self.read_replica(broker, id, offsets.start).await;
+            if !batches.is_some_and(|batches| lacks(&batches)) {
                 return false;
             }
         }
@@ -197,16 +185,11 @@ impl SegmentRepairer {
         offset: Offset,
     ) -> Result<CopySource, RecoveryError> {
         let image = self.node.quorum.image();
-        let mut others = image
-            .partition(partition.id())
-            .map(|state| state.replicas.clone())
-            .unwrap_or_default();
+        let state = image.partition(partition.id());
+        let mut others = state.map_or(Vec::new(), |state| state.replicas.clone());
         others.retain(|id| id.0 != self.node.id() && image.is_active(*id));
-        for source in others
-            .into_iter()
-            .map(CopySource::Replica)
-            .chain([CopySource::Bucket])
-        {
+        let replicas = others.into_iter().map(CopySource::Replica);
+        for source in replicas.chain([CopySource::Bucket]) {
             let mut copy = Vec::new();
             let mut next = offset;
             while copy.len() < MAX_COPY_BYTES
@@ -242,30 +225,33 @@ impl SegmentRepairer {
     ) -> Option<(Vec<u8>, Offset)> {
         let id = partition.id();
         let batches = match source {
-            CopySource::Replica(broker) => match self
-                .connections
-                .request(broker, &Request::ReadLog(id, offset), CALL_TIMEOUT)
-                .await
-            {
-                Ok(Response::Batches(batches)) => batches,
-                _ => return None,
-            },
+            CopySource::Replica(broker) => self.read_replica(broker, id, offset).await?,
             CopySource::Bucket => {
                 let tier = self.tier.clone()?;
                 let image = self.node.quorum.image();
                 let reading = self.tier.as_ref()?.spawn(async move {
                     tier.read(&image, id, &[], offset, READ_BYTES).await.ok()?
                 });
-                tokio::time::timeout(CALL_TIMEOUT, reading)
-                    .await
-                    .ok()?
-                    .ok()??
-                    .slices
-                    .concat()
+                let read = tokio::time::timeout(CALL_TIMEOUT, reading).await.ok()?;
+                read.ok()??.slices.concat()
             }
         };
         let (_, last) = split_batches(&batches).map_while(Result::ok).last()?;
         Some((batches, last.end_offset()))
+    }
+
+    async fn read_replica(
+        &self,
+        broker: BrokerId,
+        partition: TopicIdPartition,
+        offset: Offset,
+    ) -> Option<Vec<u8>> {
+        let request = Request::ReadLog(partition, offset);
+        let calling = self.connections.request(broker, &request, CALL_TIMEOUT);
+        match calling.await {
+            Ok(Response::Batches(batches)) => Some(batches),
+            _ => None,
+        }
     }
 
     /// The controller accepts `ReplicasFull` only where another replica can lead. This one has all
@@ -273,13 +259,7 @@ impl SegmentRepairer {
     async fn resign(&self, partition: &Partition) {
         let id = BrokerId(self.node.id());
         let epoch = self.node.broker_epoch();
-        let leader = self
-            .node
-            .quorum
-            .image()
-            .partition(partition.id())
-            .and_then(|state| state.leader);
-        if leader != Some(id) {
+        if leader_of(&self.node.quorum.image(), partition.id()) != Some(id) {
             return;
         }
         let command = Command::ReplicasFull {

@@ -47,15 +47,13 @@ impl Step<'_> {
             .buffered(concurrency)
             .try_collect()
             .await?;
-        let mut findings = self
-            .still_named(findings.into_iter().flatten().collect())
-            .await?;
+        let findings = findings.into_iter().flatten().collect();
+        let mut findings = self.still_named(findings).await?;
         if self.mode == ScrubMode::Repair {
             self.repair_segments(&mut findings).await;
         }
-        self.report
-            .faults
-            .extend(findings.into_iter().map(|finding| finding.fault));
+        let faults = findings.into_iter().map(|finding| finding.fault);
+        self.report.faults.extend(faults);
         Ok(next.map(|next| Position::Segments(Some(next))))
     }
 
@@ -149,33 +147,24 @@ impl Step<'_> {
             return Ok(findings);
         }
         let image = self.recovery.current_image().await?;
-        findings.retain_mut(
-            |Finding {
-                 target: Target { entry, .. },
-                 fault,
-                 ..
-             }| {
-                let Some(log) = image
-                    .partition(entry.partition)
-                    .and(image.remote_log(entry.partition))
-                else {
-                    return false;
-                };
-                let start = entry
-                    .base_offset
-                    .max(log.tiering().unwrap_or_default().log_start_offset);
-                fault.affects(&image, entry.partition, start..entry.end_offset);
-                let is_in_page = |page: &RemoteLogSegmentMetadata| {
-                    page.page().is_some()
-                        && entry.page().is_none()
-                        && (page.base_offset..page.end_offset).contains(&entry.base_offset)
-                };
-                start < entry.end_offset
-                    && log
-                        .readable()
-                        .any(|other| other.id == entry.id || is_in_page(other))
-            },
-        );
+        findings.retain_mut(|Finding { target, fault, .. }| {
+            let entry = &target.entry;
+            let state = image.partition(entry.partition);
+            let Some(log) = state.and(image.remote_log(entry.partition)) else {
+                return false;
+            };
+            let log_start_offset = log.tiering().unwrap_or_default().log_start_offset;
+            let start = entry.base_offset.max(log_start_offset);
+            fault.affects(&image, entry.partition, start..entry.end_offset);
+            let is_in_page = |page: &RemoteLogSegmentMetadata| {
+                page.page().is_some()
+                    && entry.page().is_none()
+                    && (page.base_offset..page.end_offset).contains(&entry.base_offset)
+            };
+            let mut readable = log.readable();
+            start < entry.end_offset
+                && readable.any(|other| other.id == entry.id || is_in_page(other))
+        });
         Ok(findings)
     }
 }

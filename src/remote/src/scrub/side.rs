@@ -1,10 +1,8 @@
 //! Rebuilds a side object from its log object. The results of transactions come from their markers,
 //! which may lie in later segments; without a marker, the side object is not written.
 
-use std::path::PathBuf;
-
 use bytes::Bytes;
-use strandline_log::{AbortedTransaction, ProducerState, encode_transaction_index};
+use strandline_log::{AbortedTransaction, ProducerState};
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_tiering::lineage::lineage_of;
@@ -12,7 +10,6 @@ use strandline_tiering::manifest::ListedObject;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideBuilder, SideObject};
 use strandline_tiering::store::RemoteStore;
-use strandline_tiering::upload::SegmentFiles;
 use strandline_types::{
     Contents, Extent, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata,
 };
@@ -22,8 +19,9 @@ use super::Step;
 use super::copies::BatchSource;
 use super::inspection::{Target, stream};
 use super::report::{Fault, FaultKind};
-use crate::RecoveryError;
-use crate::{BatchCheck, Claimed, Compacted, Scratch, state_at};
+use crate::upload::copying::scratch_files;
+use crate::upload::replica::leader_of;
+use crate::{BatchCheck, Claimed, Compacted, RecoveryError, Scratch, state_at};
 
 const INDEX_INTERVAL_BYTES: u64 = 4096;
 const SOURCE: &str = "its log object";
@@ -53,10 +51,9 @@ impl TransactionScan {
             self.is_corrupt |= verify_crc(&header, batch).is_err();
             self.first_offset.get_or_insert(header.base_offset);
             if header.end_offset() > self.end_offset {
-                self.aborted.extend(self.producers.update(
-                    &header,
-                    EndTransactionMarker::decode(&header, batch).as_ref(),
-                ));
+                let marker = EndTransactionMarker::decode(&header, batch);
+                let aborted = self.producers.update(&header, marker.as_ref());
+                self.aborted.extend(aborted);
                 self.end_offset = header.end_offset();
             }
             rest = behind;
@@ -79,30 +76,25 @@ impl TransactionScan {
     }
 
     fn is_open_below(&self, offset: Offset) -> bool {
-        self.producers
-            .first_unstable_offset(Offset::MAX)
-            .is_some_and(|first| first < offset)
+        let first = self.producers.first_unstable_offset(Offset::MAX);
+        first.is_some_and(|first| first < offset)
     }
 }
 
 impl Step<'_> {
     pub(super) async fn repair_side(&mut self, target: &Target) -> Result<String, RecoveryError> {
         if self.image.feature_level(STRANDLINE_VERSION) < LEVEL_3 {
-            return Err(RecoveryError::Unavailable(format!(
-                "the repair of a side object needs {STRANDLINE_VERSION} {LEVEL_3}"
-            )));
+            let reason =
+                format!("the repair of a side object needs {STRANDLINE_VERSION} {LEVEL_3}");
+            return Err(RecoveryError::Unavailable(reason));
         }
-        let log = Target::all_of(&target.entry)
-            .into_iter()
-            .find(|other| other.kind == ObjectKind::Log);
+        let log = Target::all_of(&target.entry).find(|other| other.kind == ObjectKind::Log);
         let log = log.ok_or_else(|| ObjectError::Missing(target.object()))?;
         let mut scan = TransactionScan::default();
-        if scan
-            .add_object(self.store(), &log.object(), log.extent.length)
-            .await?
-            != log.extent.crc32c
-        {
-            return Err(ObjectError::Corrupt(log.object()).into());
+        let object = log.object();
+        let scanning = scan.add_object(self.store(), &object, log.extent.length);
+        if scanning.await? != log.extent.crc32c {
+            return Err(ObjectError::Corrupt(object).into());
         }
         let side = self.build_side(&log, scan).await?;
         self.write_side(&target.object(), side.build_replacement(target.recorded()))
@@ -117,7 +109,8 @@ impl Step<'_> {
         listed: &ListedObject,
         later: &[ListedObject],
     ) -> Result<(), RecoveryError> {
-        let (key, object) = (listed.key, listed.sibling(ObjectKind::Side));
+        let key = listed.key;
+        let object = listed.sibling(ObjectKind::Side);
         let mut kind = FaultKind::Missing;
         for _ in 0..2 {
             kind = match read_range(self.store(), &object, None).await {
@@ -134,15 +127,11 @@ impl Step<'_> {
             .first()
             .map_or(page.end_offset, |next| next.key.base_offset);
         fault.affects(&self.image, page.partition, key.base_offset..end_offset);
-        fault.note_repair(
-            match self
-                .build_unrecorded_side(page, listed, end_offset, later)
-                .await
-            {
-                Ok(side) => self.write_side(&object, side.build()).await,
-                Err(error) => Err(error),
-            },
-        );
+        let building = self.build_unrecorded_side(page, listed, end_offset, later);
+        fault.note_repair(match building.await {
+            Ok(side) => self.write_side(&object, side.build()).await,
+            Err(error) => Err(error),
+        });
         self.report.faults.push(fault);
         Ok(())
     }
@@ -154,7 +143,8 @@ impl Step<'_> {
         least_end: Offset,
         later: &[ListedObject],
     ) -> Result<SideBuilder, RecoveryError> {
-        let (key, object) = (listed.key, listed.sibling(ObjectKind::Log));
+        let key = listed.key;
+        let object = listed.sibling(ObjectKind::Log);
         let mut scan = TransactionScan::default();
         let length = object_size(self.store(), &object).await?;
         let crc = scan.add_object(self.store(), &object, length).await?;
@@ -167,12 +157,8 @@ impl Step<'_> {
                 break;
             }
             let object = next.sibling(ObjectKind::Log);
-            scan.add_object(
-                self.store(),
-                &object,
-                object_size(self.store(), &object).await?,
-            )
-            .await?;
+            let length = object_size(self.store(), &object).await?;
+            scan.add_object(self.store(), &object, length).await?;
             if scan.first_offset != Some(next.key.base_offset) {
                 return Err(ObjectError::Corrupt(object).into());
             }
@@ -187,15 +173,13 @@ impl Step<'_> {
             key: Some(object.key),
             ..Extent::own(length, crc)
         };
-        self.build_side(
-            &Target {
-                entry,
-                extent,
-                kind: ObjectKind::Log,
-            },
-            scan,
-        )
-        .await
+        let kind = ObjectKind::Log;
+        let log = Target {
+            entry,
+            extent,
+            kind,
+        };
+        self.build_side(&log, scan).await
     }
 
     /// `scan` has read the log object.
@@ -204,7 +188,8 @@ impl Step<'_> {
         log: &Target,
         scan: TransactionScan,
     ) -> Result<SideBuilder, RecoveryError> {
-        let (entry, object) = (&log.entry, log.object());
+        let entry = &log.entry;
+        let object = log.object();
         let (scratch, crc) = self.download(&object, log.extent.length).await?;
         let key = ObjectKey::parse(&object.key)
             .filter(|_| crc == log.extent.crc32c)
@@ -234,54 +219,34 @@ impl Step<'_> {
         scratch: &Scratch,
         scan: TransactionScan,
     ) -> Result<SideBuilder, RecoveryError> {
-        let (tier, aborted) = (
-            &self.recovery.tier,
-            self.aborted_transactions(entry, scan).await?,
-        );
-        let remote = self
-            .image
-            .remote_log(entry.partition)
-            .cloned()
-            .unwrap_or_default();
-        let topic = self
-            .image
-            .topic_by_id(uploaded.partition.topic_id)
-            .map(|topic| &*topic.name);
+        let tier = &self.recovery.tier;
+        let aborted = self.aborted_transactions(entry, scan).await?;
+        let remote = self.image.remote_log(entry.partition);
+        let remote = remote.cloned().unwrap_or_default();
+        let topic_id = uploaded.partition.topic_id;
+        let topic = self.image.topic_by_id(topic_id).map(|topic| &*topic.name);
         let is_compacted = topic.is_some_and(|name| {
             TopicConfig::resolve(self.image.topic_configs(name), &self.recovery.node.config())
                 .cleanup_policy
                 .compact
         });
-        let files = SegmentFiles {
-            log: scratch.path.clone(),
-            transaction_index: PathBuf::new(),
-            aborted_transactions: encode_transaction_index(&aborted),
-            describes_itself: true,
-        };
+        let files = scratch_files(scratch.path.clone(), &aborted);
         // Without the state before the segment, a new replica does not know the producers that were idle in it.
-        let producers_before = state_at(tier, &remote, entry.base_offset)
-            .await
-            .ok()
-            .map(|(_, producers)| producers);
+        let before = state_at(tier, &remote, entry.base_offset).await.ok();
+        let mut lineage = lineage_of(remote.readable());
+        lineage.retain(|epoch| epoch.start_offset < entry.end_offset);
         let check = BatchCheck::new(Claimed {
             base_offset: entry.base_offset,
             end_offset: entry.end_offset,
             index_interval_bytes: INDEX_INTERVAL_BYTES,
-            lineage: lineage_of(remote.readable())
-                .into_iter()
-                .filter(|epoch| epoch.start_offset < entry.end_offset)
-                .collect(),
-            producers_before,
+            lineage,
+            producers_before: before.map(|(_, producers)| producers),
             producers_after: None,
-            compacted: is_compacted.then_some(Compacted {
-                topic_id: uploaded.partition.topic_id,
-                aborted,
-            }),
+            compacted: is_compacted.then_some(Compacted { topic_id, aborted }),
         });
-        Ok(tier
-            .uploader
-            .side_sections(uploaded, &files, Box::new(check), topic)
-            .await?)
+        let uploader = &tier.uploader;
+        let building = uploader.side_sections(uploaded, &files, Box::new(check), topic);
+        Ok(building.await?)
     }
 
     /// No checksum vouches for a marker, so only the leader and the remote segments are asked.
@@ -290,27 +255,16 @@ impl Step<'_> {
         entry: &RemoteLogSegmentMetadata,
         mut scan: TransactionScan,
     ) -> Result<Vec<AbortedTransaction>, RecoveryError> {
-        let leader = self
-            .image
-            .partition(entry.partition)
-            .and_then(|state| state.leader)
-            .map(BatchSource::Replica);
-        let sources: Vec<_> = [BatchSource::RemoteSegments]
-            .into_iter()
-            .chain(leader)
-            .collect();
+        let mut sources = vec![BatchSource::RemoteSegments];
+        sources.extend(leader_of(&self.image, entry.partition).map(BatchSource::Replica));
         while scan.is_open_below(entry.end_offset) {
-            let read = self
-                .read_any(&sources, entry.partition, scan.end_offset)
-                .await
-                .filter(|_| !scan.is_corrupt);
-            let lost = || {
-                RecoveryError::NotFound(format!(
-                    "the result of a transaction is unknown, because offset {} cannot be read",
-                    scan.end_offset
-                ))
+            let offset = scan.end_offset;
+            let read = self.read_any(&sources, entry.partition, offset).await;
+            let Some((_, batches, _)) = read.filter(|_| !scan.is_corrupt) else {
+                return Err(RecoveryError::NotFound(format!(
+                    "the result of a transaction is unknown, because offset {offset} cannot be read"
+                )));
             };
-            let (_, batches, _) = read.ok_or_else(lost)?;
             scan.add(&batches);
         }
         scan.aborted
@@ -319,12 +273,7 @@ impl Step<'_> {
     }
 
     async fn write_side(&self, object: &ObjectName, bytes: Bytes) -> Result<String, RecoveryError> {
-        self.check_writable(object).await?;
-        self.recovery
-            .tier
-            .uploader
-            .upload_object(object, bytes)
-            .await?;
+        self.overwrite(object, bytes).await?;
         Ok(SOURCE.into())
     }
 }

@@ -8,20 +8,19 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use strandline_metadata::ClusterImage;
-use strandline_metadata::TopicImage;
+use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_node::Node;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::manifest::{ManifestPage, rebuild_in};
 use strandline_tiering::restore_point::ObjectError;
-use strandline_tiering::store::RangeStream;
-use strandline_tiering::store::RemoteStore;
-use strandline_types::TopicIdPartition;
-use strandline_types::{Contents, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata};
-use strandline_types::{ObjectKind, Offset};
+use strandline_tiering::store::{RangeStream, RemoteStore};
+use strandline_types::{
+    Contents, ObjectKind, ObjectName, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    TopicIdPartition,
+};
 use thiserror::Error;
 
-use crate::Tier;
+use crate::{Tier, ensure};
 
 /// Objects that are asked for at a time.
 const AT_A_TIME: usize = 32;
@@ -135,18 +134,14 @@ fn differences(
         let told = segments.map(|s| (s.id, (s.base_offset, s.end_offset, s.contents)));
         told.collect()
     };
-    let (page, rebuilt) = (told(page), told(rebuilt));
-    let ids = page
-        .keys()
-        .chain(rebuilt.keys().filter(|id| !page.contains_key(id)));
-    let differ = ids.filter(|id| page.get(id) != rebuilt.get(id));
-    differ
-        .map(|id| {
-            format!(
-                "page {} and the side object of segment {id} differ",
-                entry.id
-            )
-        })
+    let page = told(page);
+    let rebuilt = told(rebuilt);
+    let added = rebuilt.keys().filter(|id| !page.contains_key(id));
+    let page_id = entry.id;
+    page.keys()
+        .chain(added)
+        .filter(|id| page.get(id) != rebuilt.get(id))
+        .map(|id| format!("page {page_id} and the side object of segment {id} differ"))
         .collect()
 }
 
@@ -179,12 +174,8 @@ pub(crate) async fn check_copies(
     let has_faults = image.recovery().state.scrub.faults > 0;
     for entry in log.readable().filter(holds) {
         for segment in tier.segments_of(entry).await?.iter().filter(holds) {
-            try_join_all(
-                ends(segment)
-                    .into_iter()
-                    .map(|(object, end)| check_size(&tier.store, object, end)),
-            )
-            .await?;
+            let sizes = ends(segment).into_iter();
+            try_join_all(sizes.map(|(object, end)| check_size(&tier.store, object, end))).await?;
             if has_faults {
                 check_contents(tier, segment).await?;
             }
@@ -233,8 +224,5 @@ pub(crate) enum ObjectFault {
 
 async fn check_size(store: &RemoteStore, object: ObjectName, end: u64) -> Result<(), ObjectFault> {
     let size = store.size(&object).await.map_err(ObjectFault::Unreadable)?;
-    if size < end {
-        return Err(ObjectFault::Truncated { object, size, end });
-    }
-    Ok(())
+    ensure(size >= end, ObjectFault::Truncated { object, size, end })
 }

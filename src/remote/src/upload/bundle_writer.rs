@@ -17,8 +17,7 @@ use strandline_types::{BrokerId, RemoteLogSegmentId, RemoteLogSegmentMetadata, T
 use tokio::sync::MutexGuard;
 use uuid::Uuid;
 
-use crate::Tier;
-use crate::error::RemoteLogError;
+use crate::{RemoteLogError, Tier, ensure};
 
 /// The records of one bundle's command.
 pub(crate) const MAX_BUNDLE_ENTRIES: usize = 8192;
@@ -43,9 +42,8 @@ impl Tier {
         let turn = self.bundle_turn.lock().await;
         for bundle in node.quorum.image().bundles() {
             if bundle.state == BundleState::Started && bundle.broker_id.0 == node.id() {
-                node.quorum
-                    .submit(BundleCommand::Abandon(bundle.id).into())
-                    .await?;
+                let command = BundleCommand::Abandon(bundle.id);
+                node.quorum.submit(command.into()).await?;
             }
         }
         Ok(turn)
@@ -60,15 +58,12 @@ impl<'a> SegmentBundleWriter<'a> {
         log_bytes: u64,
     ) -> Result<Self, RemoteLogError> {
         let turn = tier.bundle_turn(node).await?;
-        tier.is_owned()
-            .then_some(())
-            .ok_or(RemoteLogError::Overtaken)?;
+        ensure(tier.is_owned(), RemoteLogError::Overtaken)?;
         let id = node.quorum.image().next_segment_id(Uuid::new_v4());
         let bundle =
             SegmentBundle::started(id, tier.uploader.store_id.clone(), BrokerId(node.id()));
-        node.quorum
-            .submit(BundleCommand::Start(bundle.clone()).into())
-            .await?;
+        let command = BundleCommand::Start(bundle.clone());
+        node.quorum.submit(command.into()).await?;
         let held = (turn, tier.uploader.memory.room(log_bytes).await);
         Ok(Self {
             node,
@@ -88,39 +83,26 @@ impl<'a> SegmentBundleWriter<'a> {
         side: &[u8],
         request: impl FnOnce(RemoteLogSegmentMetadata) -> TierRequest,
     ) {
-        self.uploader
-            .store
-            .meter
-            .note_bundled(entry.partition.topic_id, log.len() as u64);
+        let meter = &self.uploader.store.meter;
+        meter.note_bundled(entry.partition.topic_id, log.len() as u64);
         self.requests
             .push(request(self.builder.add(entry, log, side)));
     }
 
     /// Returns the partitions with a segment that the controller has rejected.
     pub async fn finish(self) -> Result<BTreeMap<TopicIdPartition, Refusal>, RemoteLogError> {
-        let partitions: Vec<_> = self
-            .requests
-            .iter()
-            .map(|request| request.partition)
-            .collect();
+        let requests = self.requests;
+        let partitions: Vec<_> = requests.iter().map(|request| request.partition).collect();
         let (bundle, bytes) = self.builder.finish();
         if !partitions.is_empty() {
             self.uploader.upload_object(&bundle.object(), bytes).await?;
         }
-        let Answer::Results(results) = self
-            .node
-            .quorum
-            .submit(BundleCommand::Finish(bundle, self.requests).into())
-            .await?
-            .answer
-        else {
+        let command = BundleCommand::Finish(bundle, requests);
+        let Answer::Results(results) = self.node.quorum.submit(command.into()).await?.answer else {
             return Err(RemoteLogError::Overtaken);
         };
-        Ok(partitions
-            .into_iter()
-            .zip(results)
-            .rev()
-            .filter_map(|(partition, result)| Some((partition, result.err()?)))
-            .collect())
+        let results = partitions.into_iter().zip(results).rev();
+        let rejected = results.filter_map(|(partition, result)| Some((partition, result.err()?)));
+        Ok(rejected.collect())
     }
 }

@@ -2,12 +2,11 @@
 //! records, and at most one request of each partition.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_metadata::ClusterImage;
-use strandline_metadata::config::keys;
-use strandline_metadata::config::{BrokerConfig, storage_class};
+use strandline_metadata::config::{BrokerConfig, keys, storage_class};
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier};
 use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::SubmitError;
@@ -21,7 +20,7 @@ use tokio::time::Instant;
 use super::bundle_writer::{MAX_BUNDLE_ENTRIES, SegmentBundleWriter, member_id};
 use super::copying::report_corruption;
 use super::passes::RemoteLogManager;
-use crate::error::RemoteLogError;
+use crate::{RemoteLogError, lock};
 
 /// A segment waits for others during this part of `segment.ms`, and for at most so many task intervals.
 const WAIT_PARTS: i64 = 12;
@@ -76,11 +75,8 @@ impl BundleQueue {
     }
 
     fn rules_within(image: &ClusterImage, partition: &Partition, limit_bytes: u64) -> BundleRules {
-        BundleRules::new(
-            &partition.config(),
-            storage_class(image.topic_configs(&partition.topic_partition.topic)),
-            limit_bytes,
-        )
+        let class = storage_class(image.topic_configs(&partition.topic_partition.topic));
+        BundleRules::new(&partition.config(), class, limit_bytes)
     }
 
     /// `None` if too few partitions could share a bundle with this one.
@@ -93,11 +89,9 @@ impl BundleQueue {
             Some(_) => self.limit_bytes.min(URGENT_LIMIT_BYTES),
             None => self.limit_bytes,
         };
-        Some(Self::rules_within(image, partition, limit_bytes)).filter(|rules| {
-            self.led
-                .lock()
-                .is_ok_and(|led| led.get(&rules.group) >= Some(&self.min_partitions))
-        })
+        let rules = Self::rules_within(image, partition, limit_bytes);
+        let led = self.led.lock().ok()?;
+        (led.get(&rules.group) >= Some(&self.min_partitions)).then_some(rules)
     }
 
     pub fn count_leaders(&self, image: &ClusterImage, tiered: &[Arc<Partition>]) {
@@ -108,17 +102,12 @@ impl BundleQueue {
         {
             *led.entry(self.rules(image, partition).group).or_default() += 1;
         }
-        *self.led.lock().unwrap_or_else(PoisonError::into_inner) = led;
+        *lock(&self.led) = led;
     }
 
     /// Makes the bundles due that have a segment of one of these partitions.
     pub fn hasten(&self, is_urgent: impl Fn(&Partition) -> bool) {
-        for queue in self
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .values_mut()
-        {
+        for queue in lock(&self.waiting).values_mut() {
             if queue.iter().any(|one| is_urgent(&one.partition)) {
                 queue
                     .iter_mut()
@@ -130,24 +119,15 @@ impl BundleQueue {
 
     /// The contents of the bundle that is due first, or else the time at which one is due.
     fn take(&self) -> Result<(BundleGroup, Vec<Waiting>), Option<Instant>> {
-        let (mut waiting, now) = (
-            self.waiting.lock().unwrap_or_else(PoisonError::into_inner),
-            Instant::now(),
-        );
+        let mut waiting = lock(&self.waiting);
+        let now = Instant::now();
         waiting.retain(|_, queue| !queue.is_empty());
         let bundles = waiting.iter_mut().filter_map(|(group, queue)| {
             let count = self.fitting(queue.iter().map(|one| (one.bytes, one.requests.len())));
             let due = queue.first()?.due;
-            Some((
-                if count < queue.len() {
-                    due.min(now)
-                } else {
-                    due
-                },
-                count,
-                *group,
-                queue,
-            ))
+            let is_full = count < queue.len();
+            let due = if is_full { due.min(now) } else { due };
+            Some((due, count, *group, queue))
         });
         match bundles.min_by_key(|(due, ..)| *due) {
             Some((due, count, group, queue)) if due <= now => {
@@ -159,7 +139,8 @@ impl BundleQueue {
 
     /// How many of the first members fill a bundle, given the bytes and the entries of each; at least one.
     pub fn fitting(&self, members: impl Iterator<Item = (u64, usize)>) -> usize {
-        let (mut all_bytes, mut all_entries) = (0, 0);
+        let mut all_bytes = 0;
+        let mut all_entries = 0;
         members
             .take_while(|(bytes, entries)| {
                 (all_bytes, all_entries) = (all_bytes + bytes, all_entries + entries);
@@ -177,22 +158,16 @@ impl RemoteLogManager {
         partition: &Arc<Partition>,
         requests: Vec<TierRequest>,
     ) -> Result<(), RemoteLogError> {
-        let (queue, (reply, result)) = (&self.bundles, oneshot::channel());
-        let interval_ms = self
-            .node
-            .config()
-            .number_of(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS);
+        let queue = &self.bundles;
+        let (reply, result) = oneshot::channel();
+        let interval_key = keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS;
+        let interval_ms = self.node.config().number_of(interval_key);
         let wait_ms = (partition.config().segment_ms / WAIT_PARTS)
             .min(interval_ms.saturating_mul(WAIT_INTERVALS))
             .min(MAX_WAIT_MS);
-        let (first, bytes) = (
-            requests.first().cloned(),
-            requests
-                .iter()
-                .filter_map(entry_of)
-                .map(RemoteLogSegmentMetadata::log_bytes)
-                .sum(),
-        );
+        let first = requests.first().cloned();
+        let entries = requests.iter().filter_map(entry_of);
+        let bytes = entries.map(RemoteLogSegmentMetadata::log_bytes).sum();
         let waiting = Waiting {
             partition: partition.clone(),
             requests,
@@ -201,46 +176,26 @@ impl RemoteLogManager {
             reply,
         };
         let group = queue.rules(&self.node.quorum.image(), partition).group;
-        queue
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(group)
-            .or_default()
-            .push(waiting);
+        lock(&queue.waiting).entry(group).or_default().push(waiting);
         queue.added.notify_one();
-        let result = self
-            .tier
-            .uploader
-            .stop
-            .run_until_cancelled(result)
-            .await
-            .and_then(Result::ok)
-            .ok_or(RemoteLogError::Stopping)?;
-        if result.is_ok() {
-            self.tier
-                .status
-                .update(&partition.topic_partition, |status| {
-                    status.last_success_ms = Some(now_ms());
-                });
-        }
-        result.or_else(|error| {
-            if first.is_some_and(|first| self.is_current(partition, &first)) {
-                Err(error)
-            } else {
-                Ok(())
+        let result = self.tier.uploader.stop.run_until_cancelled(result).await;
+        let result = result.and_then(Result::ok);
+        match result.ok_or(RemoteLogError::Stopping)? {
+            Ok(()) => self.tier.status.note_copy(&partition.topic_partition),
+            Err(error) if first.is_some_and(|first| self.is_current(partition, &first)) => {
+                return Err(error);
             }
-        })
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     fn is_current(&self, partition: &Partition, request: &TierRequest) -> bool {
-        leads_tier(
-            &self.node.quorum.image(),
-            request.partition,
-            (request.broker_id, request.leader_epoch),
-            request.tiering_epoch,
-        ) && entry_of(request)
-            .is_some_and(|entry| entry.end_offset > partition.view().log_start_offset)
+        let image = self.node.quorum.image();
+        let leader = (request.broker_id, request.leader_epoch);
+        leads_tier(&image, request.partition, leader, request.tiering_epoch)
+            && entry_of(request)
+                .is_some_and(|entry| entry.end_offset > partition.view().log_start_offset)
     }
 
     /// Never returns.
@@ -270,44 +225,33 @@ impl RemoteLogManager {
         group: BundleGroup,
         members: &[Waiting],
     ) -> Result<BTreeMap<TopicIdPartition, RemoteLogError>, RemoteLogError> {
-        let mut writer = SegmentBundleWriter::begin(
-            &self.node,
-            &self.tier,
-            group.storage_class,
-            members.iter().map(|member| member.bytes).sum(),
-        )
-        .await?;
+        let bytes = members.iter().map(|member| member.bytes).sum();
+        let mut writer =
+            SegmentBundleWriter::begin(&self.node, &self.tier, group.storage_class, bytes).await?;
         // One time for all, so that they fall into the same window of merges.
-        let (mut errors, now) = (BTreeMap::new(), now_ms());
+        let now = now_ms();
+        let mut errors = BTreeMap::new();
         for member in members {
-            errors.extend(
-                self.add_member(&mut writer, member, now)
-                    .await
-                    .err()
-                    .map(|error| (member.partition.id(), error)),
-            );
+            if let Err(error) = self.add_member(&mut writer, member, now).await {
+                errors.insert(member.partition.id(), error);
+            }
         }
-        errors.extend(
-            writer
-                .finish()
-                .await?
-                .into_iter()
-                .map(|(partition, refusal)| (partition, SubmitError::Refused(refusal).into())),
-        );
+        for (partition, refusal) in writer.finish().await? {
+            errors.insert(partition, SubmitError::Refused(refusal).into());
+        }
         Ok(errors)
     }
 
     async fn add_member(
         &self,
         writer: &mut SegmentBundleWriter<'_>,
-        Waiting {
-            partition,
-            requests,
-            ..
-        }: &Waiting,
+        member: &Waiting,
         event_timestamp_ms: TimestampMs,
     ) -> Result<(), RemoteLogError> {
-        for request in requests {
+        let partition = &member.partition;
+        let topic = &partition.topic_partition.topic;
+        let uploader = &self.tier.uploader;
+        for request in &member.requests {
             let Some(entry) = entry_of(request).filter(|_| self.is_current(partition, request))
             else {
                 continue;
@@ -320,16 +264,8 @@ impl RemoteLogManager {
             let (files, check) = self.find_segment(partition, &started).await?;
             block_in_place(|| {
                 let log = std::fs::read(&files.log)?;
-                let (entry, side) = self
-                    .tier
-                    .uploader
-                    .describe(
-                        &started,
-                        &log,
-                        &files,
-                        check,
-                        Some(&partition.topic_partition.topic),
-                    )
+                let (entry, side) = uploader
+                    .describe(&started, &log, &files, check, Some(topic))
                     .inspect_err(|error| report_corruption(partition, error))?;
                 writer.add(entry, &log, &side, |entry| TierRequest {
                     action: TierAction::FinishUpload(entry),

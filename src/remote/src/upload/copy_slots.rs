@@ -1,6 +1,6 @@
 //! Limits the number of segments that are copied at once.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -23,7 +23,7 @@ impl CopySlots {
     /// A slot that is taken is removed by a later call. Every finished copy leads to one.
     pub fn resize(&self, slots: i64) {
         let wanted = (slots.max(1) as usize).min(Semaphore::MAX_PERMITS);
-        let mut total = self.total.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut total = crate::lock(&self.total);
         self.free.add_permits(wanted.saturating_sub(*total));
         *total = wanted.max(*total) - self.free.forget_permits(total.saturating_sub(wanted));
     }

@@ -1,13 +1,13 @@
 //! Writes the objects of an announced segment: finds its files, and has the uploader check and send them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
 use strandline_metadata::config::storage_class;
 use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
 use strandline_replica::partition::Partition;
-use strandline_tiering::upload::SegmentFiles;
-use strandline_tiering::upload::UploadError;
+use strandline_tiering::upload::{SegmentFiles, UploadError};
 use strandline_types::RemoteLogSegmentMetadata;
 
 use super::passes::RemoteLogManager;
@@ -24,14 +24,12 @@ impl RemoteLogManager {
     ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
         let (files, check) = self.find_segment(partition, started).await?;
         let topic = &partition.topic_partition.topic;
-        let uploader = self
-            .tier
-            .uploader
-            .with_storage_class(storage_class(self.node.quorum.image().topic_configs(topic)));
-        Ok(uploader
+        let class = storage_class(self.node.quorum.image().topic_configs(topic));
+        let uploader = self.tier.uploader.with_storage_class(class);
+        let uploaded = uploader
             .upload_named(started, &files, check, Some(topic))
-            .await
-            .inspect_err(|error| report_corruption(partition, error))?)
+            .await;
+        Ok(uploaded.inspect_err(|error| report_corruption(partition, error))?)
     }
 
     /// The files of a sealed local segment, and the check of its batches.
@@ -40,21 +38,20 @@ impl RemoteLogManager {
         partition: &Partition,
         started: &RemoteLogSegmentMetadata,
     ) -> Result<(SegmentFiles, Box<BatchCheck>), RemoteLogError> {
-        let (base, end) = (started.base_offset, started.end_offset);
+        let base = started.base_offset;
+        let end = started.end_offset;
         let found = partition.run(move |owned| {
             let log = owned.log();
             let mut sealed = log.sealed_segments().into_iter();
             let sealed = sealed.find(|s| (s.base_offset, s.end_offset) == (base, end))?;
             Some((sealed, log.epoch_range(0, end), Arc::new(log.view())))
         });
-        let found = found.await?;
-        let (sealed, lineage, view) = found.ok_or(RemoteLogError::SegmentGone(base))?;
+        let (sealed, lineage, view) = found.await?.ok_or(RemoteLogError::SegmentGone(base))?;
         if let Some((_, segment)) = view.segment_for(base) {
             segment.check_complete()?;
         }
-        let (config, image) = (partition.config(), self.node.quorum.image());
-        let level = image.feature_level(STRANDLINE_VERSION);
-        drop(image);
+        let config = partition.config();
+        let level = self.node.quorum.image().feature_level(STRANDLINE_VERSION);
         let aborted = aborted_transactions(&view, started).await?;
         drop(view);
         let files = SegmentFiles {
@@ -87,11 +84,20 @@ async fn aborted_transactions(
     if !view.has_aborted_transactions() {
         return Ok(Vec::new());
     }
-    let (view, range) = (view.clone(), segment.base_offset..segment.end_offset);
-    let reading =
-        tokio::task::spawn_blocking(move || view.aborted_transactions(range.start, range.end));
-    let found = reading.await?;
-    found.map_err(Into::into)
+    let view = view.clone();
+    let range = segment.base_offset..segment.end_offset;
+    let read = move || view.aborted_transactions(range.start, range.end);
+    Ok(tokio::task::spawn_blocking(read).await??)
+}
+
+/// The files of a segment that no local log has.
+pub(crate) fn scratch_files(log: PathBuf, aborted: &[AbortedTransaction]) -> SegmentFiles {
+    SegmentFiles {
+        log,
+        transaction_index: PathBuf::new(),
+        aborted_transactions: encode_transaction_index(aborted),
+        describes_itself: true,
+    }
 }
 
 pub(crate) fn report_corruption(partition: &Partition, error: &UploadError) {

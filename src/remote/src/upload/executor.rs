@@ -31,7 +31,8 @@ impl RemoteLogManager {
     /// Returns when the machine is idle and its inbox is empty, or the replica or the broker has stopped.
     pub(crate) async fn run_machine(&self, partition: &Arc<Partition>, wake: &Notify) {
         let mut machine = PartitionMachine::new(rand::random());
-        let (mut actions, mut finished) = (FuturesUnordered::new(), VecDeque::new());
+        let mut actions = FuturesUnordered::new();
+        let mut finished = VecDeque::new();
         // A round of cleaning would replace the files while they are read.
         let mut claim = None;
         loop {
@@ -75,11 +76,7 @@ impl RemoteLogManager {
                         actions.push(self.execute(partition, task, action, slot));
                     }
                     Effect::Ended(step, result) => self.step_ended(partition, step, result),
-                    Effect::SegmentCopied => {
-                        let tp = &partition.topic_partition;
-                        let status = &self.tier.status;
-                        status.update(tp, |s| s.last_success_ms = Some(now_ms()));
-                    }
+                    Effect::SegmentCopied => self.tier.status.note_copy(&partition.topic_partition),
                     Effect::PageRebuilt(page) => {
                         self.tier.lost_pages().remove(&page);
                         tracing::warn!(partition = %partition.topic_partition, %page, "a manifest page was lost and is rebuilt from the side objects");
@@ -134,10 +131,10 @@ impl RemoteLogManager {
                 let finished = upload.instrument(span).await?;
                 Ok(Outcome::Uploaded(Box::new(finished)))
             }
-            Action::AddToBundle(requests) => self
-                .add_to_bundle(partition, requests)
-                .await
-                .map(|()| Outcome::Done),
+            Action::AddToBundle(requests) => {
+                self.add_to_bundle(partition, requests).await?;
+                Ok(Outcome::Done)
+            }
             Action::UploadPage(mut entry, page) => {
                 let uploaded = self.tier.uploader.upload_page(&mut entry, page.encode());
                 uploaded.await?;

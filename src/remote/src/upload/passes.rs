@@ -1,9 +1,9 @@
 //! Passes over the tiered partitions of this broker: which partitions have work due, and the back-off of steps that failed.
-//! Read next: `executor`, which runs the state machine of a partition, and `collecting`.
+//! Read next: `executor`, which runs the state machine of a partition, and `garbage::collecting`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rand::RngExt;
@@ -16,8 +16,7 @@ use strandline_node::runtime::stop;
 use strandline_node::tasks::Incomplete;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::cleaner::LogCleaner;
-use strandline_replica::partition::Partition;
-use strandline_replica::partition::PartitionManager;
+use strandline_replica::partition::{Partition, PartitionManager};
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::machine::{Step, is_urgent};
 use strandline_types::{MonotonicMs, TopicPartition};
@@ -154,10 +153,6 @@ impl RemoteLogManager {
         }
     }
 
-    fn wake(&self) {
-        self.wake.notify_one();
-    }
-
     /// Tells the machines of the partitions which steps are due. Each runs in a task of its own, so that a slow partition
     /// delays no other. Returns whether an eviction waits for an upload of this broker.
     fn pass(self: &Arc<Self>, work: &mut JoinSet<()>, pass: Pass) -> bool {
@@ -167,7 +162,8 @@ impl RemoteLogManager {
         };
         let is_urgent = |partition: &Partition| {
             let view = partition.view();
-            let (start, local_start) = (view.log_start_offset, view.local_log_start_offset);
+            let start = view.log_start_offset;
+            let local_start = view.local_log_start_offset;
             partition.is_leader() && is_urgent(&image, partition.id(), start, local_start)
         };
         let is_tiered = |partition: &Partition| {
@@ -185,15 +181,14 @@ impl RemoteLogManager {
         if pass == Pass::All {
             let known: HashSet<_> = partitions.iter().map(|p| &p.topic_partition).collect();
             self.bundles.count_leaders(&image, &partitions);
-            self.tier
-                .store
-                .meter
-                .retain_topics(|id| image.topic_by_id(id).is_some());
+            let meter = &self.tier.store.meter;
+            meter.retain_topics(|id| image.topic_by_id(id).is_some());
             self.tier.status.retain(|tp| known.contains(tp));
             self.lock().back_off.retain(|(tp, _)| known.contains(tp));
         }
         for partition in partitions {
-            let (mut state, now) = (self.lock(), monotonic());
+            let mut state = self.lock();
+            let now = monotonic();
             let is_due = |step: &Step| {
                 let key = (partition.topic_partition.clone(), *step);
                 match pass {
@@ -216,7 +211,8 @@ impl RemoteLogManager {
             if is_running {
                 inbox.wake.notify_one();
             } else {
-                let (manager, wake) = (self.clone(), inbox.wake.clone());
+                let manager = self.clone();
+                let wake = inbox.wake.clone();
                 work.spawn(async move { manager.run_machine(&partition, &wake).await });
             }
         }
@@ -240,7 +236,7 @@ impl RemoteLogManager {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
         // Each change of the state is one call, so a panic elsewhere leaves nothing half done.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock(&self.state)
     }
 
     pub(crate) fn step_ended(
@@ -262,7 +258,7 @@ impl RemoteLogManager {
             // The store may be well again: the others need not wait any longer.
             let same = |key: &(TopicPartition, Step)| key.1 == step;
             state.back_off.hasten(same, monotonic().plus_ms(1));
-            self.wake();
+            self.wake.notify_one();
         }
         drop(state);
         self.tier.status.update(tp, |s| s.step_succeeded(step));
@@ -301,7 +297,7 @@ impl RemoteLogManager {
         self.tier
             .status
             .update(&tp, |s| s.step_failed(step, error, now_ms(), delay_ms));
-        self.wake();
+        self.wake.notify_one();
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use strandline_metadata::ClusterImage;
 use strandline_metadata::config::TopicConfig;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager, Reach};
 use strandline_tiering::machine::{LocalReplica, LogChange, Observation, Role, Sealed};
 use strandline_tiering::planner::{CleaningProgress, LocalSegment, TierRules};
-use strandline_types::{BrokerId, LeaderEpoch, Mutant, is_mutant};
+use strandline_types::{BrokerId, LeaderEpoch, Mutant, TopicIdPartition, is_mutant};
 
 use super::passes::RemoteLogManager;
 use crate::Tier;
@@ -17,15 +18,14 @@ use crate::error::RemoteLogError;
 /// A log directory with less than this share of its disk free is nearly full.
 const NEARLY_FULL_SHARE: u64 = 20;
 
+pub(crate) fn leader_of(image: &ClusterImage, partition: TopicIdPartition) -> Option<BrokerId> {
+    image.partition(partition)?.leader
+}
+
 fn rules(config: &TopicConfig) -> TierRules {
     // Without `delete` in the policy, the total retention has no limit.
-    let total = |limit| {
-        if config.cleanup_policy.delete {
-            limit
-        } else {
-            -1
-        }
-    };
+    let deletes = config.cleanup_policy.delete;
+    let total = |limit| if deletes { limit } else { -1 };
     // A tombstone must reach the bucket within `max.compaction.lag.ms`.
     let has_deadline = config.cleanup_policy.compact && config.max_compaction_lag_ms < i64::MAX;
     let copy_lag = |lag| if has_deadline { 0 } else { lag };
@@ -41,7 +41,8 @@ fn rules(config: &TopicConfig) -> TierRules {
 }
 
 fn local_replica(owned: &OwnedPartition) -> LocalReplica {
-    let (log, handle) = (owned.log(), &owned.handle);
+    let log = owned.log();
+    let handle = &owned.handle;
     let view = log.view();
     let sealed = log.sealed_ages().into_iter().map(|age| Sealed {
         segment: LocalSegment {
@@ -130,17 +131,14 @@ impl RemoteLogManager {
         partition: &Partition,
         is_being_cleaned: bool,
     ) -> Option<Observation> {
-        let seen =
+        let mut seen =
             observe_replica(&self.node, &self.partitions, Some(&self.tier), partition).await?;
-        Some(Observation {
-            is_being_cleaned,
-            is_being_rewritten: self.rewriting.contains(partition),
-            bundling: partition
-                .is_leader()
-                .then(|| self.bundles.rules_for_uploads(&seen.image, partition))
-                .flatten(),
-            ..seen
-        })
+        seen.is_being_cleaned = is_being_cleaned;
+        seen.is_being_rewritten = self.rewriting.contains(partition);
+        if partition.is_leader() {
+            seen.bundling = self.bundles.rules_for_uploads(&seen.image, partition);
+        }
+        Some(seen)
     }
 
     pub(crate) async fn change_log(
@@ -164,7 +162,6 @@ impl RemoteLogManager {
                 owned.reconcile_as_follower(election, &remote.unwrap_or_default())
             }
         });
-        let changed = changed.await?;
-        changed.map_err(Into::into)
+        Ok(changed.await??)
     }
 }

@@ -2,8 +2,7 @@
 
 use std::cmp::Reverse;
 use std::fs::File;
-use std::io;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -68,21 +67,15 @@ impl Scratch {
 
     /// Fails instead of using the directory's reserve.
     pub fn reserve(&self, bytes: u64) -> io::Result<()> {
-        let has_space = self
-            .partitions
-            .log_dirs
-            .dirs
-            .get(self.directory)
-            .is_some_and(|directory| directory.space.take(bytes));
-        has_space.then_some(()).ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::StorageFull,
-                format!(
-                    "no space for {}; free some, or lower strandline.log.dir.reserved.bytes",
-                    self.path.display()
-                ),
-            )
-        })
+        let directory = self.partitions.log_dirs.dirs.get(self.directory);
+        if directory.is_some_and(|directory| directory.space.take(bytes)) {
+            return Ok(());
+        }
+        let reason = format!(
+            "no space for {}; free some, or lower strandline.log.dir.reserved.bytes",
+            self.path.display()
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
     }
 }
 

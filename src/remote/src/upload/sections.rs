@@ -122,7 +122,8 @@ impl Sections {
             .into_iter()
             .any(|offset| known(offset).is_some_and(|known| known != epoch));
         if let Some(transactions) = &mut self.transactions {
-            let (id, last_offset) = (header.producer_id, header.last_offset());
+            let id = header.producer_id;
+            let last_offset = header.last_offset();
             if marker.is_some() {
                 transactions.note_marker(id, last_offset, header.delete_horizon_ms());
             } else if header.is_transactional() && header.record_count > 0 {
@@ -182,21 +183,17 @@ impl Sections {
         let within = lineage
             .iter()
             .rposition(|e| e.start_offset <= claimed.base_offset);
+        let own_epochs = lineage.get(within.unwrap_or(0)..).unwrap_or_default();
+        let transactions = self.transactions.take();
         Walked {
             offset_index: std::mem::take(&mut self.offset_index),
             time_index: std::mem::take(&mut self.time_index),
             producer_snapshot: producers.encode().to_vec(),
             leader_epochs: text,
-            segment_leader_epochs: lineage
-                .get(within.unwrap_or(0)..)
-                .unwrap_or_default()
-                .to_vec(),
+            segment_leader_epochs: own_epochs.to_vec(),
             max_timestamp_ms: self.max_timestamp.0,
             keys: self.keys.take().and_then(SegmentKeys::finish),
-            transactions: self
-                .transactions
-                .take()
-                .and_then(SegmentTransactions::finish),
+            transactions: transactions.and_then(SegmentTransactions::finish),
         }
     }
 }

@@ -94,10 +94,8 @@ impl SegmentCheck for BatchCheck {
         if self.open.is_empty() {
             Ok(self.sections.finish())
         } else {
-            Err((
-                self.position,
-                format!("{} bytes at the end are no whole batch", self.open.len()),
-            ))
+            let reason = format!("{} bytes at the end are no whole batch", self.open.len());
+            Err((self.position, reason))
         }
     }
 }

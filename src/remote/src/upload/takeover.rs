@@ -6,13 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_log::LogError;
-use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{RemoteLogCut, TierAction, tier_command};
 use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
-use strandline_replica::partition::PartitionManager;
-use strandline_replica::partition::{OwnedPartition, Partition};
+use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::machine::Takeover;
 use strandline_types::{BrokerId, LeaderEpoch, RemoteLogSegmentId};
@@ -69,23 +67,16 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
 async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
     while partition.is_taking_over() && !partition.is_offline() {
-        match step(reconciler, partition).await {
-            Ok(()) => {}
-            Err(error) => {
-                if reconciler
-                    .node
-                    .quorum
-                    .image()
-                    .pending_tail(partition.id())
-                    .is_some()
-                {
-                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
-                } else {
-                    tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
-                }
-                tokio::time::sleep(backoff.next_pause()).await;
-            }
+        let Err(error) = step(reconciler, partition).await else {
+            continue;
+        };
+        let quorum = &reconciler.node.quorum;
+        if quorum.image().pending_tail(partition.id()).is_some() {
+            tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
+        } else {
+            tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
         }
+        tokio::time::sleep(backoff.next_pause()).await;
     }
 }
 
@@ -110,14 +101,18 @@ async fn step(
             }
             owned.try_takeover(&log, is_tiered)
         });
-        let compared = compared.await?;
-        compared?
+        compared.await??
     };
     let Some((leader_epoch, decision)) = compared else {
         return Ok(());
     };
     let leader = (BrokerId(reconciler.node.id()), leader_epoch);
     let name = &partition.topic_partition;
+    // `image` is the one that the decision was made on, so that a later tiering epoch refuses the command.
+    let commit = async |action| match tier_command(&image, partition.id(), leader, action) {
+        Some(command) => reconciler.node.quorum.submit(command).await.map(drop),
+        None => Ok(()),
+    };
     match decision {
         Takeover::Lead { .. } | Takeover::Resign { .. } => {}
         Takeover::RestoreTail(pending) => {
@@ -125,14 +120,7 @@ async fn step(
         }
         Takeover::RepairEpochs(_) => return Err(RemoteLogError::EpochsDiffer),
         Takeover::AdvanceLogStart(offset) => {
-            commit(
-                reconciler,
-                &image,
-                partition,
-                leader,
-                TierAction::AdvanceLogStart(offset),
-            )
-            .await?;
+            commit(TierAction::AdvanceLogStart(offset)).await?;
             change(partition, leader_epoch, move |owned| owned.begin_at(offset)).await?;
             tracing::warn!(partition = %name, log_start_offset = offset, "the log start is raised: neither the log nor the remote segments have the records below");
         }
@@ -147,14 +135,7 @@ async fn step(
                 gap_leader_epochs: partition.view().epochs.range(from, resumes_at),
                 event_timestamp_ms: now_ms(),
             };
-            commit(
-                reconciler,
-                &image,
-                partition,
-                leader,
-                TierAction::Truncate(cut),
-            )
-            .await?;
+            commit(TierAction::Truncate(cut)).await?;
             tracing::warn!(partition = %name, from, resumes_at, "the remote segments diverge from the leader's log and are truncated at the divergence");
         }
         Takeover::Restart {
@@ -162,8 +143,7 @@ async fn step(
             log_start_offset,
         } => {
             let (lineage, producers) = if offset > log_start_offset {
-                let tier = reconciler.tier.as_ref();
-                let tier = tier.ok_or(RemoteStateError::Disabled)?;
+                let tier = reconciler.tier.as_ref().ok_or(RemoteStateError::Disabled)?;
                 state_at(tier, &log, offset).await?
             } else {
                 RemoteState::default()
@@ -179,25 +159,9 @@ async fn step(
             };
             change(partition, leader_epoch, restart).await?;
             let manager = reconciler.partitions.clone();
-            let written = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
-            written?;
+            tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;
             tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
         }
-    }
-    Ok(())
-}
-
-/// `image` is the one that the decision was made on, so that a later tiering epoch refuses the command.
-async fn commit(
-    reconciler: &Reconciler,
-    image: &ClusterImage,
-    partition: &Partition,
-    leader: (BrokerId, LeaderEpoch),
-    action: TierAction,
-) -> Result<(), RemoteLogError> {
-    if let Some(command) = tier_command(image, partition.id(), leader, action) {
-        let committed = reconciler.node.quorum.submit(command).await;
-        committed?;
     }
     Ok(())
 }
@@ -215,6 +179,5 @@ async fn change(
             Ok(())
         }
     });
-    let changed = changed.await?;
-    changed.map_err(Into::into)
+    Ok(changed.await??)
 }

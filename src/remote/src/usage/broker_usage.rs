@@ -41,53 +41,38 @@ pub struct ReplicaUsage {
 
 impl BrokerUsage {
     pub fn measure(node: &Node, partitions: &PartitionManager, tier: &Tier) -> Self {
-        let (image, mut topics) = (node.quorum.image(), BTreeMap::<_, ReplicaUsage>::new());
+        let image = node.quorum.image();
+        let mut topics = BTreeMap::<_, ReplicaUsage>::new();
         for partition in partitions.all() {
-            let (usage, view) = (
-                topics.entry(partition.id().topic_id).or_default(),
-                partition.view(),
-            );
+            let usage = topics.entry(partition.id().topic_id).or_default();
+            let view = partition.view();
             usage.local_bytes += view.local_bytes();
             if partition.is_leader() {
-                let uploaded = image
-                    .remote_log(partition.id())
-                    .map_or(-1, |log| log.highest_remote_offset());
-                usage.unuploaded_bytes += view
-                    .segments
-                    .iter()
-                    .filter(|segment| segment.base_offset > uploaded)
-                    .map(|segment| segment.bytes())
-                    .sum::<u64>();
+                let remote = image.remote_log(partition.id());
+                let uploaded = remote.map_or(-1, |log| log.highest_remote_offset());
+                let segments = view.segments.iter();
+                let waiting = segments.filter(|segment| segment.base_offset > uploaded);
+                usage.unuploaded_bytes += waiting.map(|segment| segment.bytes()).sum::<u64>();
             }
         }
         let rack = |id: &BrokerId| image.brokers.get(id)?.rack.as_ref();
         // A producer does not name its zone, so clients count as spread evenly over those of the brokers.
-        let foreign_share = 1.0
-            - (image
-                .brokers
-                .keys()
-                .filter_map(rack)
-                .collect::<BTreeSet<_>>()
-                .len()
-                .max(1) as f64)
-                .recip();
+        let racks: BTreeSet<_> = image.brokers.keys().filter_map(rack).collect();
+        let foreign_share = 1.0 - (racks.len().max(1) as f64).recip();
         let counters = node
             .metrics
             .topics
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        for (topic, counters) in counters
-            .iter()
-            .filter_map(|(name, counters)| Some((image.topic(name)?, counters)))
-        {
+        for (name, counters) in &counters {
+            let Some(topic) = image.topic(name) else {
+                continue;
+            };
             let far = |state: &Arc<PartitionImage>| {
-                state
-                    .replicas
-                    .iter()
-                    .filter_map(|id| rack(id).zip(rack(&state.leader?)))
-                    .filter(|(follower, leader)| follower != leader)
-                    .count()
+                let replicas = state.replicas.iter();
+                let racks = replicas.filter_map(|id| rack(id).zip(rack(&state.leader?)));
+                racks.filter(|(own, leader)| own != leader).count()
             };
             let far_followers = topic.partitions.values().map(far).sum::<usize>() as f64
                 * (topic.partitions.len().max(1) as f64).recip();

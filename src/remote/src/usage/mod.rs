@@ -22,43 +22,31 @@ pub async fn measure(
     prices: PriceSheet,
     bootstrap_server: String,
 ) -> ClusterUsage {
-    let (image, config) = (recovery.node.quorum.image(), recovery.node.config());
-    let provider = upload_store_url(&config)
-        .split(':')
-        .next()
-        .unwrap_or_default()
-        .to_owned();
-    let Stored {
-        mut topics,
-        tails,
-        other_bytes,
-        missing,
-        ..
-    } = Stored::measure(&recovery.tier, &image).await;
+    let image = recovery.image();
+    let config = recovery.node.config();
+    let url = upload_store_url(&config);
+    let provider = url.split(':').next().unwrap_or_default().to_owned();
+    let mut stored = Stored::measure(&recovery.tier, &image).await;
     let mut cluster = ClusterUsage {
         prices,
         provider,
         bootstrap_server,
-        missing,
-        other_bytes,
+        missing: stored.missing,
+        other_bytes: stored.other_bytes,
         ..ClusterUsage::default()
     };
-    let mut topics: BTreeMap<_, _> = image
-        .topics()
-        .map(|topic| {
-            (
-                topic.id,
-                TopicUsage {
-                    topic: topic.name.to_string(),
-                    settings: CostSettings::of(image.topic_configs(&topic.name), &config),
-                    partitions: topic.partitions.len() as u64,
-                    replication_factor: topic.replication_factor() as u64,
-                    stored: topics.remove(&topic.id).unwrap_or_default(),
-                    ..TopicUsage::default()
-                },
-            )
-        })
-        .collect();
+    let mut topics = BTreeMap::new();
+    for topic in image.topics() {
+        let usage = TopicUsage {
+            topic: topic.name.to_string(),
+            settings: CostSettings::of(image.topic_configs(&topic.name), &config),
+            partitions: topic.partitions.len() as u64,
+            replication_factor: topic.replication_factor() as u64,
+            stored: stored.topics.remove(&topic.id).unwrap_or_default(),
+            ..TopicUsage::default()
+        };
+        topics.insert(topic.id, usage);
+    }
     for (partition, log) in image.remote_logs() {
         topics
             .entry(partition.topic_id)
@@ -88,7 +76,7 @@ pub async fn measure(
             });
         }
     }
-    attribute(&mut topics, &tails, &mut rates);
+    attribute(&mut topics, &stored.tails, &mut rates);
     rates
         .into_values()
         .for_each(|traffic| cluster.other += traffic);

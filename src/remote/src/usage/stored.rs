@@ -14,8 +14,7 @@ use strandline_types::{
 };
 use tokio::time::timeout;
 
-use crate::RecoveryError;
-use crate::Tier;
+use crate::{RecoveryError, Tier};
 
 const PAGES_AT_ONCE: usize = 32;
 /// For all pages, and again for the restore points.
@@ -45,35 +44,30 @@ impl Stored {
         let mut stored = Self::default();
         stored.add_segments(tier, image).await;
         stored.add_bundles(image);
-        if let Err(error) = timeout(STORE_TIMEOUT, stored.add_restore_points(tier, image))
-            .await
-            .unwrap_or(Err(RecoveryError::TimedOut("the store")))
-        {
-            stored.missing.push(format!(
-                "the size of the restore points is unknown: {error}"
-            ));
+        let added = timeout(STORE_TIMEOUT, stored.add_restore_points(tier, image)).await;
+        if let Err(error) = added.unwrap_or(Err(RecoveryError::TimedOut("the store"))) {
+            let gap = format!("the size of the restore points is unknown: {error}");
+            stored.missing.push(gap);
         }
-        let deleted = stored
-            .topics
-            .iter()
-            .filter(|(id, _)| image.topic_by_id(**id).is_none());
-        stored.other_bytes += deleted
-            .map(|(_, topic)| topic.remote_bytes() + topic.restore_points)
-            .sum::<u64>();
+        for (id, topic) in &stored.topics {
+            if image.topic_by_id(*id).is_none() {
+                stored.other_bytes += topic.remote_bytes() + topic.restore_points;
+            }
+        }
         stored
     }
 
     async fn add_segments(&mut self, tier: &Tier, image: &ClusterImage) {
-        let (pins, began, mut unread) = (Pins::of(image), Instant::now(), 0);
+        let pins = Pins::of(image);
+        let began = Instant::now();
+        let mut unread = 0;
         let mut logs: Vec<_> = image
             .remote_logs()
             .filter(|(id, _)| image.partition(**id).is_some() || pins.holds_topic(id.topic_id))
             .collect();
         logs.sort_by_cached_key(|(id, log)| {
-            (
-                image.partition(**id).is_none(),
-                log.origin().source.map(|source| source.newest_upload),
-            )
+            let cloned_at = log.origin().source.map(|source| source.newest_upload);
+            (image.partition(**id).is_none(), cloned_at)
         });
         let mut entries: Vec<_> = logs
             .into_iter()
@@ -85,13 +79,9 @@ impl Stored {
             .iter()
             .filter(|entry| entry.page().is_some())
             .map(|entry| async move {
-                timeout(
-                    STORE_TIMEOUT.checked_sub(began.elapsed())?,
-                    tier.reader.cache.page(entry),
-                )
-                .await
-                .ok()?
-                .ok()
+                let left = STORE_TIMEOUT.checked_sub(began.elapsed())?;
+                let read = timeout(left, tier.reader.cache.page(entry)).await;
+                read.ok()?.ok()
             })
             .collect();
         let mut pages = futures::stream::iter(pages).buffered(PAGES_AT_ONCE);
@@ -103,10 +93,8 @@ impl Stored {
                         .iter()
                         .for_each(|segment| self.add_entry(image, segment));
                 } else {
-                    self.topics
-                        .entry(entry.partition.topic_id)
-                        .or_default()
-                        .add_log(entry.log_bytes());
+                    let topic = self.topics.entry(entry.partition.topic_id).or_default();
+                    topic.add_log(entry.log_bytes());
                     unread += 1;
                 }
             }
@@ -115,10 +103,8 @@ impl Stored {
     }
 
     fn add_entry(&mut self, image: &ClusterImage, entry: &RemoteLogSegmentMetadata) {
-        let (topic_id, is_pinned) = (
-            entry.partition.topic_id,
-            !entry.is_readable() && image.recovery().newest_finished().is_some(),
-        );
+        let topic_id = entry.partition.topic_id;
+        let is_pinned = !entry.is_readable() && image.recovery().newest_finished().is_some();
         let writer = entry
             .extents()
             .find_map(|(extent, _)| ObjectKey::parse(extent.key.as_ref()?))
@@ -126,24 +112,15 @@ impl Stored {
         let is_abandoned = entry
             .extents()
             .any(|(extent, kind)| kind == ObjectKind::Side && extent.length == 0);
-        let position = entry
-            .extents()
-            .next()
-            .map_or(0, |(extent, _)| extent.offset);
-        if is_abandoned
-            || !self
-                .counted
-                .insert((entry.bundle().unwrap_or(writer), position))
-        {
+        let first = entry.extents().next();
+        let position = first.map_or(0, |(extent, _)| extent.offset);
+        let upload = entry.bundle().unwrap_or(writer);
+        if is_abandoned || !self.counted.insert((upload, position)) {
             return;
         }
         if let Some(bundle) = entry.bundle() {
-            *self
-                .members
-                .entry(bundle)
-                .or_default()
-                .entry((topic_id, is_pinned))
-                .or_default() += entry.stored_bytes();
+            let members = self.members.entry(bundle).or_default();
+            *members.entry((topic_id, is_pinned)).or_default() += entry.stored_bytes();
             return;
         }
 
@@ -187,8 +164,8 @@ impl Stored {
                 *self.tails.entry(partition.topic_id).or_default() += tail.bytes();
             }
         }
-        let ((points, bundles), whole) =
-            (stored_bytes(&tier.store).await?, self.tails.values().sum());
+        let (points, bundles) = stored_bytes(&tier.store).await?;
+        let whole = self.tails.values().sum();
         self.other_bytes += points + if whole == 0 { bundles } else { 0 };
         for (topic_id, part) in &self.tails {
             self.topics.entry(*topic_id).or_default().restore_points +=

@@ -57,11 +57,10 @@ pub fn first_image(
         .flat_map(|(_, log)| log.segments())
         .filter_map(RemoteLogSegmentMetadata::bundle)
         .collect();
-    salvage
-        .bundles
-        .into_iter()
-        .filter(|bundle| used.contains(&bundle.id))
-        .for_each(|bundle| image.apply(MetadataRecord::Bundle(bundle)));
+    let bundles = salvage.bundles.into_iter();
+    for bundle in bundles.filter(|bundle| used.contains(&bundle.id)) {
+        image.apply(MetadataRecord::Bundle(bundle));
+    }
     image.apply(MetadataRecord::UnplacedTopics(Some(unplaced)));
     image
 }
@@ -77,25 +76,14 @@ fn topic_configs(config: &BrokerConfig) -> BTreeMap<String, String> {
     ];
     let mut configs = BTreeMap::from(fixed.map(|(key, value)| (key.to_owned(), value.to_owned())));
     // A local retention that follows the total one would fill the disks.
-    let (usual, salvaged) = (
-        TopicConfig::resolve(&BTreeMap::new(), config),
-        TopicConfig::resolve(&configs, config),
-    );
-    for (key, usual, salvaged) in [
-        (
-            "local.retention.ms",
-            usual.local_retention_ms,
-            salvaged.local_retention_ms,
-        ),
-        (
-            "local.retention.bytes",
-            usual.local_retention_bytes,
-            salvaged.local_retention_bytes,
-        ),
-    ] {
-        if usual != salvaged {
-            configs.insert(key.to_owned(), usual.to_string());
-        }
+    let usual = TopicConfig::resolve(&BTreeMap::new(), config);
+    let salvaged = TopicConfig::resolve(&configs, config);
+    let mut keep = |key: &str, usual: i64| configs.insert(key.to_owned(), usual.to_string());
+    if usual.local_retention_ms != salvaged.local_retention_ms {
+        keep("local.retention.ms", usual.local_retention_ms);
+    }
+    if usual.local_retention_bytes != salvaged.local_retention_bytes {
+        keep("local.retention.bytes", usual.local_retention_bytes);
     }
     configs
 }

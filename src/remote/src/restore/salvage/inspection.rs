@@ -65,25 +65,20 @@ async fn inspect_once(
     let side = found.note(ObjectKind::Side, read_side(stores, upload).await?);
     let described = side.as_ref().and_then(|(side, _)| side.segment().ok());
     let (mut segment, readable) = if let Some(segment) = described {
+        let expected = segment.log_bytes();
         let readable = match upload.log_bytes {
             None => Err("missing".to_owned()),
-            Some(bytes) if bytes == segment.log_bytes() => Ok(()),
-            Some(bytes) => Err(format!(
-                "has {bytes} bytes instead of {}",
-                segment.log_bytes()
-            )),
+            Some(bytes) if bytes == expected => Ok(()),
+            Some(bytes) => Err(format!("has {bytes} bytes instead of {expected}")),
         };
         (segment, readable)
     } else {
         match found.note(ObjectKind::Log, walk_log(stores, upload).await?) {
             None => return Ok(found),
-            Some((segment, check)) if check.has_transactions() && side.is_none() => (
-                segment,
-                Err(
-                    "has transactions, and only the side object tells which were aborted"
-                        .to_owned(),
-                ),
-            ),
+            Some((segment, check)) if check.has_transactions() && side.is_none() => {
+                let fault = "has transactions, and only the side object tells which were aborted";
+                (segment, Err(fault.to_owned()))
+            }
             Some((segment, _)) => (segment, Ok(())),
         }
     };
@@ -91,10 +86,8 @@ async fn inspect_once(
         || segment.end_offset > MAX_OFFSET
         || !(0..MAX_PARTITIONS).contains(&segment.partition.partition)
     {
-        found.faults.push((
-            ObjectKind::Log,
-            "is empty, or its offsets or its partition are out of range".to_owned(),
-        ));
+        let fault = "is empty, or its offsets or its partition are out of range";
+        found.faults.push((ObjectKind::Log, fault.to_owned()));
         return Ok(found);
     }
     let condition = match (found.note(ObjectKind::Log, readable), &side) {
@@ -112,12 +105,10 @@ async fn inspect_once(
     }
     let section = |kind| side.as_ref()?.section(kind);
     let lineages = section(SectionKind::LeaderEpochs).and_then(|text| decode_leader_epochs(&text));
-    let mut lineages = lineages
-        .into_iter()
-        .chain([segment.segment_leader_epochs.clone()]);
-    found.lineage = lineages
-        .find(|lineage| is_lineage(lineage, upload))
-        .unwrap_or_default();
+    let own = segment.segment_leader_epochs.clone();
+    let mut lineages = lineages.into_iter().chain([own]);
+    let lineage = lineages.find(|lineage| is_lineage(lineage, upload));
+    found.lineage = lineage.unwrap_or_default();
     found.is_compacted = section(SectionKind::Keys)
         .or(section(SectionKind::Transactions))
         .is_some();
@@ -152,15 +143,11 @@ async fn read_side(
         Some(bytes) => bytes,
     };
     let mut bytes = Vec::new();
-    read(
-        stores,
-        upload.object(ObjectKind::Side),
-        upload.extent(ObjectKind::Side, 0).range(),
-        |part| {
-            bytes.extend_from_slice(part);
-            Ok(())
-        },
-    )
+    let range = upload.extent(ObjectKind::Side, 0).range();
+    read(stores, upload.object(ObjectKind::Side), range, |part| {
+        bytes.extend_from_slice(part);
+        Ok(())
+    })
     .await?;
     let extent = upload.extent(ObjectKind::Side, strandline_tiering::crc32c(&bytes));
     let is_own = |segment: RemoteLogSegmentMetadata| {
@@ -169,13 +156,12 @@ async fn read_side(
             && segment.is_readable()
             && segment.key(ObjectKind::Log) == upload.key.to_string()
     };
-    Ok(
-        match SideObject::decode(&Bytes::from(bytes), length, extent.crc32c) {
-            Err(error) => Err(error.to_string()),
-            Ok(side) if side.segment().map_or(true, is_own) => Ok((side, extent)),
-            Ok(_) => Err("describes another segment".to_owned()),
-        },
-    )
+    let decoded = SideObject::decode(&Bytes::from(bytes), length, extent.crc32c);
+    Ok(match decoded {
+        Err(error) => Err(error.to_string()),
+        Ok(side) if side.segment().map_or(true, is_own) => Ok((side, extent)),
+        Ok(_) => Err("describes another segment".to_owned()),
+    })
 }
 
 /// Derives a segment's metadata from its batches.
@@ -183,7 +169,8 @@ async fn walk_log(
     stores: &RemoteStore,
     upload: &ListedUpload,
 ) -> Result<Result<(RemoteLogSegmentMetadata, BatchCheck), Fault>, SalvageError> {
-    let (key, Some(length)) = (upload.key, upload.log_bytes) else {
+    let key = upload.key;
+    let Some(length) = upload.log_bytes else {
         return Ok(Err("missing".to_owned()));
     };
     let mut check = BatchCheck::new(Claimed {
@@ -191,18 +178,15 @@ async fn walk_log(
         index_interval_bytes: u64::MAX,
         ..Claimed::default()
     });
-    let (mut checked, mut crc) = (Ok(()), 0);
-    let written_ms = read(
-        stores,
-        upload.object(ObjectKind::Log),
-        upload.extent(ObjectKind::Log, 0).range(),
-        |part| {
-            if checked.is_ok() {
-                (checked, crc) = (check.check(part), crc32c::crc32c_append(crc, part));
-            }
-            Ok(())
-        },
-    )
+    let mut checked = Ok(());
+    let mut crc = 0;
+    let range = upload.extent(ObjectKind::Log, 0).range();
+    let written_ms = read(stores, upload.object(ObjectKind::Log), range, |part| {
+        if checked.is_ok() {
+            (checked, crc) = (check.check(part), crc32c::crc32c_append(crc, part));
+        }
+        Ok(())
+    })
     .await?;
     let walked = match checked.and_then(|()| check.finish()) {
         Ok(walked) => walked,
@@ -240,7 +224,9 @@ pub(super) async fn read(
         },
     };
     let store = stores.named(object.store.as_deref()).ok_or_else(changed)?;
-    let (path, mut at, mut written_ms) = (store.keys.object(&object.key), range.start, 0);
+    let path = store.keys.object(&object.key);
+    let mut at = range.start;
+    let mut written_ms = 0;
     while at < range.end {
         let end = at.saturating_add(RANGE_BYTES).min(range.end);
         let options = GetOptions {

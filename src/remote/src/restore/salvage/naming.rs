@@ -38,11 +38,9 @@ pub fn choose_names(
         let (id, name) = given
             .split_once('=')
             .ok_or_else(|| invalid("not ID=NAME"))?;
-        let (id, name) = (id.trim(), name.trim());
-        let id = Uuid::try_parse(id)
-            .ok()
-            .or_else(|| parse_base64_id(id))
-            .map(TopicId);
+        let name = name.trim();
+        let uuid = Uuid::try_parse(id.trim()).ok();
+        let id = uuid.or_else(|| parse_base64_id(id.trim())).map(TopicId);
         let found = id.and_then(|id| Some((id, topics.get_mut(&id)?)));
         let (id, topic) = found.ok_or_else(|| {
             invalid("the bucket has no topic with this id; --dry-run lists the ids")
@@ -51,27 +49,22 @@ pub fn choose_names(
         if topic.name_source == NameSource::Operator {
             return Err(invalid("the id is given twice"));
         } else if !take(id, name) {
-            return Err(invalid(
-                "the name is, or collides with, that of another topic",
-            ));
+            let reason = "the name is, or collides with, that of another topic";
+            return Err(invalid(reason));
         }
         (topic.name, topic.name_source) = (name.to_owned(), NameSource::Operator);
     }
     // A deleted topic may have left objects. Its successor gets the name.
-    let mut others: Vec<_> = topics
-        .iter_mut()
-        .filter(|(_, topic)| topic.name_source != NameSource::Operator)
-        .collect();
+    let mut others = Vec::from_iter(topics);
+    others.retain(|(_, topic)| topic.name_source != NameSource::Operator);
     others.sort_by_key(|(_, topic)| Reverse(topic.named_at));
     for (id, topic) in others {
-        let recorded = topic
-            .recorded_name
-            .clone()
-            .filter(|name| validate_topic_name(name).is_ok() && take(*id, name));
-        (topic.name, topic.name_source) = recorded
-            .map_or((id.to_string(), NameSource::Id), |name| {
+        (topic.name, topic.name_source) = match topic.recorded_name.clone() {
+            Some(name) if validate_topic_name(&name).is_ok() && take(*id, &name) => {
                 (name, NameSource::Bucket)
-            });
+            }
+            _ => (id.to_string(), NameSource::Id),
+        };
     }
     Ok(())
 }

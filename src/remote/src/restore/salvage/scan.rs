@@ -46,10 +46,8 @@ pub struct SalvagedTopic {
 impl SalvagedTopic {
     /// A partition behind the last one with an object cannot be known.
     pub fn partition_count(&self) -> i32 {
-        self.logs
-            .keys()
-            .next_back()
-            .map_or(0, |last| last.saturating_add(1))
+        let last = self.logs.keys().next_back();
+        last.map_or(0, |last| last.saturating_add(1))
     }
 }
 
@@ -62,29 +60,25 @@ pub struct UnusableObject {
 /// `progress` gets the number of inspected uploads, and that of all.
 pub async fn scan(
     stores: &RemoteStore,
-    Inventory {
-        uploads,
-        bundles,
-        corrupt,
-    }: &Inventory,
+    inventory: &Inventory,
     progress: &dyn Fn(usize, usize),
 ) -> Result<Salvage, SalvageError> {
+    let uploads = &inventory.uploads;
     let memory = &CopyMemory::new(MEMORY_BYTES);
     let inspections = futures::stream::iter(uploads)
         .map(|upload| async move { (upload, inspect(stores, upload, memory).await) });
     let mut inspections = inspections.buffered(CONCURRENCY).enumerate();
-    let (mut salvage, mut histories) = (Salvage::default(), BTreeMap::<_, SegmentHistory>::new());
+    let mut salvage = Salvage::default();
+    let mut histories = BTreeMap::<_, SegmentHistory>::new();
     while let Some((done, (upload, found))) = inspections.next().await {
         progress(done, uploads.len());
-        let (found, key) = (found?, upload.key);
+        let found = found?;
+        let key = upload.key;
         salvage.newest_upload = salvage.newest_upload.max(key.id.upload_number());
-        let faults = found.faults.into_iter();
-        salvage
-            .unusable
-            .extend(faults.map(|(kind, reason)| UnusableObject {
-                object: upload.object(kind).to_string(),
-                reason,
-            }));
+        for (kind, reason) in found.faults {
+            let object = upload.object(kind).to_string();
+            salvage.unusable.push(UnusableObject { object, reason });
+        }
         let Some((segment, condition)) = found.segment else {
             continue;
         };
@@ -95,36 +89,25 @@ pub async fn scan(
         if found.topic_name.is_some() && at >= topic.named_at {
             (topic.recorded_name, topic.named_at) = (found.topic_name, at);
         }
-        histories
-            .entry(key.partition)
-            .or_default()
-            .add(segment, &found.lineage, condition);
+        let history = histories.entry(key.partition).or_default();
+        history.add(segment, &found.lineage, condition);
     }
-    salvage.bundles.clone_from(bundles);
-    for object in corrupt {
-        salvage.newest_upload = salvage
-            .newest_upload
-            .max(parse_bundle_key(&object.key).map_or(0, RemoteLogSegmentId::upload_number));
+    salvage.bundles.clone_from(&inventory.bundles);
+    for object in &inventory.corrupt {
+        let number = parse_bundle_key(&object.key).map_or(0, RemoteLogSegmentId::upload_number);
+        salvage.newest_upload = salvage.newest_upload.max(number);
         salvage.unusable.push(UnusableObject {
             object: object.to_string(),
             reason: "the index of the bundle is corrupt".into(),
         });
     }
     for (partition, mut history) in histories {
-        if salvage
-            .topics
-            .get(&partition.topic_id)
-            .is_some_and(|topic| topic.was_compacted)
-        {
+        let topic = salvage.topics.entry(partition.topic_id).or_default();
+        if topic.was_compacted {
             history.note_compaction();
         }
         let log = history.finish(|| RemoteLogSegmentId(Uuid::new_v4()));
-        salvage
-            .topics
-            .entry(partition.topic_id)
-            .or_default()
-            .logs
-            .insert(partition.partition, log);
+        topic.logs.insert(partition.partition, log);
     }
     salvage
         .topics

@@ -3,14 +3,14 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use futures::{StreamExt, TryStreamExt};
 use strandline_node::runtime::clock::now_ms;
 use strandline_tiering::lineage::lineage_of;
 use strandline_tiering::manifest::{ManifestPage, entry_of, plan_page};
 use strandline_tiering::restore::SalvagedLog;
-use strandline_tiering::upload::{SegmentFiles, Uploader};
+use strandline_tiering::upload::Uploader;
 use strandline_types::{
     Contents, EpochStart, Extent, ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata,
 };
@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use super::inspection::read;
 use super::{Salvage, SalvageError};
-use crate::upload::sections::Claimed;
-use crate::upload::segment_check::BatchCheck;
+use crate::upload::copying::scratch_files;
+use crate::{BatchCheck, Claimed};
 
 /// The default of `index.interval.bytes`.
 const INDEX_INTERVAL_BYTES: u64 = 4096;
@@ -37,16 +37,13 @@ pub async fn complete(
             let lineage = lineage_of(&log.entries);
             for entry in &mut log.entries {
                 if matches!(&entry.contents, Contents::Segment { side, .. } if side.is_empty()) {
-                    upload_again(entry, &lineage, uploader, scratch).await?;
+                    Box::pin(upload_again(entry, &lineage, uploader, scratch)).await?;
                 }
             }
         }
     }
-    let logs = salvage
-        .topics
-        .values_mut()
-        .flat_map(|topic| topic.logs.values_mut());
-    futures::stream::iter(logs)
+    let topics = salvage.topics.values_mut();
+    futures::stream::iter(topics.flat_map(|topic| topic.logs.values_mut()))
         .map(|log| write_pages(log, uploader))
         .buffer_unordered(CONCURRENCY)
         .try_collect()
@@ -72,28 +69,19 @@ async fn upload_again(
         })
         .await?;
     }
-    let files = SegmentFiles {
-        log: scratch.to_owned(),
-        transaction_index: PathBuf::new(),
-        aborted_transactions: Vec::new(),
-        describes_itself: true,
-    };
+    let files = scratch_files(scratch.to_owned(), &[]);
+    let mut lineage = lineage.to_vec();
+    lineage.retain(|epoch| epoch.start_offset < entry.end_offset);
     let check = BatchCheck::new(Claimed {
         base_offset: entry.base_offset,
         end_offset: entry.end_offset,
         index_interval_bytes: INDEX_INTERVAL_BYTES,
-        lineage: lineage
-            .iter()
-            .filter(|e| e.start_offset < entry.end_offset)
-            .copied()
-            .collect(),
+        lineage,
         ..Claimed::default()
     });
     entry.id = RemoteLogSegmentId(Uuid::new_v4());
-    entry.contents = uploader
-        .upload(entry, &files, Box::new(check))
-        .await?
-        .contents;
+    let uploaded = uploader.upload(entry, &files, Box::new(check)).await?;
+    entry.contents = uploaded.contents;
     Ok(())
 }
 
