@@ -52,7 +52,8 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
             if !partition.is_taking_over() || !busy.lock().is_ok_and(|mut busy| busy.insert(key)) {
                 continue;
             }
-            let (reconciler, busy) = (reconciler.clone(), busy.clone());
+            let reconciler = reconciler.clone();
+            let busy = busy.clone();
             work.spawn(async move {
                 take_over(&reconciler, &partition).await;
                 if let Ok(mut busy) = busy.lock() {
