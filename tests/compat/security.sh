@@ -219,5 +219,5 @@ suite_authorizer() {
 
 # oracle CLASS COUNT FILE: the class prints what is in tests/fixtures/FILE.
 oracle() {
-    kafka -Dstdout.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8 -Dfile.encoding=UTF-8 "$COMPAT/authorizer/$1.java" "$2" | diff - "$ROOT/tests/it/golden/$3"
+    kafka -Dstdout.encoding=UTF-8 -Dsun.stdout.encoding=UTF-8 -Dfile.encoding=UTF-8 "$COMPAT/authorizer/$1.java" "$2" | diff - "$ROOT/tests/fixtures/$3"
 }

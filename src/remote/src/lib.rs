@@ -43,6 +43,7 @@ pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
 pub use garbage::collecting::GarbageCollection;
 pub use garbage::orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
+pub use garbage::restore_points::PointExpiry;
 pub use layout::PartitionLayout;
 pub use opening::{OpenTierError, open_tier};
 pub use ownership::cluster_of;

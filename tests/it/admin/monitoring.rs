@@ -188,8 +188,7 @@ async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
         (value.expect(task) != "0").then_some(())
     };
     let success = "last_success_timestamp_seconds";
-    let tasks =
-        "uploads restore-points remote-compaction segment-merging garbage-collection checkpoints";
+    let tasks = "uploads restore-points restore-point-expiry remote-compaction segment-merging garbage-collection checkpoints";
     for task in tasks.split(' ') {
         eventually(task, || is_set(success, task)).await;
     }

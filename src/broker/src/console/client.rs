@@ -18,7 +18,6 @@ use super::ConsoleError;
 use strandline_api::CONSOLE_CLIENT_ID;
 use strandline_api::{RequestHandler, Services};
 
-/// Quotas can name this `client.id`.
 /// The time that a request grants its broker.
 pub(super) const REQUEST_TIMEOUT_MS: i32 = 10_000;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);

@@ -37,9 +37,9 @@ use strandline_api::{RequestHandler, Services};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::{
-    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, Reconciler, RemoteCompaction,
-    RemoteLogManager, RemoteStateReader, RestorePoints, SegmentMerging, TailRestorer, Tier,
-    take_over_partitions,
+    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
+    RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, SegmentMerging,
+    TailRestorer, Tier, take_over_partitions,
 };
 use strandline_services::balancing::{BalanceDriver, Balancer};
 use strandline_services::cluster::cordon::CordonReport;
@@ -292,7 +292,8 @@ impl Components {
             tasks.schedule(node, RestorePoints::new(recovery.clone()));
             tasks.schedule(node, RemoteCompaction::new(manager.clone()));
             tasks.schedule(node, SegmentMerging::new(manager.clone()));
-            tasks.schedule(node, GarbageCollection::new(manager, recovery.clone()));
+            tasks.schedule(node, GarbageCollection::new(manager));
+            tasks.schedule(node, PointExpiry::new(recovery.clone()));
             tasks.schedule(node, OrphanCount(tier.clone()));
             tasks.schedule(node, BackgroundScrub::new(recovery.clone()));
         }

@@ -20,9 +20,8 @@ use strandline_types::{BrokerId, ObjectName, TopicId};
 use thiserror::Error;
 use tokio::time::timeout;
 
-use super::restore_points::PointExpiry;
 use crate::ownership::confirmed_image;
-use crate::{OwnershipError, Recovery, RecoveryError, RemoteLogError, RemoteLogManager};
+use crate::{OwnershipError, RemoteLogError, RemoteLogManager};
 
 /// Entries and topics that are deleted after one confirmation of the prefix.
 const BATCH: usize = 500;
@@ -33,13 +32,11 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMITS: usize = 8;
 /// Bundles are released once in so many intervals, because each deletion writes a generation.
 const BUNDLE_INTERVALS: usize = 10;
-const EXPIRY_POLL: Duration = Duration::from_millis(250);
 
 /// Garbage is gathered for an interval, because each batch costs requests of its own.
 pub struct GarbageCollection {
     manager: Arc<RemoteLogManager>,
     collector: Collector,
-    points: PointExpiry,
     round: usize,
 }
 
@@ -62,26 +59,17 @@ enum CollectError {
     Purge(String, PurgeError),
     #[error("deleted topic {0}: not emptied within {PURGE_TIMEOUT:?}")]
     PurgeTimedOut(String),
-    #[error("expired restore points: {0}")]
-    Expiry(#[from] RecoveryError),
     #[error(transparent)]
     Commit(#[from] RemoteLogError),
 }
 
 impl GarbageCollection {
-    pub fn new(manager: Arc<RemoteLogManager>, recovery: Arc<Recovery>) -> Self {
+    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
         Self {
             manager,
             collector: Collector::default(),
-            points: PointExpiry::new(recovery),
             round: 0,
         }
-    }
-
-    async fn expire_points(&mut self) -> Result<(), CollectError> {
-        let bundles = self.points.run().await?;
-        let deleted = delete_objects(&self.manager.tier.store, &bundles).await;
-        Ok(deleted.into_iter().collect::<Result<(), _>>()?)
     }
 }
 
@@ -90,15 +78,11 @@ impl Task for GarbageCollection {
     type Error = DeletionFailed;
 
     async fn wait(&mut self, node: &Node) {
-        let mut round = std::pin::pin!(retention_is_due(node, &self.manager.partitions, true));
-        while timeout(EXPIRY_POLL, &mut round).await.is_err() && !self.points.is_due() {}
+        retention_is_due(node, &self.manager.partitions, true).await;
     }
 
     async fn run(&mut self, node: &Node) -> Result<(), DeletionFailed> {
         let mut errors = Vec::new();
-        if self.points.is_due() {
-            errors.extend(Box::pin(self.expire_points()).await.err());
-        }
         let manager = &self.manager;
         if self.round == 0
             && node.is_first_broker()

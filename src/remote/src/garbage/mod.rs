@@ -2,4 +2,4 @@
 
 pub(crate) mod collecting;
 pub(crate) mod orphans;
-mod restore_points;
+pub(crate) mod restore_points;

@@ -1,19 +1,23 @@
-//! Deletes expired restore points, and finds the tail bundles that no other one names. Every step
+//! Deletes expired restore points, and then the tail bundles that no other one names. Every step
 //! can be repeated after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::recovery::PointRequest;
+use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
+use strandline_node::tasks::{Scope, Task};
+use strandline_tiering::collector::delete_objects;
 use strandline_tiering::restore_point::{
     ExpiryStep, TailBundleId, delete_points, expired_points, expiry_steps, list_points,
     list_tail_bundles, read_point, unneeded_tail_bundles,
 };
 use strandline_tiering::store::RemoteStore;
-use strandline_types::{MonotonicMs, ObjectName};
+use strandline_types::MonotonicMs;
 
 use crate::{Recovery, RecoveryError};
 
@@ -22,13 +26,40 @@ const INTERVALS: i64 = 10;
 const MIN_PAUSE_MS: i64 = 1000;
 const MAX_PAUSE_MS: i64 = 600_000;
 
-pub(super) struct PointExpiry {
+pub struct PointExpiry {
     recovery: Arc<Recovery>,
     ended: MonotonicMs,
     /// The bundles of each restore point in the bucket, so that each is read once.
     named: BTreeMap<u64, Option<BTreeSet<TailBundleId>>>,
-    /// The last run has found neither a restore point nor a bundle to delete.
+    /// The last run has found no restore point, and has deleted their bundles.
     is_idle: bool,
+}
+
+impl Task for PointExpiry {
+    const NAME: &str = "restore-point-expiry";
+    const SCOPE: Scope = Scope::FirstBroker;
+    const INTERVAL: Duration = Duration::from_millis(250);
+    type Error = RecoveryError;
+
+    fn is_due(&mut self, _: &Node) -> bool {
+        let image = self.recovery.image();
+        let has_work = image.recovery().points().next().is_some()
+            || !self.is_idle && image.recovery().state.last_id > 0;
+        let interval_ms = self.recovery.interval_ms().unwrap_or(i64::MAX);
+        let pause_ms = interval_ms.saturating_mul(INTERVALS).min(MAX_PAUSE_MS);
+        has_work
+            && monotonic().ms_since(self.ended)
+                >= pause_ms.min(self.retention_ms().max(MIN_PAUSE_MS))
+            && self.recovery.is_driver()
+            && self.recovery.tier.store.is_owned()
+    }
+
+    async fn run(&mut self, _: &Node) -> Result<(), RecoveryError> {
+        self.is_idle = false;
+        let expired = Box::pin(self.expire()).await;
+        self.ended = monotonic();
+        expired
+    }
 }
 
 impl PointExpiry {
@@ -46,28 +77,7 @@ impl PointExpiry {
         config.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_RETENTION_MS)
     }
 
-    pub fn is_due(&self) -> bool {
-        let image = self.recovery.image();
-        let has_work = image.recovery().points().next().is_some()
-            || !self.is_idle && image.recovery().state.last_id > 0;
-        let interval_ms = self.recovery.interval_ms().unwrap_or(i64::MAX);
-        let pause_ms = interval_ms.saturating_mul(INTERVALS).min(MAX_PAUSE_MS);
-        has_work
-            && monotonic().ms_since(self.ended)
-                >= pause_ms.min(self.retention_ms().max(MIN_PAUSE_MS))
-            && self.recovery.is_driver()
-            && self.recovery.tier.store.is_owned()
-    }
-
-    /// Returns the tail bundles that may be deleted now.
-    pub async fn run(&mut self) -> Result<Vec<ObjectName>, RecoveryError> {
-        self.is_idle = false;
-        let unneeded = self.expire().await;
-        self.ended = monotonic();
-        Ok(unneeded?.into_iter().map(TailBundleId::object).collect())
-    }
-
-    async fn expire(&mut self) -> Result<Vec<TailBundleId>, RecoveryError> {
+    async fn expire(&mut self) -> Result<(), RecoveryError> {
         let recovery = self.recovery.clone();
         let store = &recovery.tier.store;
         let interval_ms = recovery.interval_ms();
@@ -100,9 +110,13 @@ impl PointExpiry {
         let unneeded = unneeded_tail_bundles(image.recovery(), &self.named, listed);
         if !unneeded.is_empty() {
             recovery.verify_owner().await?;
+            let objects: Vec<_> = unneeded.into_iter().map(TailBundleId::object).collect();
+            for deleted in delete_objects(store, &objects).await {
+                deleted?;
+            }
         }
-        self.is_idle = unneeded.is_empty() && image.recovery().points().next().is_none();
-        Ok(unneeded)
+        self.is_idle = image.recovery().points().next().is_none();
+        Ok(())
     }
 
     async fn read_names(&mut self, store: &RemoteStore) -> Result<(), RecoveryError> {

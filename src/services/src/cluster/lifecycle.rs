@@ -160,7 +160,7 @@ impl Lifecycle {
             dir.adopt_cluster_id(settings.node_id, &cluster_id)?;
         }
         node.set_broker_epoch(epoch_in(&image, id));
-        // `keep_cordon_reported` logs a failure, and retries.
+        // `CordonReport` logs a failure, and retries.
         let _ = super::cordon::report_cordon(&node).await;
         registration.cluster_id = cluster_id;
         Ok(Self {
