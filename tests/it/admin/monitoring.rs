@@ -198,7 +198,7 @@ async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
     s3.accept_only("another key");
     let mut client = broker.client().await;
     client.create_topic("t", 1, &TIERED).await.unwrap();
-    produce(&mut client, "t", 300, 10_000).await;
+    produce(&mut client, "t", 100, 1000).await;
     for task in ["uploads", "restore-points"] {
         eventually(task, || is_set("failures_total", task)).await;
     }

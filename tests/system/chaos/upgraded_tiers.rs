@@ -3,7 +3,6 @@
 //! compares the records, and waits until the bucket has lost the objects that were released.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use strandline_tests::{Fault, S3Server};
 use strandline_wire::special_timestamp::{EARLIEST_LOCAL, LATEST_TIERED};
