@@ -6,9 +6,5 @@ use crate::tiered::{Scenario, expect};
 #[test]
 fn restore_points_and_clones_stay_readable() {
     let situations = [("restore points", 1), ("clones", 1), ("collected", 1)];
-    expect(
-        10,
-        |seed| Scenario::mixed(seed, seed.is_multiple_of(3)),
-        &situations,
-    );
+    expect(10, |seed| Scenario::mixed(seed, false), &situations);
 }

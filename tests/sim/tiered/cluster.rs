@@ -44,6 +44,8 @@ pub struct Broker {
     pub collector: Collector,
     /// Chosen by the collector, with whether its objects are deleted.
     pub garbage: Vec<(Garbage, bool)>,
+    /// The metadata on which the collector has chosen them.
+    pub chosen_in: Arc<ClusterImage>,
     pub jobs: Jobs,
     pub lost_disks: u128,
     pub incarnations: u128,

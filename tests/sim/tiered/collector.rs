@@ -22,6 +22,7 @@ impl Cluster {
         match broker.garbage.pop() {
             _ if !broker.up => {}
             None => {
+                broker.chosen_in = broker.image.clone();
                 let chosen = broker.collector.choose(&broker.image, now, 8, |_| true);
                 broker
                     .garbage
@@ -43,7 +44,7 @@ impl Cluster {
     }
 
     fn delete(&mut self, at: usize, garbage: &Garbage) {
-        let image = &self.brokers[at % 3].image;
+        let image = &self.brokers[at % 3].chosen_in;
         let objects = &mut self.bucket.objects;
         let before = objects.len();
         match garbage {
