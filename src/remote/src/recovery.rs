@@ -32,6 +32,8 @@ pub struct Recovery {
     pub(crate) connections: Arc<BrokerConnections>,
     /// The threads that serve clients. A pause must not wait behind the background work of the store.
     foreground: Handle,
+    /// Attempts and expiries alternate, because a restore point in progress keeps all tail bundles.
+    pub(crate) point_turn: tokio::sync::Mutex<()>,
     pub(crate) session: tokio::sync::Mutex<Option<Session>>,
     /// When restore points were last seen to be disabled, or the process started.
     pub(crate) enabled_since: Mutex<Instant>,
@@ -51,6 +53,7 @@ impl Recovery {
             partitions,
             connections,
             foreground: Handle::current(),
+            point_turn: tokio::sync::Mutex::default(),
             session: tokio::sync::Mutex::default(),
             enabled_since: Mutex::new(Instant::now()),
         })

@@ -198,10 +198,32 @@ async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
     s3.accept_only("another key");
     let mut client = broker.client().await;
     client.create_topic("t", 1, &TIERED).await.unwrap();
-    produce(&mut client, "t", 100, 1000).await;
+    produce(&mut client, "t", 1000, 1000).await;
     for task in ["uploads", "restore-points"] {
         eventually(task, || is_set("failures_total", task)).await;
     }
+
+    s3.accept_any();
+    offloaded(&mut client, "t").await;
+    let value = async |metric: &str| {
+        let page = broker.http_get("/metrics").await;
+        let name = format!("strandline_task_{metric}{{task=\"garbage-collection\"}} ");
+        let value = page.lines().find_map(|line| line.strip_prefix(&name));
+        value.unwrap().parse::<f64>().unwrap()
+    };
+    let more_failures = async |count: f64| {
+        let least = value("failures_total").await + count;
+        eventually("failed deletions", || async {
+            (value("failures_total").await >= least).then_some(())
+        })
+        .await;
+    };
+    s3.keep("segments");
+    delete_topic(&broker.address(), "t").await;
+    more_failures(2.0).await;
+    let before = value(success).await;
+    more_failures(5.0).await;
+    assert!(value(success).await <= before);
 }
 
 /// The sum of the samples of a page that begin so.

@@ -325,3 +325,32 @@ async fn a_drill_writes_nothing_and_a_restore_fences_the_old_cluster() {
     old.stop().await;
     new.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tail_bundles_go_although_a_restore_point_is_always_in_progress() {
+    let s3 = S3Server::start().await;
+    let broker =
+        TestBroker::start_on_s3(&s3.endpoint(), &[(INTERVAL, "1"), (RETENTION, "1000")]).await;
+    let slow = strandline_tests::Fault::SlowFirstByte(std::time::Duration::from_millis(300));
+    s3.inject("PUT", "restore-points", u32::MAX, slow);
+    let keys = |folder: &str| {
+        let mut keys = s3.keys();
+        keys.retain(|key| key.contains(folder));
+        keys
+    };
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await.unwrap();
+    produce(&mut client, "t", 10, 100).await;
+    eventually("a tail bundle", || async { keys("/bundles/").pop() }).await;
+    delete_topic(&broker.address(), "t").await;
+    // The first two restore points may have the topic. The third goes in a later expiry.
+    for _ in 0..3 {
+        let points = || keys("/restore-points/").into_iter();
+        let newest = eventually("a restore point", || async { points().max() }).await;
+        eventually("its expiry", || async {
+            points().all(|key| key > newest).then_some(())
+        })
+        .await;
+    }
+    assert_eq!(keys("/bundles/"), Vec::<String>::new());
+}

@@ -53,3 +53,21 @@ fn a_line_names_its_connection_at_the_default_level() {
         node.log().contains("connection{listener=").then_some(())
     });
 }
+
+#[test]
+fn a_replica_is_named_after_the_level_was_raised() {
+    let mut node = Node::new();
+    node.set_variable("STRANDLINE_LOG", "warn");
+    node.launch();
+    let run = |command: &str| {
+        let line = format!("{command} --bootstrap-server {}:9092", node.host);
+        node.run(&line.split(' ').collect::<Vec<_>>())
+    };
+    let produce =
+        "kafka-producer-perf-test --topic t --num-records 1 --record-size 10 --throughput -1";
+    eventually("a topic", || run("kafka-topics --create --topic t").ok());
+    run(produce).unwrap();
+    run("kafka-configs --alter --broker-logger 1 --add-config strandline_broker=TRACE").unwrap();
+    run(produce).unwrap();
+    node.wait_for_log("replica{partition=t-0}");
+}

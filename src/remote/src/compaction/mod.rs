@@ -140,7 +140,11 @@ impl Failures {
     /// The leaders that do not back off.
     fn due_partitions(&mut self, manager: &RemoteLogManager) -> Vec<Arc<Partition>> {
         let image = manager.node.quorum.image();
-        self.back_off.retain(|id| image.partition(*id).is_some());
+        let has_segments = |id: &_| {
+            let log = image.partition(*id).and(image.remote_log(*id));
+            log.is_some_and(|log| log.readable().next().is_some())
+        };
+        self.back_off.retain(has_segments);
         let mut partitions = manager.partitions.all();
         partitions.retain(|partition| partition.is_leader());
         partitions.retain(|partition| self.back_off.is_due(&partition.id(), monotonic()));

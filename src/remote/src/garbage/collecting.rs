@@ -37,6 +37,8 @@ const BUNDLE_INTERVALS: usize = 10;
 pub struct GarbageCollection {
     manager: Arc<RemoteLogManager>,
     collector: Collector,
+    /// Of the batches that have failed; at most `BATCH`.
+    retried: Vec<Garbage>,
     round: usize,
 }
 
@@ -59,6 +61,8 @@ enum CollectError {
     Purge(String, PurgeError),
     #[error("deleted topic {0}: not emptied within {PURGE_TIMEOUT:?}")]
     PurgeTimedOut(String),
+    #[error("an earlier deletion waits for its retry")]
+    Waiting,
     #[error(transparent)]
     Commit(#[from] RemoteLogError),
 }
@@ -68,6 +72,7 @@ impl GarbageCollection {
         Self {
             manager,
             collector: Collector::default(),
+            retried: Vec::new(),
             round: 0,
         }
     }
@@ -98,13 +103,22 @@ impl Task for GarbageCollection {
                 |partition| collecting_broker(&image, partition) == Some(BrokerId(node.id()));
             let batch = self.collector.choose(&image, monotonic(), BATCH, is_own);
             let is_full = batch.len() == BATCH;
-            let failed = manager.collect(&mut self.collector, &image, batch).await;
+            self.retried
+                .retain(|garbage| !batch.contains(garbage) && is_known(&image, garbage));
+            let failed = manager
+                .collect(&mut self.collector, &image, batch.clone())
+                .await;
             if !failed.is_empty() {
                 manager.tier.count_failed_step();
+                self.retried.extend(batch);
+                self.retried.truncate(BATCH);
             }
             let is_last = !is_full || failed.len() == BATCH;
             errors.extend(failed.into_iter().take(BATCH.saturating_sub(errors.len())));
             if is_last {
+                if errors.is_empty() && !self.retried.is_empty() {
+                    errors.push(CollectError::Waiting);
+                }
                 let count = errors.len();
                 let first = errors.into_iter().next();
                 return first.map_or(Ok(()), |first| Err(DeletionFailed(count, first.into())));
@@ -204,6 +218,17 @@ impl RemoteLogManager {
             tracing::info!(%topic, objects, "the remote data of a deleted topic is gone");
         }
         Ok(())
+    }
+}
+
+/// Whether the quorum has not forgotten the garbage yet.
+fn is_known(image: &ClusterImage, garbage: &Garbage) -> bool {
+    match garbage {
+        Garbage::Entry(entry) => image
+            .remote_log(entry.partition)
+            .is_some_and(|log| log.get(entry.base_offset, entry.id).is_some()),
+        Garbage::Bundle(bundle) => image.bundle(bundle.id).is_some(),
+        Garbage::Topic { id, .. } => image.purging().any(|(other, _)| other == id),
     }
 }
 

@@ -79,6 +79,7 @@ impl PointExpiry {
 
     async fn expire(&mut self) -> Result<(), RecoveryError> {
         let recovery = self.recovery.clone();
+        let _turn = recovery.point_turn.lock().await;
         let store = &recovery.tier.store;
         let interval_ms = recovery.interval_ms();
         let image = recovery.image();

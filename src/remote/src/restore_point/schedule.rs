@@ -115,6 +115,8 @@ impl Task for RestorePoints {
     }
 
     async fn run(&mut self, _: &Node) -> Result<(), NoCompletePoint> {
+        let recovery = self.recovery.clone();
+        let _turn = recovery.point_turn.lock().await;
         self.began = Some(Instant::now());
         let result = self.attempt().await;
         if result.is_ok() {

@@ -50,7 +50,8 @@ pub struct OwnedPartition {
     pub flush_until: Offset,
     pub(super) waiting: WaitingAppends,
     pub(super) deletions: WaitingDeletions,
-    /// Has no parent, because a shard may run on the thread of any connection.
+    /// Has no parent, because a shard may run on the thread of any connection. Has the highest
+    /// level, because a span that begins disabled stays so when the log level is raised.
     pub(super) span: tracing::Span,
 }
 
@@ -66,7 +67,7 @@ impl OwnedPartition {
         let checkpoint = log.epoch_checkpoint();
         handle.epoch_checkpoint.get_or_init(|| checkpoint.clone());
         Self {
-            span: tracing::info_span!(parent: None, "replica", partition = %handle.topic_partition),
+            span: tracing::error_span!(parent: None, "replica", partition = %handle.topic_partition),
             log,
             handle,
             node_id,
