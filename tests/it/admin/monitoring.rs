@@ -180,7 +180,8 @@ async fn a_task_of_the_whole_cluster_runs_on_the_first_active_broker() {
 async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
     let s3 = S3Server::start().await;
     let points = ("strandline.remote.restore.point.interval.ms", "100");
-    let broker = TestBroker::start_on_s3(&s3.endpoint(), &[points]).await;
+    let retention = (crate::recovery::RETENTION, "1000");
+    let broker = TestBroker::start_on_s3(&s3.endpoint(), &[points, retention]).await;
     let is_set = async |metric: &str, task: &str| {
         let page = broker.http_get("/metrics").await;
         let name = format!("strandline_task_{metric}{{task=\"{task}\"}} ");

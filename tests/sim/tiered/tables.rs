@@ -61,12 +61,18 @@ impl Cluster {
                 .record()
         });
         let read: Vec<_> = read.filter(|record| !record.is_removed).collect();
-        let count = |kind| read.iter().filter(|record| record.kind == kind).count();
-        // The first marker may belong to records below the log start.
-        let markers = count(Kind::Marker);
-        if read.len() - markers != table(&read).len()
-            || markers > count(Kind::InTransaction) + usize::from(disk.log_start > 0)
-        {
+        let markers = read.iter().filter(|r| r.kind == Kind::Marker).count();
+        // A record also needs its marker below the log start, or where an overlapping segment hides it.
+        let entries = log.into_iter().flat_map(|log| log.readable());
+        let segments = entries
+            .filter_map(|entry| self.bucket.segments_of(entry))
+            .flatten();
+        let stored = segments
+            .filter_map(|segment| self.bucket.get(&segment))
+            .flat_map(|object| &object.records);
+        let in_transactions = stored.filter(|r| r.kind == Kind::InTransaction && !r.is_removed);
+        let in_transactions: BTreeSet<_> = in_transactions.map(|record| record.id).collect();
+        if read.len() - markers != table(&read).len() || markers > in_transactions.len() {
             return Err(format!(
                 "dead records stay in partition {}: {read:?}",
                 at / 3
