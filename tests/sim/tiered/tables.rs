@@ -63,6 +63,7 @@ impl Cluster {
         let read: Vec<_> = read.filter(|record| !record.is_removed).collect();
         let markers = read.iter().filter(|r| r.kind == Kind::Marker).count();
         // A record also needs its marker below the log start, or where an overlapping segment hides it.
+        // The survey keeps a marker that two segments have, because it cannot tell their records apart.
         let entries = log.into_iter().flat_map(|log| log.readable());
         let segments = entries
             .filter_map(|entry| self.bucket.segments_of(entry))
@@ -70,9 +71,16 @@ impl Cluster {
         let stored = segments
             .filter_map(|segment| self.bucket.get(&segment))
             .flat_map(|object| &object.records);
-        let in_transactions = stored.filter(|r| r.kind == Kind::InTransaction && !r.is_removed);
-        let in_transactions: BTreeSet<_> = in_transactions.map(|record| record.id).collect();
-        if read.len() - markers != table(&read).len() || markers > in_transactions.len() {
+        let mut seen = BTreeSet::new();
+        let excuses =
+            stored
+                .filter(|record| !record.is_removed)
+                .filter(|record| match record.kind {
+                    Kind::InTransaction => seen.insert(record.id),
+                    Kind::Marker => !seen.insert(record.id),
+                    Kind::Value | Kind::Tombstone => false,
+                });
+        if read.len() - markers != table(&read).len() || markers > excuses.count() {
             return Err(format!(
                 "dead records stay in partition {}: {read:?}",
                 at / 3
