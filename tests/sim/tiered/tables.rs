@@ -80,7 +80,9 @@ impl Cluster {
                     Kind::Marker => !seen.insert(record.id),
                     Kind::Value | Kind::Tombstone => false,
                 });
-        if read.len() - markers != table(&read).len() || markers > excuses.count() {
+        // Retention may have deleted the records of the first marker, which starts no round.
+        let most = excuses.count() + usize::from(disk.log_start > 0);
+        if read.len() - markers != table(&read).len() || markers > most {
             return Err(format!(
                 "dead records stay in partition {}: {read:?}",
                 at / 3
