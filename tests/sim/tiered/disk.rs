@@ -25,6 +25,8 @@ pub struct Disk {
     /// Where local retention, or a restart behind the remote segments, has made the log begin.
     pub trimmed_to: i64,
     pub cleaned_offset: i64,
+    /// The whole log is compacted below, with the segments that have a remote copy.
+    pub first_dirty_offset: i64,
 }
 
 impl Disk {
@@ -73,6 +75,7 @@ impl Disk {
         self.records.truncate((to - self.start) as usize);
         self.appended_ms.truncate(self.records.len());
         self.cleaned_offset = self.cleaned_offset.min(to);
+        self.first_dirty_offset = self.first_dirty_offset.min(to);
         self.bases.retain(|base| *base < to);
         self.flushed = self.flushed.min(to);
         self.high_watermark = self.high_watermark.min(to);
@@ -84,6 +87,7 @@ impl Disk {
         self.records.clear();
         self.appended_ms.clear();
         self.cleaned_offset = 0;
+        self.first_dirty_offset = 0;
         self.start = at;
         self.bases = vec![at];
         self.flushed = at;
@@ -150,19 +154,27 @@ impl Disk {
             return;
         };
         let last = borders[borders.len() - 1];
-        let mut seen = [false; 256];
-        let cleaned = (first - self.start) as usize..(last - self.start) as usize;
-        for record in self.records[cleaned]
-            .iter_mut()
-            .rev()
-            .filter(|record| record.kind != Kind::Marker)
-        {
-            record.is_removed |= std::mem::replace(&mut seen[usize::from(record.key)], true);
-        }
+        self.remove_superseded(first..last);
         if second < last {
             self.bases.retain(|base| *base != second);
         }
         self.cleaned_offset = last;
+    }
+
+    /// Follows a remote compaction up to `end`.
+    pub fn compact_whole(&mut self, end: i64) {
+        let end = end.min(self.last_stable_offset()).max(self.start);
+        self.remove_superseded(self.start..end);
+        self.first_dirty_offset = self.first_dirty_offset.max(end);
+    }
+
+    fn remove_superseded(&mut self, offsets: std::ops::Range<i64>) {
+        let mut seen = [false; 256];
+        let cleaned = (offsets.start - self.start) as usize..(offsets.end - self.start) as usize;
+        let records = self.records[cleaned].iter_mut().rev();
+        for record in records.filter(|record| record.kind != Kind::Marker) {
+            record.is_removed |= std::mem::replace(&mut seen[usize::from(record.key)], true);
+        }
     }
 
     pub fn active_bytes(&self) -> u64 {

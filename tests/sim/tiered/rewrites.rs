@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use super::Kind;
 use super::bucket::Object;
-use super::cluster::{Cluster, broker_id};
+use super::cluster::{Cluster, broker_id, siblings};
 use super::effects::{Late, Pending};
 
 type Inputs = Vec<RemoteLogSegmentMetadata>;
@@ -121,8 +121,30 @@ impl Cluster {
                     .get_or_insert(self.now);
                 self.set_tiering(at, true);
             }
+            330..400 => {
+                let any = self.mixing.random_range(siblings(at));
+                self.follow_compaction(any);
+            }
             _ => {}
         }
+    }
+
+    fn follow_compaction(&mut self, at: usize) {
+        let broker = &self.brokers[at % 3];
+        if broker.up && self.partitions[at / 3].compacted_since.is_some() {
+            let end = broker.image.compaction(self.id(at)).cleaned_offset;
+            self.replicas[at].disk.compact_whole(end);
+        }
+    }
+
+    /// A tombstone stays until every replica has cleaned past it, or one would upload its value again (ADR 56).
+    fn cleaned_by_replicas(&self, at: usize) -> i64 {
+        let cleaned = siblings(at).map(|at| {
+            let disk = &self.replicas[at].disk;
+            let offset = disk.first_dirty_offset.max(disk.local_start());
+            if self.brokers[at % 3].up { offset } else { 0 }
+        });
+        cleaned.min().unwrap()
     }
 
     /// Returns whether the broker had a job.
@@ -136,6 +158,7 @@ impl Cluster {
     }
 
     pub fn finish_rewrites(&mut self, at: usize) {
+        self.follow_compaction(at);
         for begin in [Self::begin_round, Self::begin_merges] {
             begin(self, at);
             while self.advance_jobs(at) {}
@@ -376,7 +399,8 @@ impl Cluster {
             .collect::<Option<Vec<_>>>()?
             .concat();
         segments.sort_by_key(|segment| (segment.base_offset, segment.id));
-        let removal_offset = rules.removal_offset(&state, end, self.now);
+        let removal_offset =
+            rules.removal_offset(&state, self.cleaned_by_replicas(at).min(end), self.now);
         let plan = RoundPlan::new(&segments, &state, &rules, removal_offset, self.now)?;
         let groups = overlap_groups(&segments, &plan);
         let dead = Arc::new(self.survey(&groups, plan)?);
