@@ -317,6 +317,7 @@ impl Cluster {
                 disk.advance_log_start(log_start_offset);
                 disk.epochs.assign(leader_epoch, disk.end());
                 *leads = Some(leader_epoch);
+                self.note_retention(at);
             }
             Takeover::RepairEpochs(epochs) => disk.epochs = LeaderEpochs::from_entries(epochs),
             Takeover::AdvanceLogStart(offset) => {
