@@ -240,11 +240,26 @@ impl<'a> Migrated<'a> {
             let appended = client.produce("tiered", 0, Compression::None, &batch);
             assert_eq!(appended.await.unwrap(), first);
         }
-        eventually("new segments are uploaded", || async {
-            let mut client = self.leader("tiered", 0).await;
-            let local = client.list_offset("tiered", 0, EARLIEST_LOCAL).await.ok()?;
-            (local >= remote_end).then_some(())
-        })
-        .await;
+        let mut last = None;
+        let uploaded = strandline_tests::within(
+            strandline_tests::PATIENCE,
+            "new segments are uploaded",
+            async || {
+                let mut client = self.leader("tiered", 0).await;
+                let local = last.insert(client.list_offset("tiered", 0, EARLIEST_LOCAL).await);
+                local
+                    .as_ref()
+                    .is_ok_and(|local| *local >= remote_end)
+                    .then_some(())
+            },
+        );
+        if let Err(error) = uploaded.await {
+            let image = self.quorum.image();
+            let logs: Vec<_> = image.remote_logs().collect();
+            panic!(
+                "{error}: {last:?} below {remote_end}, {:?}, {logs:?}",
+                image.topic("tiered")
+            );
+        }
     }
 }
