@@ -210,7 +210,7 @@ impl<'a> Migrated<'a> {
             matches!(claim, KnownRemoteStore::Placed { .. }).then_some(())
         })
         .await;
-        self.offloads(400..450, 420).await;
+        self.offloads(400..450).await;
         let tiered = self.quorum.image().topic("tiered").unwrap().id.to_string();
         eventually("the topic that 9169f6b deleted is purged", || async {
             self.quorum.image().purging().next().is_none().then_some(())
@@ -228,38 +228,25 @@ impl<'a> Migrated<'a> {
             (response.ok()?.error_code == 0).then_some(())
         })
         .await;
-        self.offloads(450..500, 480).await;
+        self.offloads(450..500).await;
         self.has_old_and_new_records().await;
     }
 
-    /// Appends to `tiered`, and waits until the records below `remote_end` are only in the bucket.
-    async fn offloads(&self, offsets: Range<i64>, remote_end: i64) {
+    /// Appends to `tiered`, and waits until all sealed segments are only in the bucket.
+    async fn offloads(&self, offsets: Range<i64>) {
+        // A segment holds 30 records. The archive's active one is old, and the clock rolls it at any batch.
+        let remote_end = offsets.end - 30;
         let mut client = self.leader("tiered", 0).await;
         for first in offsets.step_by(10) {
             let batch = records(first..first + 10);
             let appended = client.produce("tiered", 0, Compression::None, &batch);
             assert_eq!(appended.await.unwrap(), first);
         }
-        let mut last = None;
-        let uploaded = strandline_tests::within(
-            strandline_tests::PATIENCE,
-            "new segments are uploaded",
-            async || {
-                let mut client = self.leader("tiered", 0).await;
-                let local = last.insert(client.list_offset("tiered", 0, EARLIEST_LOCAL).await);
-                local
-                    .as_ref()
-                    .is_ok_and(|local| *local >= remote_end)
-                    .then_some(())
-            },
-        );
-        if let Err(error) = uploaded.await {
-            let image = self.quorum.image();
-            let logs: Vec<_> = image.remote_logs().collect();
-            panic!(
-                "{error}: {last:?} below {remote_end}, {:?}, {logs:?}",
-                image.topic("tiered")
-            );
-        }
+        eventually("new segments are uploaded", || async {
+            let mut client = self.leader("tiered", 0).await;
+            let local = client.list_offset("tiered", 0, EARLIEST_LOCAL).await.ok()?;
+            (local >= remote_end).then_some(())
+        })
+        .await;
     }
 }
