@@ -53,7 +53,13 @@ impl Cluster {
         let disk = &self.replicas[at].disk;
         let is_compacted =
             self.scenario.is_mixed && self.partitions[at / 3].compacted_since.is_some();
-        let log = self.heard_log(at).filter(|_| is_compacted);
+        // No coordinator ends the transaction of a clone, or one whose marker an unclean election has removed.
+        let is_decided = |log: &&std::sync::Arc<strandline_metadata::RemoteLogImage>| {
+            log.covered_until(disk.log_start) <= disk.last_stable_offset()
+        };
+        let log = self
+            .heard_log(at)
+            .filter(|log| is_compacted && is_decided(log));
         let offsets = disk.log_start..log.map_or(0, |log| log.covered_until(disk.log_start));
         let read = offsets.filter_map(|offset| {
             self.bucket
