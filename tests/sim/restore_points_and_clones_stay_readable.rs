@@ -5,6 +5,11 @@ use crate::tiered::{Scenario, expect};
 
 #[test]
 fn restore_points_and_clones_stay_readable() {
-    let situations = [("restore points", 1), ("clones", 1), ("collected", 1)];
+    let situations = [
+        ("restore points", 1),
+        ("bases", 2),
+        ("clones", 1),
+        ("collected", 1),
+    ];
     expect(10, |seed| Scenario::mixed(seed, false), &situations);
 }

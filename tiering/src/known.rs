@@ -2,7 +2,9 @@
 //! not.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
+use strandline_metadata::{ClusterImage, SegmentBundle};
 use strandline_types::{
     ObjectKey, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
     TopicId, TopicIdPartition,
@@ -17,6 +19,7 @@ pub struct KnownObjects {
     pages: BTreeMap<TopicIdPartition, Vec<RemoteLogSegmentMetadata>>,
     named: HashSet<ObjectName>,
     purging: HashSet<TopicId>,
+    pub(crate) image: Option<Arc<ClusterImage>>,
 }
 
 impl KnownObjects {
@@ -41,6 +44,18 @@ impl KnownObjects {
             }
         }
         known
+    }
+
+    /// All objects of an image, with its restore points.
+    pub fn of(image: Arc<ClusterImage>) -> Self {
+        let entries = image.remote_logs().flat_map(|(_, log)| log.segments());
+        let bundles: Vec<_> = image.bundles().map(SegmentBundle::object).collect();
+        let known = Self::new(entries, image.shared_objects().keys().chain(&bundles))
+            .with_purging(image.purging().map(|(id, _)| *id));
+        Self {
+            image: Some(image),
+            ..known
+        }
     }
 
     /// Adds deleted topics that are being purged. All objects under their prefixes belong to the

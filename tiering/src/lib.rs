@@ -16,6 +16,7 @@ pub mod governor;
 pub mod keys;
 pub mod known;
 pub mod lineage;
+mod listed_sizes;
 pub mod machine;
 pub mod manifest;
 pub mod marker;

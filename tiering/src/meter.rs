@@ -20,7 +20,7 @@ use object_store::{
 
 use crate::cost::Traffic;
 
-pub use accounts::Account;
+pub use accounts::{Account, as_check};
 
 /// A kind of request, by how stores bill it: the first five are PUT class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +74,7 @@ struct Counter {
 pub struct Meter {
     counters: [Counter; 8],
     accounts: Mutex<BTreeMap<Account, Traffic>>,
+    checks: Mutex<Traffic>,
 }
 
 impl Meter {

@@ -3,20 +3,23 @@
 //! An object is an orphan only if all of this holds: its key is one that this cluster makes, the
 //! image names no attempt with its id in any state, and the store's own clock says that it is older
 //! than a grace longer than any upload. Too large a share of orphans stops a removal: then the
-//! image is suspect, not the bucket.
+//! image is suspect, not the bucket. The same holds for restore points and their bundles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use futures::TryStreamExt;
+use object_store::ObjectMeta;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
-use strandline_types::{ObjectKey, ObjectName};
+use strandline_types::{ObjectKey, ObjectName, RemoteLogSegmentMetadata};
 use thiserror::Error;
 
 use crate::cache::ChunkCache;
 use crate::collector::delete_all;
 use crate::known::KnownObjects;
+use crate::listed_sizes::ListedSizes;
+use crate::restore_point::{BUNDLES, POINTS, list_unknown};
 use crate::store::{OpenUpload, RemoteStore, describe};
 
 /// Whether orphans are removed or only reported.
@@ -82,7 +85,36 @@ pub enum SweepError {
 #[derive(Debug, Default)]
 pub struct Orphans {
     found: Vec<(ObjectName, ObjectKey)>,
+    /// Restore points, and then tail bundles.
+    of_points: Vec<Path>,
     uploads: Vec<(Option<String>, OpenUpload)>,
+    suspects: Vec<RemoteLogSegmentMetadata>,
+}
+
+impl Orphans {
+    /// The opposite of orphans: readable segments and pages whose objects the listing lacks, or has too short.
+    pub fn suspects(&self) -> &[RemoteLogSegmentMetadata] {
+        &self.suspects
+    }
+}
+
+impl SweepReport {
+    fn add(&mut self, object: &ObjectMeta) {
+        self.objects += 1;
+        self.bytes = self.bytes.saturating_add(object.size);
+    }
+
+    fn add_orphan(&mut self, object: &ObjectMeta, age: Duration) {
+        self.orphans += 1;
+        self.orphan_bytes = self.orphan_bytes.saturating_add(object.size);
+        if self.named.len() < NAMED_ORPHANS {
+            self.named.push(Orphan {
+                key: object.location.to_string(),
+                bytes: object.size,
+                age_seconds: age.as_secs(),
+            });
+        }
+    }
 }
 
 /// Lists every segment object of the cluster and finds the orphans.
@@ -98,22 +130,43 @@ pub async fn find_orphans(
 ) -> Result<(SweepReport, Orphans), SweepError> {
     let mut report = SweepReport::default();
     let mut orphans = Orphans::default();
+    let age_of = |object: &ObjectMeta| {
+        now.duration_since(object.last_modified.into())
+            .unwrap_or_default()
+    };
+    if let Some(image) = known.image.as_ref().filter(|_| store.is_owned()) {
+        let is_young = |object: &ObjectMeta| age_of(object) <= rules.grace;
+        for (object, is_unknown) in list_unknown(store, image.recovery(), is_young).await? {
+            report.add(&object);
+            report.young += u64::from(is_unknown && is_young(&object));
+            if is_unknown && !is_young(&object) {
+                report.add_orphan(&object, age_of(&object));
+                orphans
+                    .of_points
+                    .extend((rules.mode == SweepMode::Delete).then_some(object.location));
+            }
+        }
+    }
     for (id, store) in store.all().filter(|(_, store)| store.is_owned()) {
+        let mut sizes = known
+            .image
+            .as_ref()
+            .map(|image| ListedSizes::new(image, id, pages));
         let mut listing = store.reads.list(Some(&store.keys.all_segments()));
         while let Some(object) = listing.try_next().await? {
-            report.objects += 1;
-            report.bytes = report.bytes.saturating_add(object.size);
+            report.add(&object);
             let Some(key) = store.keys.parse_upload(&object.location) else {
                 continue;
             };
-            let age = now
-                .duration_since(object.last_modified.into())
-                .unwrap_or_default();
+            let age = age_of(&object);
             let name = ObjectName {
                 store: id.map(str::to_owned),
                 // As listed: a name may parse and still differ from the one that a copy would give.
                 key: store.keys.key_of(&object.location).unwrap_or_default(),
             };
+            if let Some(sizes) = &mut sizes {
+                sizes.add(&name.key, object.size).await;
+            }
             match known.names(&name, &key, pages).await {
                 Ok(true) => continue,
                 Ok(false) if age <= rules.grace => {
@@ -126,24 +179,19 @@ pub async fn find_orphans(
                     continue;
                 }
             }
-            report.orphans += 1;
-            report.orphan_bytes = report.orphan_bytes.saturating_add(object.size);
-            if report.named.len() < NAMED_ORPHANS {
-                report.named.push(Orphan {
-                    key: object.location.to_string(),
-                    bytes: object.size,
-                    age_seconds: age.as_secs(),
-                });
-            }
+            report.add_orphan(&object, age);
             if rules.mode == SweepMode::Delete {
                 orphans.found.push((name, key));
             }
+        }
+        if let Some(sizes) = sizes {
+            orphans.suspects.extend(sizes.finish().await);
         }
         find_uploads(id, store, rules, now, &mut orphans).await;
     }
     report.open_uploads = orphans.uploads.len() as u64;
     report.too_many = report.orphans as f64 > report.objects as f64 * rules.max_share;
-    if report.too_many && !orphans.found.is_empty() {
+    if report.too_many && rules.mode == SweepMode::Delete {
         return Err(SweepError::TooMany {
             orphans: report.orphans,
             objects: report.objects,
@@ -160,10 +208,14 @@ async fn find_uploads(
     now: SystemTime,
     orphans: &mut Orphans,
 ) {
+    let mut found = Vec::new();
     for prefix in [store.keys.all_segments(), store.keys.all_probes()] {
-        let Ok(uploads) = store.open_uploads(&prefix).await else {
-            continue;
-        };
+        found.push(store.open_uploads(&prefix).await);
+    }
+    for folder in [POINTS, BUNDLES] {
+        found.push(store.staged_files(&store.keys.named(folder)).await);
+    }
+    for uploads in found.into_iter().flatten() {
         let old = |u: &OpenUpload| {
             let age = u.initiated.and_then(|at| now.duration_since(at).ok());
             age.is_some_and(|age| age > rules.grace)
@@ -199,6 +251,24 @@ pub async fn remove_orphans(
         }
     }
     let mut deleted = 0;
+    if let Some(image) = known
+        .image
+        .as_ref()
+        .filter(|_| !orphans.of_points.is_empty())
+    {
+        let chosen: HashSet<_> = orphans.of_points.into_iter().collect();
+        let is_spared = |object: &ObjectMeta| !chosen.contains(&object.location);
+        let mut listed = list_unknown(store, image.recovery(), is_spared).await?;
+        listed.retain(|(object, is_unknown)| *is_unknown && !is_spared(object));
+        deleted += delete_all(
+            store,
+            listed
+                .into_iter()
+                .map(|(object, _)| object.location)
+                .collect(),
+        )
+        .await?;
+    }
     for (id, keys) in keys {
         if let Some(store) = store.named(id.as_deref()) {
             deleted += delete_all(store, keys).await?;
@@ -213,7 +283,6 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use object_store::ObjectStoreExt;
-    use strandline_types::RemoteLogSegmentMetadata;
 
     use super::*;
     use crate::cache::CacheConfig;

@@ -143,7 +143,7 @@ fn find_first_dirty(
     {
         request.receive(&partition);
     }
-    Ok((partition.first_dirty_offset(), -1, -1))
+    Ok((partition.cleaned_offset_for(asked), -1, -1))
 }
 
 async fn find_offset(

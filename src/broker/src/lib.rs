@@ -39,6 +39,7 @@ pub mod restore {
 
 /// The responses of the routes under `/cluster`.
 pub mod operations {
+    pub use strandline_remote::ScrubCoverage;
     pub use strandline_services::balancing::{
         BalancePlan, BrokerChange, BrokerStatus, ClusterHealth, ClusterStatus, ClusterTierStatus,
         DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, VoterStatus,

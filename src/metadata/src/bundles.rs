@@ -1,9 +1,9 @@
 //! The segment bundles in the cluster image (ADR 69). Level 3.
 //!
-//! No manifest page holds a bundled segment, so the image has every reference to a bundle. A released
-//! entry stays while a restore point needs it, so a bundle without references never gets one.
+//! No manifest page holds a bundled segment, so the image has every reference to a bundle. One released
+//! entry stays while a restore point needs the bundle, so a bundle without references never gets one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 use strandline_types::{BrokerId, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata};
@@ -76,6 +76,30 @@ impl ClusterImage {
 
     pub fn bundle(&self, id: RemoteLogSegmentId) -> Option<&SegmentBundle> {
         self.bundles.get(&id)
+    }
+
+    /// Released entries that restore points would keep, although another entry keeps their bundle at
+    /// least as long: a readable one, or one that was released no earlier.
+    pub fn redundant_entries(&self) -> Vec<&RemoteLogSegmentMetadata> {
+        let logs = self
+            .remote_logs()
+            .filter(|(id, _)| self.partition(**id).is_some());
+        let mut keepers = BTreeMap::new();
+        let mut released = Vec::new();
+        for (_, log) in logs {
+            for entry in log.segments() {
+                let released_after = log.released_after.get(&entry.id).copied();
+                let kept_until = released_after.or(entry.is_readable().then_some(u64::MAX));
+                if let Some((bundle, kept_until)) = entry.bundle().zip(kept_until) {
+                    let own = (kept_until, entry.partition, entry.id);
+                    let keeper = keepers.entry(bundle).or_insert(own);
+                    *keeper = own.max(*keeper);
+                    released.extend(released_after.map(|_| (bundle, own, entry)));
+                }
+            }
+        }
+        released.retain(|(bundle, own, _)| keepers.get(bundle) != Some(own));
+        released.into_iter().map(|(.., entry)| entry).collect()
     }
 
     /// The finished bundles that no topic and no restore point needs, and the unfinished ones of brokers that are down.

@@ -84,7 +84,8 @@ pub const LEVELS: [(i16, &str); 3] = [
 pub fn levels() -> impl Iterator<Item = (i16, &'static str)> {
     LEVELS.into_iter().chain([(
         LEVEL_4,
-        "cordoned brokers, eviction from full disks, restore points with lists of any length",
+        "cordoned brokers, eviction from full disks, restore points with lists of any length and a shared base, \
+         the usage history",
     )])
 }
 

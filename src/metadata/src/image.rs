@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 use strandline_types::{
     BrokerEpoch, BrokerId, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
@@ -117,15 +118,15 @@ fn forget_lost(
 pub struct ClusterImage {
     pub cluster_id: Option<String>,
     pub brokers: BTreeMap<BrokerId, BrokerImage>,
-    topics: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
-    topic_names: Arc<BTreeMap<TopicId, Arc<str>>>,
-    configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
-    pub(crate) remote: Arc<BTreeMap<TopicIdPartition, Arc<RemoteLogImage>>>,
+    pub(crate) topics: OrdMap<Arc<str>, Arc<TopicImage>>,
+    topic_names: OrdMap<TopicId, Arc<str>>,
+    pub(crate) configs: OrdMap<ConfigResource, Arc<BTreeMap<String, String>>>,
+    pub(crate) remote: OrdMap<TopicIdPartition, Arc<RemoteLogImage>>,
     pub(crate) recovery: Arc<RecoveryImage>,
     balancing: Arc<BalancingImage>,
     pub(crate) cordoned: std::collections::BTreeSet<BrokerId>,
     shared_objects: Arc<SharedObjects>,
-    pub(crate) bundles: Arc<BTreeMap<RemoteLogSegmentId, SegmentBundle>>,
+    pub(crate) bundles: OrdMap<RemoteLogSegmentId, SegmentBundle>,
     pub(crate) prefixes: PrefixImage,
     unplaced: Option<Arc<UnplacedTopics>>,
     /// Deleted topics whose remote data is still to be purged.
@@ -197,7 +198,9 @@ impl ClusterImage {
     }
 
     pub fn configs(&self, resource: &ConfigResource) -> &BTreeMap<String, String> {
-        self.configs.get(resource).unwrap_or(&NO_CONFIGS)
+        self.configs
+            .get(resource)
+            .map_or(&NO_CONFIGS, |entries| entries)
     }
 
     pub fn config_resources(&self) -> impl Iterator<Item = &ConfigResource> {
@@ -231,20 +234,6 @@ impl ClusterImage {
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// The remote segments of a partition that has any, in whatever state.
-    pub fn remote_log(&self, partition: TopicIdPartition) -> Option<&Arc<RemoteLogImage>> {
-        self.remote_state(partition).filter(|log| !log.is_empty())
-    }
-
-    /// As [`Self::remote_log`], and also for a partition that has only a [`TieringState`] left.
-    pub fn remote_state(&self, partition: TopicIdPartition) -> Option<&Arc<RemoteLogImage>> {
-        self.remote.get(&partition)
-    }
-
-    pub fn remote_logs(&self) -> impl Iterator<Item = (&TopicIdPartition, &Arc<RemoteLogImage>)> {
-        self.remote.iter().filter(|(_, log)| !log.is_empty())
-    }
-
     pub fn shared_objects(&self) -> &SharedObjects {
         &self.shared_objects
     }
@@ -267,7 +256,7 @@ impl ClusterImage {
     pub fn left_by(&self, topic: TopicId) -> Vec<ObjectName> {
         let shared = self.shared_objects.iter();
         let shared = shared.filter(|(_, topics)| topics.contains_key(&topic));
-        let logs = self.remote.iter().filter(|(tp, _)| tp.topic_id == topic);
+        let logs = self.remote_states_of(topic);
         let entries = logs.flat_map(|(_, log)| log.segments());
         // An entry that was to be deleted is the last that names its objects.
         let dying = entries.filter(|s| s.state == RemoteLogSegmentState::DeleteSegmentStarted);
@@ -291,8 +280,11 @@ impl ClusterImage {
         self.topics.values().map(|t| t.partitions.len()).sum()
     }
 
-    /// The part of [`Self::all_records`] up to level 3.
-    pub(crate) fn base_records(&self) -> impl Iterator<Item = MetadataRecord> {
+    /// The part of [`Self::all_records`] up to level 3, with `segments` for the remote segments and their bundles.
+    pub(crate) fn base_records(
+        &self,
+        segments: impl Iterator<Item = MetadataRecord>,
+    ) -> impl Iterator<Item = MetadataRecord> {
         let cluster_id = self.cluster_id.clone().map(MetadataRecord::ClusterId);
         let features = self.features.iter();
         let features = features.map(|(name, level)| MetadataRecord::FeatureLevel {
@@ -321,7 +313,6 @@ impl ClusterImage {
             };
             rates.iter().map(set)
         });
-        let segments = self.remote.values().flat_map(|log| log.segments());
         let unclean_elections = self.remote.iter().filter_map(|(partition, log)| {
             Some(MetadataRecord::UncleanElection {
                 partition: *partition,
@@ -362,11 +353,10 @@ impl ClusterImage {
             .chain(configs)
             .chain(quotas)
             .chain(self.security.records())
-            .chain(segments.cloned().map(MetadataRecord::RemoteSegment))
+            .chain(segments)
             .chain(unclean_elections)
             .chain(tiering)
             .chain(shared)
-            .chain(self.bundles().cloned().map(MetadataRecord::Bundle))
             .chain(lost)
             .chain(self.prefixes.records())
             .chain(deleted)
@@ -394,8 +384,8 @@ impl ClusterImage {
                     name: name.clone(),
                     partitions: BTreeMap::new(),
                 };
-                Arc::make_mut(&mut self.topic_names).insert(id, name.clone());
-                Arc::make_mut(&mut self.topics).insert(name, Arc::new(topic));
+                self.topic_names.insert(id, name.clone());
+                self.topics.insert(name, Arc::new(topic));
             }
             MetadataRecord::Partition {
                 topic_id,
@@ -403,7 +393,7 @@ impl ClusterImage {
                 state,
             } => {
                 if let Some(name) = self.topic_names.get(&topic_id)
-                    && let Some(topic) = Arc::make_mut(&mut self.topics).get_mut(name)
+                    && let Some(topic) = self.topics.get_mut(name)
                 {
                     let partitions = &mut Arc::make_mut(topic).partitions;
                     let id = TopicIdPartition {
@@ -418,7 +408,7 @@ impl ClusterImage {
             MetadataRecord::TopicPurged { id } => {
                 Arc::make_mut(&mut self.purging).remove(&id);
                 Arc::make_mut(&mut self.recovery).note_purge(id);
-                Arc::make_mut(&mut self.remote).retain(|tp, _| tp.topic_id != id);
+                self.remove_remote_logs(id);
                 if !self.shared_objects.is_empty() {
                     Arc::make_mut(&mut self.shared_objects).retain(|_, topics| {
                         topics.remove(&id);
@@ -493,42 +483,39 @@ impl ClusterImage {
             MetadataRecord::Balancing(record) => Arc::make_mut(&mut self.balancing).apply(record),
             MetadataRecord::Bundle(bundle) => {
                 self.prefixes.note_upload(bundle.id);
-                Arc::make_mut(&mut self.bundles).insert(bundle.id, bundle);
+                self.bundles.insert(bundle.id, bundle);
             }
             MetadataRecord::RemoveBundle(id) => {
-                Arc::make_mut(&mut self.bundles).remove(&id);
+                self.bundles.remove(&id);
             }
             MetadataRecord::NewestUpload(number) => self.prefixes.raise_newest_upload(number),
             MetadataRecord::RemoteSegment(segment) => {
                 self.prefixes.note_upload(segment.id);
-                let remote = Arc::make_mut(&mut self.remote)
-                    .entry(segment.partition)
-                    .or_default();
-                Arc::make_mut(remote).insert(segment, self.recovery.newest_id());
+                let newest_point = self.recovery.newest_id();
+                self.remote_mut(segment.partition)
+                    .insert(segment, newest_point);
             }
             MetadataRecord::UncleanElection {
                 partition,
                 leader_epoch,
             } => {
-                if let Some(log) = Arc::make_mut(&mut self.remote).get_mut(&partition) {
+                if let Some(log) = self.remote.get_mut(&partition) {
                     Arc::make_mut(log).note_unclean_election(leader_epoch);
                 }
             }
             MetadataRecord::Tiering { partition, state } => {
-                let remote = Arc::make_mut(&mut self.remote).entry(partition);
-                Arc::make_mut(remote.or_default()).set_tiering(state);
+                self.remote_mut(partition).set_tiering(state);
             }
             MetadataRecord::ReleaseRemoteSegments { partition } => {
-                if let Some(log) = Arc::make_mut(&mut self.remote).get_mut(&partition) {
+                if let Some(log) = self.remote.get_mut(&partition) {
                     Arc::make_mut(log).release_all(self.recovery.newest_id());
                 }
             }
             MetadataRecord::RemoveRemoteSegment { partition, id } => {
-                let remote = Arc::make_mut(&mut self.remote);
-                if let Some(log) = remote.get_mut(&partition) {
+                if let Some(log) = self.remote.get_mut(&partition) {
                     Arc::make_mut(log).remove(id);
                     if log.is_empty() && log.tiering().is_none() {
-                        remote.remove(&partition);
+                        self.remote.remove(&partition);
                     }
                 }
             }
@@ -536,27 +523,27 @@ impl ClusterImage {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
-        let Some(name) = Arc::make_mut(&mut self.topic_names).remove(&id) else {
+        let Some(name) = self.topic_names.remove(&id) else {
             return;
         };
-        Arc::make_mut(&mut self.topics).remove(&name);
+        self.topics.remove(&name);
         if !self.lost.is_empty() {
             Arc::make_mut(&mut self.lost).retain(|tp, _| tp.topic_id != id);
         }
-        Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(name.to_string()));
+        self.configs
+            .remove(&ConfigResource::Topic(name.to_string()));
         // Its segments stay known, unreadable through any topic, until their objects are gone.
-        let has_objects = self.remote_logs().any(|(tp, _)| tp.topic_id == id);
+        let has_objects = self.remote_states_of(id).any(|(_, log)| !log.is_empty());
         Arc::make_mut(&mut self.recovery).note_deletion(has_objects.then_some(id));
         if has_objects {
             Arc::make_mut(&mut self.purging).insert(id, name);
-        } else if self.remote.keys().any(|tp| tp.topic_id == id) {
-            Arc::make_mut(&mut self.remote).retain(|tp, _| tp.topic_id != id);
+        } else {
+            self.remove_remote_logs(id);
         }
     }
 
     fn set_config(&mut self, resource: ConfigResource, key: String, value: Option<String>) {
-        let configs = Arc::make_mut(&mut self.configs);
-        let entries = configs.entry(resource.clone()).or_default();
+        let entries = Arc::make_mut(self.configs.entry(resource.clone()).or_default());
         match value {
             Some(value) => {
                 entries.insert(key, value);
@@ -566,7 +553,7 @@ impl ClusterImage {
             }
         }
         if entries.is_empty() {
-            configs.remove(&resource);
+            self.configs.remove(&resource);
         }
     }
 

@@ -5,6 +5,7 @@
 
 pub mod balancing;
 mod bundles;
+mod changes;
 mod compaction;
 pub mod config;
 pub mod controller;
@@ -38,7 +39,7 @@ pub use record::{
 };
 pub use restored::{UnplacedTopic, UnplacedTopics};
 pub use security::SecurityImage;
-pub use snapshot::{decode_image, encode_image};
+pub use snapshot::{append_records, decode_image, encode_image, snapshot_of};
 
 pub use eviction::Eviction;
 pub use superset::{ClusterRecord, CommandExtension, ControllerCommand, RecordExtension};

@@ -90,21 +90,20 @@ impl ClusterImage {
     /// Whether a setting that decides when remote segments are deleted differs in `before`. A
     /// quorum that is rolled back to `before` would delete by the old value.
     pub fn remote_retention_differs_from(&self, before: &Self) -> bool {
-        let brokers = self.config_resources().chain(before.config_resources());
-        let mut brokers = brokers.filter(|resource| matches!(resource, ConfigResource::Broker(_)));
-        let of_brokers =
-            brokers.any(|broker| retention_differs(self.configs(broker), before.configs(broker)));
-        let mut last = None;
-        let mut topics = self
-            .remote_logs()
-            .filter(|(partition, _)| last.replace(partition.topic_id) != Some(partition.topic_id))
-            .filter_map(|(partition, _)| before.topic_by_id(partition.topic_id))
-            .filter(|topic| self.topic_by_id(topic.id).is_some());
-        of_brokers && self.remote_logs().next().is_some()
-            || topics.any(|topic| {
-                let name = &topic.name;
-                retention_differs(self.topic_configs(name), before.topic_configs(name))
-            })
+        let has_segments = |resource: &ConfigResource| match resource {
+            ConfigResource::Broker(_) => self.remote_logs().next().is_some(),
+            ConfigResource::Topic(name) => self.topic(name).is_some_and(|topic| {
+                before.topic_by_id(topic.id).is_some()
+                    && self
+                        .remote_states_of(topic.id)
+                        .any(|(_, log)| !log.is_empty())
+            }),
+            _ => false,
+        };
+        self.changed_configs(before).any(|resource| {
+            retention_differs(self.configs(resource), before.configs(resource))
+                && has_segments(resource)
+        })
     }
 }
 

@@ -1,16 +1,17 @@
 //! The part of the cluster image that describes the remote segments of one partition.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    LeaderEpoch, ObjectKey, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
-    RemoteLogSegmentState,
+    LeaderEpoch, ObjectKey, Offset, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
-use crate::CompactionState;
 use crate::recovery::PartitionOrigin;
+use crate::{ClusterImage, CompactionState};
 
 /// The committed state of a partition's tiering, which outlives the remote segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -32,7 +33,8 @@ pub struct TieringState {
 /// holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteLogImage {
-    segments: BTreeMap<(Offset, RemoteLogSegmentId), RemoteLogSegmentMetadata>,
+    /// Each change of a partition copies this map, but not the entries.
+    pub(crate) segments: BTreeMap<(Offset, RemoteLogSegmentId), Arc<RemoteLogSegmentMetadata>>,
     unclean_election: Option<LeaderEpoch>,
     tiering: Option<TieringState>,
     /// For each released entry, the newest restore point at that time. No later one needs the entry.
@@ -43,12 +45,12 @@ pub struct RemoteLogImage {
 
 impl RemoteLogImage {
     pub fn segments(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
-        self.segments.values()
+        self.segments.values().map(Arc::as_ref)
     }
 
     /// Segments that may be read, by base offset.
     pub fn readable(&self) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
-        self.segments.values().filter(|s| s.is_readable())
+        self.segments().filter(|s| s.is_readable())
     }
 
     pub fn get(
@@ -56,11 +58,11 @@ impl RemoteLogImage {
         base_offset: Offset,
         id: RemoteLogSegmentId,
     ) -> Option<&RemoteLogSegmentMetadata> {
-        self.segments.get(&(base_offset, id))
+        self.segments.get(&(base_offset, id)).map(Arc::as_ref)
     }
 
     pub fn find(&self, id: RemoteLogSegmentId) -> Option<&RemoteLogSegmentMetadata> {
-        self.segments.values().find(|s| s.id == id)
+        self.segments().find(|s| s.id == id)
     }
 
     /// Readable segments that begin at or below `offset`, by base offset.
@@ -69,7 +71,7 @@ impl RemoteLogImage {
         offset: Offset,
     ) -> impl DoubleEndedIterator<Item = &RemoteLogSegmentMetadata> {
         let key = (offset, RemoteLogSegmentId(Uuid::max()));
-        let below = self.segments.range(..=key).map(|(_, segment)| segment);
+        let below = self.segments.range(..=key).map(|(_, segment)| &**segment);
         below.filter(|segment| segment.is_readable())
     }
 
@@ -139,7 +141,7 @@ impl RemoteLogImage {
             if let Some(point) = newest_point {
                 self.released_after.entry(segment.id).or_insert(point);
             }
-            segment.state = RemoteLogSegmentState::DeleteSegmentStarted;
+            Arc::make_mut(segment).state = RemoteLogSegmentState::DeleteSegmentStarted;
         }
     }
 
@@ -173,12 +175,48 @@ impl RemoteLogImage {
         self.unclean_election
             .take_if(|elected| segment.is_readable() && segment.leader_epoch >= *elected);
         self.segments
-            .insert((segment.base_offset, segment.id), segment);
+            .insert((segment.base_offset, segment.id), Arc::new(segment));
     }
 
     pub(crate) fn remove(&mut self, id: RemoteLogSegmentId) {
         self.segments.retain(|(_, segment), _| *segment != id);
         self.released_after.remove(&id);
         self.unclean_election.take_if(|_| self.segments.is_empty());
+    }
+}
+
+impl ClusterImage {
+    /// The remote segments of a partition that has any, in whatever state.
+    pub fn remote_log(&self, partition: TopicIdPartition) -> Option<&Arc<RemoteLogImage>> {
+        self.remote_state(partition).filter(|log| !log.is_empty())
+    }
+
+    /// As [`Self::remote_log`], and also for a partition that has only a [`TieringState`] left.
+    pub fn remote_state(&self, partition: TopicIdPartition) -> Option<&Arc<RemoteLogImage>> {
+        self.remote.get(&partition)
+    }
+
+    pub fn remote_logs(&self) -> impl Iterator<Item = (&TopicIdPartition, &Arc<RemoteLogImage>)> {
+        self.remote.iter().filter(|(_, log)| !log.is_empty())
+    }
+
+    /// The [`Self::remote_state`] of each partition of a topic.
+    pub fn remote_states_of(
+        &self,
+        topic_id: TopicId,
+    ) -> impl Iterator<Item = (&TopicIdPartition, &Arc<RemoteLogImage>)> {
+        let id = |partition| TopicIdPartition {
+            topic_id,
+            partition,
+        };
+        self.remote
+            .range(id(PartitionId::MIN)..=id(PartitionId::MAX))
+    }
+
+    pub(crate) fn remove_remote_logs(&mut self, topic: TopicId) {
+        let ids: Vec<_> = self.remote_states_of(topic).map(|(id, _)| *id).collect();
+        for id in ids {
+            self.remote.remove(&id);
+        }
     }
 }

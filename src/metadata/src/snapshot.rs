@@ -1,15 +1,17 @@
 //! An image as bytes: where it stands in the quorum's log, and the records that lead to it. So a snapshot has no format that
 //! could change apart from the records.
 
-use std::convert::Infallible;
-
-use minicbor::{Decode, Decoder, Encode, Encoder, encode};
+use minicbor::{Decode, Decoder, Encode};
 
 use crate::ClusterRecord;
 use crate::image::ClusterImage;
 use crate::record::RecordBatchError;
 
-#[derive(Encode, Decode)]
+/// The bytes around a CBOR array of indefinite length.
+const BEGIN_ARRAY: u8 = 0x9f;
+const END_ARRAY: u8 = 0xff;
+
+#[derive(Default, Encode, Decode)]
 struct Position {
     #[n(0)]
     applied_index: u64,
@@ -18,21 +20,34 @@ struct Position {
 }
 
 pub fn encode_image(image: &ClusterImage) -> Vec<u8> {
-    written(image).expect("records encode to memory")
-}
-
-fn written(image: &ClusterImage) -> Result<Vec<u8>, encode::Error<Infallible>> {
-    let mut encoder = Encoder::new(Vec::new());
-    encoder.encode(Position {
+    let position = Position {
         applied_index: image.applied_index,
         changed_index: image.changed_index,
-    })?;
-    encoder.begin_array()?;
-    for record in image.all_records() {
-        encoder.encode(record)?;
+    };
+    snapshot_at(&position, |bytes| {
+        append_records(bytes, image.all_records());
+    })
+}
+
+/// The snapshot of an image without a position. `append` adds its records, as [`append_records`] encodes them.
+pub fn snapshot_of(append: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    snapshot_at(&Position::default(), append)
+}
+
+fn snapshot_at(position: &Position, append: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    append_records(&mut bytes, [position]);
+    bytes.push(BEGIN_ARRAY);
+    append(&mut bytes);
+    bytes.push(END_ARRAY);
+    bytes
+}
+
+/// Encodes records one after the other.
+pub fn append_records<T: Encode<()>>(bytes: &mut Vec<u8>, records: impl IntoIterator<Item = T>) {
+    for record in records {
+        minicbor::encode(record, &mut *bytes).expect("records encode to memory");
     }
-    encoder.end()?;
-    Ok(encoder.into_writer())
 }
 
 pub fn decode_image(bytes: &[u8]) -> Result<ClusterImage, RecordBatchError> {

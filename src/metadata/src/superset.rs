@@ -30,6 +30,7 @@ pub enum RecordExtension {
     Uncordoned(#[n(0)] BrokerId),
     #[n(66)]
     Eviction(#[n(0)] Eviction),
+    // Number 255 is taken by restore points, for the reference to their base.
 }
 
 #[derive(Clone, Debug)]
@@ -96,20 +97,32 @@ impl ClusterImage {
 
     /// The records that lead from an empty image to this one.
     pub fn all_records(&self) -> impl Iterator<Item = ClusterRecord> {
+        self.records_with(self.segment_records())
+    }
+
+    /// The records that follow [`Self::segment_records`].
+    pub fn records_without_segments(&self) -> impl Iterator<Item = ClusterRecord> {
+        self.records_with(std::iter::empty())
+    }
+
+    fn records_with(
+        &self,
+        segments: impl Iterator<Item = MetadataRecord>,
+    ) -> impl Iterator<Item = ClusterRecord> {
         let cordoned = self.cordoned.iter().copied().map(RecordExtension::Cordoned);
         let evictions = self
             .remote
             .values()
             .filter_map(|log| log.eviction)
             .map(RecordExtension::Eviction);
-        self.base_records()
+        self.base_records(segments)
             .map(ClusterRecord::Base)
             .chain(cordoned.chain(evictions).map(ClusterRecord::Extension))
     }
 
     #[deprecated = "omits the records from level 4 on; use `all_records`"]
     pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        self.base_records()
+        self.base_records(self.segment_records())
     }
 }
 

@@ -56,12 +56,14 @@ pub use restore::tails::TailRestorer;
 pub use restore_point::requests::{ListedPoint, PointList};
 pub use restore_point::schedule::{RestorePoints, recovery_warning};
 pub use scrub::background::BackgroundScrub;
+pub use scrub::schedule::ScrubCoverage;
 pub use scrub::segment_repair::SegmentRepairer;
 pub use scrub::verify::PartitionVerification;
 pub use scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
 pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
 pub use upload::takeover::{Reconciler, take_over_partitions};
+pub use usage::history::UsageHistory;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

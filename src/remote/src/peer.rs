@@ -127,10 +127,7 @@ impl Request {
                 }
             }
             Self::ReadLog(id, offset) => return read_replica(node, partitions, id, offset).await,
-            Self::Usage => {
-                let usage = BrokerUsage::measure(node, partitions, &recovery()?.tier);
-                return Ok(Response::Usage(usage));
-            }
+            Self::Usage => return Ok(Response::Usage(recovery()?.own_usage())),
             Self::RebuildPage(page) => recovery()?.tier.rebuild_page(page),
         }
         Ok(Response::Accepted)

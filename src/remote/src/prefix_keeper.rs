@@ -246,7 +246,7 @@ impl PrefixKeeper {
             return;
         }
         let number = self.generation(image);
-        let has_generations = image.prefix_view(self.id.as_deref()).has_generations;
+        let has_generations = image.feature_level(STRANDLINE_VERSION) >= LEVEL_3;
         // Number 0: the level has just been raised.
         if has_generations && (number == 0 || image.remote_retention_differs_from(seen)) {
             renewal.due_after = Some(number);

@@ -18,7 +18,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::restore_point::participant::Session;
+use crate::restore_point::stale_runs::Comparisons;
 use crate::scrub::Scrubber;
+use crate::usage::history::UsageSamples;
 use crate::{RecoveryError, Tier, ensure, lock, recheck};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +37,8 @@ pub struct Recovery {
     /// Attempts and expiries alternate, because a restore point in progress keeps all tail bundles.
     pub(crate) point_turn: tokio::sync::Mutex<()>,
     pub(crate) session: tokio::sync::Mutex<Option<Session>>,
+    pub(crate) comparisons: Arc<Comparisons>,
+    pub(crate) usage_samples: Mutex<UsageSamples>,
     /// When restore points were last seen to be disabled, or the process started.
     pub(crate) enabled_since: Mutex<Instant>,
 }
@@ -50,11 +54,13 @@ impl Recovery {
             node,
             tier,
             scrubber: Scrubber::default(),
+            usage_samples: Mutex::new(UsageSamples::load(&partitions)),
             partitions,
             connections,
             foreground: Handle::current(),
             point_turn: tokio::sync::Mutex::default(),
             session: tokio::sync::Mutex::default(),
+            comparisons: Arc::default(),
             enabled_since: Mutex::new(Instant::now()),
         })
     }

@@ -1,5 +1,6 @@
 //! Restore points, restores from them, clones and scrubs.
 
+mod ageing;
 mod bad_input;
 mod clones;
 mod restore_points;

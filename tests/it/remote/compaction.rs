@@ -315,3 +315,68 @@ async fn a_corrupt_input_ends_the_round_and_is_reported() {
     becomes(&broker, "t", &live).await;
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aborted_transaction_that_spans_a_roll_holds_up_no_erasure() {
+    let mut broker = TestBroker::start_tiered(&[CLEANER]).await;
+    filled(&broker, "t", &[TIERED[0], COMPACT[0], COMPACT[1]], 0).await;
+    write(&broker, "t", &["gone=SECRET"]).await;
+    wait_for_offset(&broker, "t", LATEST_TIERED, 0).await;
+    let writer = producer(&broker.address(), "p", None).await;
+    writer.begin_transaction().unwrap();
+    writer
+        .send("t", Some(0), &keyed("a=aborted"), 0)
+        .await
+        .unwrap();
+    writer.flush().await;
+    let rolled = broker.path().join("log/t-0/00000000000000000002.log");
+    eventually("the segment is sealed", || async {
+        rolled.exists().then_some(())
+    })
+    .await;
+    set(
+        &broker,
+        TOPIC_RESOURCE,
+        "t",
+        &[
+            ("max.compaction.lag.ms", "86400000"),
+            ("remote.storage.enable", "true"),
+        ],
+    )
+    .await;
+    writer.abort_transaction().await.unwrap();
+    wait_for_offset(&broker, "t", LATEST_TIERED, 1).await;
+    write(&broker, "t", &["gone"]).await;
+    set(&broker, TOPIC_RESOURCE, "t", &COMPACT).await;
+    erased(&broker, "SECRET").await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tombstone_outlives_its_remote_value_by_its_retention_when_tiering_is_disabled() {
+    const RETENTION: Duration = Duration::from_secs(2);
+    let mut broker = TestBroker::start_tiered(&[CLEANER]).await;
+    let configs = [
+        TIERED[0],
+        COMPACT[0],
+        ("segment.ms", "1"),
+        ("delete.retention.ms", "2000"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    filled(&broker, "t", &configs, 0).await;
+    for (offset, line) in (0..).zip(["k=value", "k", "other=x"]) {
+        write(&broker, "t", &[line]).await;
+        wait_for_offset(&broker, "t", LATEST_TIERED, offset).await;
+    }
+    tokio::time::sleep(RETENTION).await;
+    let began = std::time::Instant::now();
+    becomes(&broker, "t", &["k=value", "k", "other=x"]).await;
+    let disable = [
+        ("remote.storage.enable", "false"),
+        ("remote.log.delete.on.disable", "true"),
+    ];
+    set(&broker, TOPIC_RESOURCE, "t", &disable).await;
+    becomes(&broker, "t", &["other=x"]).await;
+    assert!(began.elapsed() >= RETENTION, "{:?}", began.elapsed());
+    broker.stop().await;
+}

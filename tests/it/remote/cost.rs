@@ -131,3 +131,33 @@ async fn any_broker_reports_the_cluster_and_names_one_that_is_down() {
     );
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_budget_of_the_checks_follows_the_prices_and_its_setting() {
+    let prices = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&prices, r#"{"bucket_gb_month": 1e9}"#).unwrap();
+    let mut broker = TestBroker::start_tiered(&[(
+        "strandline.cost.prices.file",
+        prices.path().to_str().unwrap(),
+    )])
+    .await;
+    filled(&broker, "t", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "t").await;
+    for percent in [1.0, 50.0] {
+        let setting = [(
+            "strandline.remote.scrub.budget.percent",
+            &*percent.to_string(),
+        )];
+        crate::replica::compaction_settings::set(&broker, 4, "", &setting).await;
+        eventually("the budget is that share of the storage", || async {
+            let status: serde_json::Value =
+                serde_json::from_str(&broker.http_get("/cluster/tier").await).unwrap();
+            let storage =
+                status["partitions"][0]["remote_bytes"].as_f64()? / f64::from(1 << 30) * 1e9;
+            let budget = status["scrub"]["schedule"]["budget_dollars_per_month"].as_f64()?;
+            ((budget / storage * 100.0 - percent).abs() < 0.01).then_some(())
+        })
+        .await;
+    }
+    broker.stop().await;
+}

@@ -75,3 +75,22 @@ async fn a_cache_that_is_disabled_gives_its_space_back() {
     assert_eq!(cached_files(&broker), 0);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_that_nobody_reads_expire_also_those_of_an_earlier_process() {
+    let (mut broker, _, values) = with_cached_chunks().await;
+    broker.stop().await;
+    broker.resume().await;
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    set_configs(
+        &mut connection,
+        BROKER,
+        "",
+        &[("strandline.remote.cache.retention.ms", "3000")],
+    )
+    .await;
+    until_empty(&broker).await;
+    fill_cache(&broker, &values).await;
+    until_empty(&broker).await;
+    broker.stop().await;
+}

@@ -156,7 +156,7 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon` and `remote::eviction` change their settings at run time.
+    // `cluster::cordon`, `remote::eviction`, `remote::disk_cache` and `remote::cost` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
@@ -164,6 +164,8 @@ async fn a_setting_without_a_row_is_reported() {
             UNCLEAN,
             ("cordoned.log.dirs", "*"),
             ("strandline.log.dir.eviction.percent", "0"),
+            ("strandline.remote.cache.retention.ms", "3000"),
+            ("strandline.remote.scrub.budget.percent", "50"),
         ],
     ]
     .concat();

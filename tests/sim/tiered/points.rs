@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 use strandline_metadata::controller::RecoveryCommand;
@@ -10,8 +11,8 @@ use strandline_tiering::lineage::LocalLog;
 use strandline_tiering::machine::{Takeover, take_over};
 use strandline_tiering::reconciliation::Election;
 use strandline_tiering::restore_point::{
-    Capture, Draft, ExpiryStep, PauseReport, RestorePoint, Run, Tail, TailBundleId, expired_points,
-    expiry_steps, unneeded_tail_bundles,
+    Capture, Draft, ExpiryStep, MetadataBase, PauseReport, RestorePoint, Run, Tail, TailBundleId,
+    expired_points, expiry_steps, unneeded_tail_bundles, without_secrets,
 };
 
 use super::Record;
@@ -40,6 +41,7 @@ enum Attempt {
 #[derive(Clone)]
 pub struct Stored {
     pub point: RestorePoint,
+    base: MetadataBase,
     pub image: ClusterImage,
     /// By the index of the partition, without the unavailable ones.
     pub served: BTreeMap<usize, Served>,
@@ -53,6 +55,7 @@ pub struct Points {
     expiry: VecDeque<ExpiryStep>,
     pub objects: BTreeMap<u64, Stored>,
     bundles: BTreeMap<TailBundleId, Vec<Record>>,
+    bases: BTreeMap<TailBundleId, Bytes>,
     /// A restore has taken the prefix, and has then read this restore point.
     restored: Option<Stored>,
     /// No object was deleted, and no restore point added, since the last check.
@@ -118,7 +121,7 @@ impl Cluster {
                     .filter_map(|log| Some((log.at / 3, self.upload_tail(id, log, &mut draft)?)));
                 let served = served.collect();
                 let time_ms = self.image.recovery().point(id)?.time_ms;
-                let (point, _) = draft.finish(id, time_ms);
+                let (point, base) = self.finish_point(draft, id, time_ms);
                 self.count("restore points", point.key.is_complete);
                 let image = decode_image(&point.image).unwrap();
                 let finish = RecoveryCommand::FinishPoint {
@@ -131,6 +134,7 @@ impl Cluster {
                     id,
                     Stored {
                         point,
+                        base,
                         image,
                         served,
                         partitions,
@@ -144,6 +148,37 @@ impl Cluster {
                 return None;
             }
         })
+    }
+
+    /// The restore point as a reader gets it, and its base.
+    fn finish_point(
+        &mut self,
+        draft: Draft,
+        id: u64,
+        time_ms: i64,
+    ) -> (RestorePoint, MetadataBase) {
+        let previous = self.image.recovery().newest_finished();
+        let previous = previous.map(|entry| self.points.objects[&entry.id].base.clone());
+        let mut base = previous.unwrap_or_default();
+        let mut copies = 0..;
+        let new_id = || TailBundleId::settled(id, copies.next().unwrap());
+        let objects = base.advance(&draft.image, id % 4 * 1000, new_id);
+        self.count("bases", !objects.is_empty());
+        self.points.bases.extend(objects);
+        let (expected, _) = without_secrets(&draft.image);
+        let (mut point, _) = draft.finish_on(&base, id, time_ms);
+        let parts = point
+            .base()
+            .into_iter()
+            .map(|part| self.points.bases[&part.copies[0]].clone());
+        let parts: Vec<_> = parts.collect();
+        assert_eq!(decode_image(&point.image).is_ok(), parts.is_empty());
+        point.join_base(&parts);
+        assert!(
+            decode_image(&point.image).unwrap() == expected,
+            "the base changes the metadata"
+        );
+        (point, base)
     }
 
     /// Any broker that believes that it leads may respond.
@@ -237,10 +272,18 @@ impl Cluster {
                 let unneeded = unneeded_tail_bundles(
                     self.image.recovery(),
                     &named,
-                    self.points.bundles.keys().copied().collect(),
+                    self.points
+                        .bundles
+                        .keys()
+                        .chain(self.points.bases.keys())
+                        .copied()
+                        .collect(),
                 );
                 self.points
                     .bundles
+                    .retain(|bundle, _| !unneeded.contains(bundle));
+                self.points
+                    .bases
                     .retain(|bundle, _| !unneeded.contains(bundle));
                 self.points.is_checked = false;
             }
@@ -329,7 +372,10 @@ impl Cluster {
         let all = self.image.recovery().points().map(|point| point.id);
         self.submit(RecoveryCommand::ExpirePoints(all.collect()))?;
         (0..10).for_each(|_| self.advance_expiry());
-        if !self.points.objects.is_empty() || !self.points.bundles.is_empty() {
+        if !self.points.objects.is_empty()
+            || !self.points.bundles.is_empty()
+            || !self.points.bases.is_empty()
+        {
             return Err("restore points or bundles are left".into());
         }
         Ok(())

@@ -403,7 +403,7 @@ impl Cluster {
             rules.removal_offset(&state, self.cleaned_by_replicas(at).min(end), self.now);
         let plan = RoundPlan::new(&segments, &state, &rules, removal_offset, self.now)?;
         let groups = overlap_groups(&segments, &plan);
-        let dead = Arc::new(self.survey(&groups, plan)?);
+        let dead = Arc::new(self.survey(&groups, plan, &state)?);
         let rewrites = plan_rewrites(&groups, &plan, &rules, &dead);
         let fence = rewriter.image.compaction_fence(self.id(at));
         let mut requests = vec![self.commit_of(&rewriter, TierAction::AdvanceLogStart(start))];
@@ -428,8 +428,9 @@ impl Cluster {
         &mut self,
         groups: &[&[RemoteLogSegmentMetadata]],
         plan: RoundPlan,
+        state: &strandline_metadata::CompactionState,
     ) -> Option<DeadRecords> {
-        let mut survey = Survey::new(plan, self.mixing.random_range(0..1500));
+        let mut survey = Survey::new(plan, self.mixing.random_range(0..1500)).after(state, groups);
         loop {
             for group in groups.iter().rev() {
                 for segment in *group {

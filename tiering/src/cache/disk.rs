@@ -8,6 +8,7 @@
 //! The cache is limited by its setting and by the free space of its file system ([`super::space`]).
 //! The cache measures that space before each write, and shrinks when the logs beside it grow.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
@@ -64,7 +65,8 @@ pub struct DiskCache {
 /// Which chunks are there, in order of their last use.
 #[derive(Debug, Default)]
 struct Index {
-    chunks: HashMap<ChunkKey, (u64, u64)>,
+    /// The last use by the clock and in time, and the bytes.
+    chunks: HashMap<ChunkKey, (u64, Instant, u64)>,
     by_use: BTreeMap<u64, ChunkKey>,
     bytes: u64,
     /// Bytes of the chunks that are being written.
@@ -84,9 +86,10 @@ impl Index {
 
     fn touch(&mut self, key: ChunkKey) -> bool {
         let clock = self.clock + 1;
-        let Some((used, _)) = self.chunks.get_mut(&key) else {
+        let Some((used, used_at, _)) = self.chunks.get_mut(&key) else {
             return false;
         };
+        *used_at = Instant::now();
         let before = std::mem::replace(used, clock);
         self.by_use.remove(&before);
         self.by_use.insert(clock, key);
@@ -94,16 +97,16 @@ impl Index {
         true
     }
 
-    fn insert(&mut self, key: ChunkKey, bytes: u64) {
+    fn insert(&mut self, key: ChunkKey, bytes: u64, used_at: Instant) {
         self.remove(key);
         self.clock += 1;
-        self.chunks.insert(key, (self.clock, bytes));
+        self.chunks.insert(key, (self.clock, used_at, bytes));
         self.by_use.insert(self.clock, key);
         self.bytes += bytes;
     }
 
     fn remove(&mut self, key: ChunkKey) {
-        if let Some((used, bytes)) = self.chunks.remove(&key) {
+        if let Some((used, _, bytes)) = self.chunks.remove(&key) {
             self.by_use.remove(&used);
             self.bytes -= bytes;
         }
@@ -124,13 +127,15 @@ impl DiskCache {
             source,
         };
         fs::create_dir_all(directory).map_err(failed)?;
-        let found = look(directory)?;
+        let mut found = look(directory)?;
+        found.chunks.sort_by_key(|(.., age)| Reverse(*age));
+        let now = Instant::now();
         let mut index = Index {
             allowed_bytes: limit_bytes,
             ..Index::default()
         };
-        for (key, bytes) in found.chunks {
-            index.insert(key, bytes);
+        for (key, bytes, age) in found.chunks {
+            index.insert(key, bytes, now.checked_sub(age).unwrap_or(now));
         }
         for path in found.unfinished {
             fs::remove_file(path).map_err(failed)?;
@@ -174,6 +179,25 @@ impl DiskCache {
         let reserved_bytes = shared.map(|(_, bytes)| bytes).max().unwrap_or(0);
         self.reserved_bytes.store(reserved_bytes, Ordering::Release);
         self.make_room(0);
+    }
+
+    /// Removes the chunks that were not used for so long. Blocks.
+    pub(super) fn expire(&self, idle: Duration) {
+        loop {
+            let index = self.index();
+            let oldest = index.by_use.values().next().copied();
+            let is_idle = |key: &_| {
+                index
+                    .chunks
+                    .get(key)
+                    .is_some_and(|(_, at, _)| at.elapsed() >= idle)
+            };
+            let Some(key) = oldest.filter(is_idle) else {
+                return;
+            };
+            drop(index);
+            self.forget(key);
+        }
     }
 
     /// The cached bytes on the file system of `directory`. Blocks.
@@ -266,7 +290,7 @@ impl DiskCache {
         index.write_time = Some((since, spent.saturating_add(began.elapsed())));
         index.writing_bytes -= length;
         match written {
-            Ok(()) => index.insert(key, length),
+            Ok(()) => index.insert(key, length, Instant::now()),
             Err(error) => tracing::debug!(%error, "a chunk was not cached on disk"),
         }
     }
@@ -310,12 +334,13 @@ impl DiskCache {
 /// The files of an earlier process.
 #[derive(Default)]
 struct ExistingFiles {
-    /// With their lengths.
-    chunks: Vec<(ChunkKey, u64)>,
+    /// With their lengths and ages.
+    chunks: Vec<(ChunkKey, u64, Duration)>,
     unfinished: Vec<PathBuf>,
 }
 
 /// Looks at every file without touching any.
+#[expect(clippy::disallowed_methods, reason = "files have times")]
 fn look(directory: &Path) -> Result<ExistingFiles, DiskCacheError> {
     let mut found = ExistingFiles::default();
     for folder in entries(directory)? {
@@ -330,12 +355,17 @@ fn look(directory: &Path) -> Result<ExistingFiles, DiskCacheError> {
         }
         for file in entries(&folder)? {
             if let Some(key) = parse_name(&file, ".chunk") {
-                let length = fs::metadata(&file).map(|m| m.len());
-                let length = length.map_err(|source| DiskCacheError::Io {
+                let metadata = fs::metadata(&file).map_err(|source| DiskCacheError::Io {
                     path: file.clone(),
                     source,
                 })?;
-                found.chunks.push((key, length));
+                let age = metadata
+                    .modified()
+                    .ok()
+                    .and_then(|time| time.elapsed().ok());
+                found
+                    .chunks
+                    .push((key, metadata.len(), age.unwrap_or_default()));
             } else if parse_name(&file, ".tmp").is_some() {
                 found.unfinished.push(file);
             } else {

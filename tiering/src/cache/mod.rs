@@ -20,6 +20,7 @@ mod space;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -133,6 +134,7 @@ enum SidePart {
 struct Inner {
     store: RemoteStore,
     chunks: moka::sync::Cache<ChunkKey, Bytes>,
+    chunks_emptied: Mutex<Instant>,
     chunk_flights: Flights<ChunkKey, Bytes>,
     indexes: moka::sync::Cache<RemoteLogSegmentId, Arc<SegmentIndex>>,
     index_flights: Flights<RemoteLogSegmentId, Arc<SegmentIndex>>,
@@ -214,6 +216,7 @@ impl ChunkCache {
                 sides,
                 pages,
                 indexes,
+                chunks_emptied: Mutex::new(Instant::now()),
                 chunk_flights: Flights::new(),
                 index_flights: Flights::new(),
                 lost_pages: Mutex::default(),
@@ -238,6 +241,22 @@ impl ChunkCache {
     /// The disk tier, if there is one.
     pub fn disk(&self) -> Option<&DiskCache> {
         self.inner.disk.as_deref()
+    }
+
+    /// Keeps no chunk for longer than `retention` after its last read. A chunk may spend half of that
+    /// time in memory, and move to the disk at the end. Blocks; call it often.
+    pub fn expire(&self, retention: Duration) {
+        let mut emptied = self
+            .inner
+            .chunks_emptied
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if emptied.elapsed() >= retention / 2 {
+            *emptied = Instant::now();
+            self.inner.chunks.invalidate_all();
+        }
+        self.inner.chunks.run_pending_tasks();
+        self.disk().inspect(|disk| disk.expire(retention / 2));
     }
 
     pub fn stats(&self) -> &CacheStats {

@@ -106,11 +106,14 @@ pub async fn delete_entries(
         for (extent, kind) in entry.extents().filter(|_| entry.bundle().is_none()) {
             let object = entry.object_of(extent, kind);
             if is_unfinished(entry)
-                && extent.length > PART_BYTES as u64
                 && let Ok((store, key)) = stores.locate(&object)
             {
                 if abort_error.is_none() {
-                    let aborted = store.abort_uploads(&key).await.err();
+                    let aborted = if extent.length > PART_BYTES as u64 {
+                        store.abort_uploads(&key).await.err()
+                    } else {
+                        store.remove_staged_files(&key).await.err()
+                    };
                     abort_error =
                         aborted.map(|e| format!("abort multipart upload {key}: {}", describe(&e)));
                 }

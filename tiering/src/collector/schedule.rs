@@ -90,6 +90,8 @@ struct Times {
     /// When the last attempt was chosen.
     chosen: MonotonicMs,
     due: MonotonicMs,
+    /// The store has not confirmed the last attempt.
+    has_failed: bool,
 }
 
 /// The broker that deletes a partition's garbage; `None` stands for the deleted topics. Below level 3 the first active broker may
@@ -155,6 +157,7 @@ impl Collector {
                 first_seen: now,
                 chosen: now,
                 due: now,
+                has_failed: false,
             });
             self.times.insert(key, times);
             if times.due <= now {
@@ -164,7 +167,9 @@ impl Collector {
         due.sort_by_key(|(at, ..)| *at);
         due.truncate(limit);
         let chosen = due.into_iter().filter_map(|(_, key, entry)| {
-            self.times.get_mut(&key)?.chosen = now;
+            let times = self.times.get_mut(&key)?;
+            times.chosen = now;
+            times.has_failed = true;
             self.pause(key, now, MAX_RETRY_PAUSE_MS);
             match key {
                 Key::Bundle(id) => image.bundle(id).cloned().map(Garbage::Bundle),
@@ -183,6 +188,7 @@ impl Collector {
     /// Garbage that is neither reported here nor forgotten is chosen again after a pause.
     pub fn deleted(&mut self, garbage: Garbage, now: MonotonicMs) -> Option<Command> {
         let key = garbage.key();
+        self.times.get_mut(&key)?.has_failed = false;
         if let Key::Topic {
             is_borrowed: true, ..
         } = key
@@ -196,6 +202,11 @@ impl Collector {
             return None;
         }
         Some(garbage.forget())
+    }
+
+    /// Whether chosen garbage was not reported as deleted, and waits for another attempt.
+    pub fn has_failures(&self) -> bool {
+        self.times.values().any(|times| times.has_failed)
     }
 
     /// The pause grows with the age of the garbage.
@@ -218,7 +229,8 @@ fn without_borrowed(pins: &Pins<'_>, entry: &RemoteLogSegmentMetadata) -> Remote
 }
 
 fn has_unfinished_uploads(image: &ClusterImage, id: TopicId) -> bool {
-    let logs = image.remote_logs().filter(|(tp, _)| tp.topic_id == id);
-    let mut entries = logs.flat_map(|(_, log)| log.segments());
+    let mut entries = image
+        .remote_states_of(id)
+        .flat_map(|(_, log)| log.segments());
     entries.any(is_unfinished)
 }

@@ -71,7 +71,9 @@ impl<'a> Candidate<'a> {
                 .sum::<u64>() as f64
                 * (1.0 - share)) as u64,
             has_superseded: superseded > 0,
-            is_due: deleted > 0 || share >= MIN_DEAD_SHARE || plan.is_overdue && superseded > 0,
+            is_due: deleted > 0
+                || share >= MIN_DEAD_SHARE
+                || (plan.is_overdue || dead.exceeds_memory) && superseded > 0,
         })
     }
 }

@@ -3,6 +3,9 @@
 //! Keys are gathered in a buffer. A full buffer is sorted, and keeps the newest record of each key. If
 //! that frees too little, the pass leaves the highest hashes to the next pass.
 //!
+//! Where the last round has left no superseded record, only the keys of the new segments are gathered,
+//! and the older records are looked up among them. A log with more keys than the buffer always leaves none.
+//!
 //! The caller feeds the [`overlap_groups`](super::overlap_groups) from the newest to the oldest. So a
 //! tombstone meets a value of each group that has any, and a marker is known before its records.
 
@@ -10,7 +13,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use roaring::RoaringTreemap;
-use strandline_types::Offset;
+use strandline_metadata::CompactionState;
+use strandline_types::{Offset, RemoteLogSegmentMetadata};
 
 use super::plan::RoundPlan;
 use crate::side::KeyHash;
@@ -46,11 +50,22 @@ pub struct DeadRecords {
     /// The last tombstone or unneeded marker that stays.
     pub(super) last_unexpired: Option<Offset>,
     pub(super) has_needed_markers: bool,
+    /// The keys of the whole log would take several passes, so no superseded record may stay.
+    pub(super) exceeds_memory: bool,
 }
 
 impl DeadRecords {
     pub fn contains(&self, offset: Offset) -> bool {
         self.superseded.contains(offset as u64) || self.deleted.contains(offset as u64)
+    }
+
+    fn replace(&mut self, older: Key, newest: Key) {
+        let dead = if newest.is_tombstone() {
+            &mut self.deleted
+        } else {
+            &mut self.superseded
+        };
+        dead.insert(older.offset());
     }
 
     fn expire(&mut self, offset: u64, plan: &RoundPlan) {
@@ -67,6 +82,9 @@ pub struct Survey {
     plan: RoundPlan,
     keys: Vec<Key>,
     max_keys: usize,
+    is_sorted: bool,
+    /// No two records below this offset have the same key.
+    distinct_below: Offset,
     /// The hashes of this pass; the end is exclusive.
     from: KeyHash,
     until: Option<KeyHash>,
@@ -86,6 +104,8 @@ impl Survey {
             plan,
             keys: Vec::new(),
             max_keys: (memory_bytes / size_of::<Key>()).max(MIN_KEYS),
+            is_sorted: true,
+            distinct_below: 0,
             from: KeyHash::default(),
             until: None,
             records: 0,
@@ -96,6 +116,25 @@ impl Survey {
             needed_markers: RoaringTreemap::new(),
             dead: DeadRecords::default(),
         }
+    }
+
+    /// The survey that builds on the result of the last round.
+    #[must_use]
+    pub fn after(
+        mut self,
+        state: &CompactionState,
+        groups: &[&[RemoteLogSegmentMetadata]],
+    ) -> Self {
+        if state.superseded_since_ms.is_none() {
+            let is_clean = |group: &&&[RemoteLogSegmentMetadata]| {
+                group
+                    .iter()
+                    .all(|segment| segment.end_offset <= state.cleaned_offset)
+            };
+            let clean = groups.iter().take_while(is_clean).flat_map(|group| *group);
+            self.distinct_below = clean.map(|segment| segment.end_offset).max().unwrap_or(0);
+        }
+        self
     }
 
     /// Notes a record that is not aborted. Within a group, any order will do.
@@ -168,6 +207,9 @@ impl Survey {
             self.dead.expire(marker, &self.plan);
         }
         self.dead.has_needed_markers = !self.needed_markers.is_empty();
+        let dead = self.dead.superseded.len() + self.dead.deleted.len();
+        let live = self.dead.records.values().sum::<u64>().saturating_sub(dead);
+        self.dead.exceeds_memory = live > self.kept_keys() as u64;
         Some(std::mem::take(&mut self.dead))
     }
 
@@ -179,6 +221,9 @@ impl Survey {
         {
             return;
         }
+        if (key.offset() as Offset) < self.distinct_below {
+            return self.look_up(key);
+        }
         // Growing step by step would hold two large buffers at once. The system provides the pages as they are used.
         if self.keys.len() == self.max_keys / 64
             && self
@@ -189,25 +234,42 @@ impl Survey {
             self.max_keys = self.keys.len().max(MIN_KEYS);
         }
         self.keys.push(key);
+        self.is_sorted = false;
         if self.keys.len() >= self.max_keys {
             self.deduplicate();
-            let kept = self.max_keys - self.max_keys / 4;
+            let kept = self.kept_keys();
             self.until = self.keys.get(kept).map(|key| key.hash).or(self.until);
             self.keys.truncate(kept);
         }
     }
 
+    /// The keys that a full buffer keeps.
+    fn kept_keys(&self) -> usize {
+        self.max_keys - self.max_keys / 4
+    }
+
+    /// All newer keys of this pass have been gathered.
+    fn look_up(&mut self, key: Key) {
+        self.deduplicate();
+        let found = self
+            .keys
+            .binary_search_by_key(&key.hash, |newer| newer.hash);
+        match found.ok().and_then(|index| self.keys.get(index)) {
+            Some(newest) => self.dead.replace(key, *newest),
+            None if key.is_tombstone() => self.dead.expire(key.offset(), &self.plan),
+            None => {}
+        }
+    }
+
     fn deduplicate(&mut self) {
+        if std::mem::replace(&mut self.is_sorted, true) {
+            return;
+        }
         self.keys.sort_unstable();
         self.keys.dedup_by(|older, newest| {
             // Overlapping segments have the same record twice.
             if older.hash == newest.hash && older.offset() < newest.offset() {
-                let dead = if newest.is_tombstone() {
-                    &mut self.dead.deleted
-                } else {
-                    &mut self.dead.superseded
-                };
-                dead.insert(older.offset());
+                self.dead.replace(*older, *newest);
             }
             older.hash == newest.hash
         });

@@ -1,10 +1,12 @@
 //! Prices one topic under its own settings or others.
 //!
 //! The *projected* size is the one after a year at the measured rate, within the retention. Other settings
-//! change the present size in the same ratio as the projected one.
+//! change the present size in the same ratio as the projected one. A month's requests are priced together
+//! with the mean size during that month.
 
 use serde::Serialize;
 
+use super::budget::{Archive, CheckBudget};
 use super::prices::{ClassPrices, PriceSheet};
 use super::settings::CostSettings;
 use super::usage::{TopicUsage, Traffic};
@@ -12,8 +14,9 @@ use crate::upload::PART_BYTES;
 
 const DAY: f64 = 86_400.0;
 const YEAR: f64 = 365.0 * DAY;
-const MONTH: f64 = YEAR / 12.0;
-pub(super) const GB: f64 = 1e9;
+pub(super) const MONTH: f64 = YEAR / 12.0;
+/// The clouds bill 2³⁰ bytes as a GB.
+pub(super) const GB: f64 = (1 << 30) as f64;
 
 /// US dollars a month.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -21,7 +24,7 @@ pub(super) const GB: f64 = 1e9;
 pub struct Dollars {
     pub local_disk: f64,
     pub remote_storage: f64,
-    /// With retrieval fees.
+    /// With retrieval fees, the scrub and the listings.
     pub requests: f64,
     pub restore_points: f64,
     pub cross_zone: f64,
@@ -55,6 +58,9 @@ pub(super) struct Estimate<'a> {
     pub usage: &'a TopicUsage,
     pub settings: &'a CostSettings,
     pub prices: &'a PriceSheet,
+    pub checks: &'a CheckBudget,
+    /// The other topics, which share the budget of the checks.
+    pub others: Archive,
 }
 
 /// `None` if `whole` is zero.
@@ -81,12 +87,7 @@ impl Estimate<'_> {
                 .map(|(limit, unit)| limit as f64 * unit)
                 .fold(f64::INFINITY, f64::min)
         };
-        let grown = usage.log_bytes as f64
-            + if settings.is_compacted {
-                0.0
-            } else {
-                self.rate() * YEAR
-            };
+        let grown = usage.log_bytes as f64 + self.growth() * YEAR;
         // Retention deletes whole segments.
         let active = self.segment_bytes() * partitions / 2.0;
         let log = if settings.expires {
@@ -146,12 +147,49 @@ impl Estimate<'_> {
         }
     }
 
+    /// The mean sizes during the next month.
+    pub fn next_month(&self) -> Sizes {
+        let now = self.present();
+        let projected = self.projected();
+        let mean = |now: f64, projected: f64, copies: u64| {
+            let added = self.growth() * MONTH * copies as f64;
+            let kept = (projected - now).min(added).max(0.0);
+            now + kept - ratio(kept * kept, 2.0 * added).unwrap_or(0.0)
+        };
+        Sizes {
+            log: mean(now.log, projected.log, 1),
+            local: mean(now.local, projected.local, self.usage.replication_factor),
+            remote: mean(now.remote, projected.remote, 1),
+        }
+    }
+
+    pub fn archive(&self, sizes: Sizes) -> Archive {
+        let stored = &self.usage.stored;
+        let plain: f64 = stored.logs.values().map(|(count, _)| *count as f64).sum();
+        let segments_of = |bytes| ratio(bytes, self.segment_bytes()).unwrap_or(0.0);
+        let segments = match ratio(sizes.remote, stored.remote_bytes() as f64) {
+            Some(scale) => scale * (plain + segments_of(stored.bundled as f64)),
+            None => segments_of(sizes.remote),
+        };
+        Archive::of(
+            sizes.remote,
+            segments,
+            self.prices.class(self.settings.storage_class.as_deref()),
+        )
+    }
+
     pub fn dollars(&self, sizes: Sizes) -> Dollars {
         let Self {
             usage,
             settings,
             prices,
+            ..
         } = *self;
+        let archive = self.archive(sizes);
+        let checks = self
+            .checks
+            .schedule(self.others + archive, prices)
+            .dollars(archive, prices);
         let (class, default) = (
             prices.class(settings.storage_class.as_deref()),
             prices.class(None),
@@ -160,7 +198,7 @@ impl Estimate<'_> {
         // Restore points hold the part of the log that has no remote segments.
         let tails = match (usage.settings.is_tiered, settings.is_tiered) {
             (_, false)
-                if usage.restore_point_traffic.puts > 0.0
+                if (usage.restore_point_traffic.puts > 0.0 || usage.stored.restore_points > 0)
                     && (usage.settings.is_tiered || sizes.log as u64 != usage.log_bytes) =>
             {
                 sizes.log
@@ -172,7 +210,7 @@ impl Estimate<'_> {
         Dollars {
             local_disk: sizes.local / GB * prices.disk_gb_month,
             remote_storage: sizes.remote * self.price_of_a_byte(class),
-            requests: request_dollars(logs, class) + request_dollars(indexes, default),
+            requests: request_dollars(logs, class) + request_dollars(indexes, default) + checks,
             restore_points: tails / GB * default.gb_month
                 + request_dollars(usage.restore_point_traffic, default),
             cross_zone: usage.cross_zone * MONTH / GB * 2.0 * prices.cross_zone_gb,
@@ -181,7 +219,7 @@ impl Estimate<'_> {
 
     /// The cost on a cluster without a bucket.
     pub fn without_tiering(&self) -> f64 {
-        let sizes = self.present();
+        let sizes = self.next_month();
         let local = sizes
             .local
             .max(sizes.log * self.usage.replication_factor as f64);
@@ -189,7 +227,16 @@ impl Estimate<'_> {
         dollars.local_disk + dollars.cross_zone
     }
 
-    /// Bytes per second. The measured period may have been idle, so the rate at least explains the size of the log.
+    /// The bytes per second by which the log grows, before retention.
+    fn growth(&self) -> f64 {
+        if self.settings.is_compacted {
+            0.0
+        } else {
+            self.usage.ingest
+        }
+    }
+
+    /// The bytes per second at which the log was written: at least the rate that explains its size.
     fn rate(&self) -> f64 {
         let own = &self.usage.settings;
         let seconds = if own.expires && own.retention_ms >= 0 {

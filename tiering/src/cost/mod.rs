@@ -1,6 +1,8 @@
 //! The monthly cost of each topic (`docs/COST.md`). Pure: brokers measure a [`ClusterUsage`], and [`CostReport`] prices it.
 
+mod budget;
 mod estimate;
+mod history;
 mod prices;
 mod report;
 mod settings;
@@ -8,8 +10,10 @@ mod settings;
 mod tests;
 mod usage;
 
+pub use budget::{Archive, CheckBudget, CheckSchedule, SCRUB_OBJECT_BYTES, SCRUB_RANGE_BYTES};
 pub use estimate::Dollars;
+pub use history::{Counter, RateHistory};
 pub use prices::{ClassPrices, PriceSheet};
 pub use report::{CostReport, Saving, TopicCost};
 pub use settings::{CostSettings, WhatIf};
-pub use usage::{ClusterUsage, StoredBytes, TopicUsage, Traffic};
+pub use usage::{ClusterUsage, MeasuredUsage, StoredBytes, TopicUsage, Traffic};

@@ -7,9 +7,11 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::config::{BrokerConfig, upload_store_url};
 
 const BUILT_IN: &str = include_str!("../../../terraform/prices.json");
+/// A GB for a month, 1 000 PUTs and 1 000 GETs. The sheet's `STANDARD` is that of S3.
+const CLOUD_STORAGE_STANDARD: [f64; 3] = [0.02, 0.005, 0.0004];
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_PRICE: f64 = 1e12;
 
@@ -48,13 +50,32 @@ impl PriceSheet {
     /// The built-in prices, with those of `strandline.cost.prices.file`. Reads the file.
     pub fn of_broker(config: &BrokerConfig) -> Result<Self, String> {
         const KEY: &str = "strandline.cost.prices.file";
-        let built_in: Self = serde_json::from_str(BUILT_IN).map_err(|error| error.to_string())?;
+        let built_in = Self::built_in(config).map_err(|error| error.to_string())?;
         match config.get(KEY).filter(|path| !path.is_empty()) {
             Some(path) => built_in
                 .with_file(Path::new(&path))
                 .map_err(|reason| format!("{KEY}: {reason}")),
             None => Ok(built_in),
         }
+    }
+
+    /// With the default class of the broker's store.
+    pub fn built_in(config: &BrokerConfig) -> serde_json::Result<Self> {
+        let mut sheet: Self = serde_json::from_str(BUILT_IN)?;
+        let default = match upload_store_url(config).split(':').next() {
+            Some("gs") => CLOUD_STORAGE_STANDARD,
+            Some("az") => {
+                let hot = sheet.class(Some("Hot"));
+                [hot.gb_month, hot.put_per_1000, hot.get_per_1000]
+            }
+            _ => return Ok(sheet),
+        };
+        [
+            sheet.bucket_gb_month,
+            sheet.put_per_1000,
+            sheet.get_per_1000,
+        ] = default;
+        Ok(sheet)
     }
 
     pub fn with_file(&self, path: &Path) -> Result<Self, String> {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use strandline_metadata::config::{STORAGE_CLASS_KEY, storage_classes};
 use strandline_types::is_internal_topic;
 
+use super::budget::{Archive, CheckBudget};
 use super::estimate::{Dollars, Estimate, GB, request_dollars};
 use super::settings::{CostSettings, WhatIf};
 use super::usage::ClusterUsage;
@@ -13,7 +14,9 @@ use super::usage::ClusterUsage;
 const SAVINGS: usize = 3;
 /// The checks of a store at the start fail on purpose.
 const EXPECTED_FAILURES: u64 = 10;
+/// A saving is worth a line from so many dollars on, or from this share of a smaller bill.
 const MIN_SAVING: f64 = 0.005;
+const MIN_SAVING_SHARE: f64 = 0.001;
 /// Larger segments save hardly any more requests.
 const LARGE_SEGMENT_BYTES: i64 = 128 << 20;
 const HOUR_MS: i64 = 3_600_000;
@@ -75,9 +78,19 @@ pub struct Saving {
 }
 
 impl CostReport {
-    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    /// As [`Self::with_checks`], with the default budget.
     pub fn new(
         cluster: &ClusterUsage,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        Self::with_checks(cluster, &CheckBudget::default(), topic, what_if)
+    }
+
+    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    pub fn with_checks(
+        cluster: &ClusterUsage,
+        checks: &CheckBudget,
         topic: Option<&str>,
         what_if: WhatIf,
     ) -> Result<Self, String> {
@@ -86,28 +99,23 @@ impl CostReport {
                 "--what-if does not apply to the internal topic {topic:?}"
             ));
         }
-        let (prices, mut topics, mut savings) = (&cluster.prices, Vec::new(), Vec::new());
-        for usage in cluster
-            .topics
-            .iter()
-            .filter(|usage| topic.is_none_or(|topic| topic == usage.topic))
-        {
-            let own = Estimate {
-                usage,
-                settings: &usage.settings,
-                prices,
-            };
-            if is_internal_topic(&usage.topic) {
-                topics.push(TopicCost::new(&own, &own));
-            } else {
-                topics.push(TopicCost::new(
-                    &own,
-                    &Estimate {
-                        settings: &what_if.apply(own.settings, &cluster.provider)?,
-                        ..own
-                    },
-                ));
-                savings.extend(savings_of(&own, cluster));
+        let prices = &cluster.prices;
+        let is_reported = |name: &str| topic.is_none_or(|topic| topic == name);
+        let is_changed = |name: &str| is_reported(name) && !is_internal_topic(name);
+        let changed_settings = cluster.topics.iter().map(|usage| match &usage.settings {
+            own if is_changed(&usage.topic) => what_if.apply(own, &cluster.provider),
+            own => Ok(own.clone()),
+        });
+        let changed_settings = changed_settings.collect::<Result<Vec<_>, _>>()?;
+        let own_settings = cluster.topics.iter().map(|usage| &usage.settings);
+        let own = estimates(cluster, checks, own_settings);
+        let changed = estimates(cluster, checks, changed_settings.iter());
+        let mut topics = Vec::new();
+        let mut savings = Vec::new();
+        for (own, changed) in own.iter().zip(&changed) {
+            topics.extend(is_reported(&own.usage.topic).then(|| TopicCost::new(own, changed)));
+            if is_changed(&own.usage.topic) {
+                savings.extend(savings_of(own, cluster));
             }
         }
         if let Some(topic) = topic.filter(|_| topics.is_empty()) {
@@ -115,6 +123,11 @@ impl CostReport {
         }
         topics.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));
         savings.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));
+        let bill: f64 = topics
+            .iter()
+            .map(|topic| topic.current_projected_dollars_per_month)
+            .sum();
+        savings.retain(|saving| saving.dollars_per_month > MIN_SAVING.min(bill * MIN_SAVING_SHARE));
         let mut named = BTreeSet::new();
         savings.retain(|saving| {
             named.len() < SAVINGS && named.insert((saving.topic.clone(), saving.effect))
@@ -171,7 +184,7 @@ impl CostReport {
 impl TopicCost {
     fn new(own: &Estimate<'_>, changed: &Estimate<'_>) -> Self {
         let sizes = changed.present();
-        let dollars = changed.dollars(sizes);
+        let dollars = changed.dollars(changed.next_month());
         Self {
             topic: own.usage.topic.clone(),
             storage_class: changed.settings.storage_class.clone(),
@@ -182,10 +195,36 @@ impl TopicCost {
             dollars_per_month: dollars.total(),
             dollars_per_month_without_tiering: changed.without_tiering(),
             projected_dollars_per_month: changed.dollars(changed.projected()).total(),
-            current_dollars_per_month: own.dollars(own.present()).total(),
+            current_dollars_per_month: own.dollars(own.next_month()).total(),
             current_projected_dollars_per_month: own.dollars(own.projected()).total(),
         }
     }
+}
+
+/// All topics, each with one of `settings`.
+fn estimates<'a>(
+    cluster: &'a ClusterUsage,
+    checks: &'a CheckBudget,
+    settings: impl Iterator<Item = &'a CostSettings>,
+) -> Vec<Estimate<'a>> {
+    let topics = cluster
+        .topics
+        .iter()
+        .zip(settings)
+        .map(|(usage, settings)| Estimate {
+            usage,
+            settings,
+            prices: &cluster.prices,
+            checks,
+            others: Archive::default(),
+        });
+    let mut topics: Vec<_> = topics.collect();
+    let archive = |one: &Estimate<'_>| one.archive(one.next_month());
+    let all: Archive = topics.iter().map(archive).sum();
+    for one in &mut topics {
+        one.others = all - archive(one);
+    }
+    topics
 }
 
 fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
@@ -194,7 +233,7 @@ fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
         let changed = Estimate { settings: &WhatIf::parse(&change).ok()?.apply(own.settings, &cluster.provider).ok()?, ..*own };
         let saved = before - changed.dollars(changed.projected()).total();
         let command = format!("kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name={topic} --add-config {change}", cluster.bootstrap_server);
-        (saved >= MIN_SAVING).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
+        (saved > 0.0).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
     }).collect()
 }
 

@@ -4,7 +4,9 @@ use super::*;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// 100 GB a day for 10 days, one of them local, in three replicas.
+const GIB: u64 = 1 << 30;
+
+/// 100 GiB a day for 10 days, one of them local, in three replicas.
 fn cluster() -> ClusterUsage {
     let settings = CostSettings {
         is_tiered: true,
@@ -18,7 +20,7 @@ fn cluster() -> ClusterUsage {
         ..CostSettings::default()
     };
     let stored = StoredBytes {
-        logs: [(19, (1_000_000, 1_000_000_000_000))].into(),
+        logs: [(19, (1_000_000, 1000 * GIB))].into(),
         ..StoredBytes::default()
     };
     let topic = TopicUsage {
@@ -26,10 +28,10 @@ fn cluster() -> ClusterUsage {
         settings,
         partitions: 1,
         replication_factor: 3,
-        local_bytes: 300_000_000_000,
-        log_bytes: 1_000_000_000_000,
+        local_bytes: 300 * GIB,
+        log_bytes: 1000 * GIB,
         stored,
-        ingest: 1e11 / 86_400.0,
+        ingest: (100 * GIB) as f64 / 86_400.0,
         ..TopicUsage::default()
     };
     ClusterUsage {
@@ -40,8 +42,10 @@ fn cluster() -> ClusterUsage {
     }
 }
 
+/// The checks take their whole budget, a hundredth of the storage, because the segments are small.
 #[track_caller]
-fn assert_parts(cluster: &ClusterUsage, what_if: &str, expected: [f64; 5]) {
+fn assert_parts(cluster: &ClusterUsage, what_if: &str, checks: f64, mut expected: [f64; 5]) {
+    expected[2] += checks;
     let found = CostReport::new(cluster, None, WhatIf::parse(what_if).unwrap())
         .unwrap()
         .topics[0]
@@ -61,21 +65,25 @@ fn sizes_follow_the_retention() {
     assert_parts(
         &cluster(),
         "retention.bytes=-1",
+        0.23,
         [24.0, 23.0, 0.0, 0.0, 0.0],
     );
     assert_parts(
         &cluster(),
         "retention.ms=1728000000",
+        0.46,
         [24.0, 46.0, 0.0, 0.0, 0.0],
     );
     assert_parts(
         &cluster(),
         "local.retention.ms=43200000",
+        0.23,
         [12.0, 23.0, 0.0, 0.0, 0.0],
     );
     assert_parts(
         &cluster(),
         "remote.storage.enable=false",
+        0.0,
         [240.0, 0.0, 0.0, 0.0, 0.0],
     );
 }
@@ -89,17 +97,23 @@ fn a_class_bills_its_minimum_duration_and_size_and_its_retrievals() {
     assert_parts(
         &cluster,
         "storage.class=STANDARD_IA",
+        0.125,
         [24.0, 37.5, 0.0, 0.0, 0.0],
     );
-    assert_parts(&cluster, long, [24.0, 75.0, 0.0, 0.0, 0.0]);
+    assert_parts(&cluster, long, 0.75, [24.0, 75.0, 0.0, 0.0, 0.0]);
     let topic = &mut cluster.topics[0];
-    topic.stored.logs = [(16, (1_000_000_000_000 >> 16, 1_000_000_000_000))].into();
+    topic.stored.logs = [(16, ((1000 * GIB) >> 16, 1000 * GIB))].into();
     (
         topic.log_traffic.read_bytes,
         topic.log_traffic.puts,
         topic.cross_zone,
-    ) = (1e6, 1.0, 1e6);
-    assert_parts(&cluster, long, [24.0, 150.0, 26.28 + 26.28, 0.0, 52.56]);
+    ) = (GIB as f64 / 1000.0, 1.0, GIB as f64 / 1000.0);
+    assert_parts(
+        &cluster,
+        long,
+        0.75,
+        [24.0, 150.0, 26.28 + 26.28, 0.0, 52.56],
+    );
 }
 
 #[test]
@@ -232,5 +246,54 @@ fn an_error_names_the_line_or_the_key() {
         ("storage.class=GLACIER", "archive"),
     ] {
         assert!(WhatIf::parse(text).unwrap_err().contains(named), "{text}");
+    }
+}
+
+#[test]
+fn an_idle_archive_keeps_its_price_and_its_checks_keep_their_budget() {
+    let mut usage = cluster();
+    let topic = &mut usage.topics[0];
+    topic.ingest = 0.0;
+    topic.local_bytes = 0;
+    topic.settings.retention_ms = -1;
+    topic.settings.local_retention_ms = 0;
+    topic.settings.storage_class = Some("GLACIER_IR".into());
+    let report = CostReport::new(&usage, None, WhatIf::default()).unwrap();
+    let topic = &report.topics[0];
+    for dollars in [topic.dollars_per_month, topic.projected_dollars_per_month] {
+        assert!((dollars - 4.1).abs() < 0.01, "{topic:?}");
+    }
+}
+
+#[test]
+fn a_new_topic_pays_for_a_month_of_bytes_with_and_without_tiering() {
+    let mut usage = cluster();
+    let topic = &mut usage.topics[0];
+    topic.settings.retention_ms = -1;
+    topic.stored = StoredBytes::default();
+    topic.local_bytes = 0;
+    topic.log_bytes = 0;
+    let report = CostReport::new(&usage, None, WhatIf::default()).unwrap();
+    let mean_gib = 100.0 * 365.0 / 12.0 / 2.0;
+    let topic = &report.topics[0];
+    assert!(
+        (topic.dollars.remote_storage - mean_gib * 0.023).abs() < 0.01,
+        "{topic:?}"
+    );
+    assert!(
+        (topic.dollars_per_month_without_tiering - mean_gib * 3.0 * 0.08).abs() < 0.01,
+        "{topic:?}"
+    );
+}
+
+#[test]
+fn each_cloud_has_the_price_of_its_own_default_class() {
+    for (url, price) in [("s3://b", 0.023), ("gs://b", 0.02), ("az://b", 0.0184)] {
+        let config = BrokerConfig {
+            dynamic: [("strandline.remote.store.url".into(), url.into())].into(),
+            ..BrokerConfig::default()
+        };
+        let prices = PriceSheet::of_broker(&config).unwrap();
+        assert!((prices.class(None).gb_month - price).abs() < 1e-9, "{url}");
     }
 }

@@ -4,10 +4,37 @@ use std::collections::BTreeMap;
 use std::ops::{AddAssign, Mul};
 
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
+use super::budget::CheckBudget;
 use super::prices::PriceSheet;
 use super::settings::CostSettings;
+
+/// A [`ClusterUsage`], and the settings of the background work.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct MeasuredUsage {
+    #[serde(flatten)]
+    pub usage: ClusterUsage,
+    pub checks: CheckBudget,
+}
+
+/// A flattened field cannot read the numbers that are the keys of a map.
+impl<'de> Deserialize<'de> for MeasuredUsage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let checks = value
+            .get("checks")
+            .map(CheckBudget::deserialize)
+            .transpose();
+        Ok(Self {
+            usage: ClusterUsage::deserialize(&value).map_err(D::Error::custom)?,
+            checks: checks.map_err(D::Error::custom)?.unwrap_or_default(),
+        })
+    }
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ClusterUsage {
@@ -15,17 +42,17 @@ pub struct ClusterUsage {
     /// The scheme of the store's URL, and an address for Kafka clients.
     pub provider: String,
     pub bootstrap_server: String,
-    /// For each broker that has responded: the seconds since its start, over which its rates are measured.
+    /// For each broker that has responded: the seconds over which its rates are measured.
     pub periods: BTreeMap<i32, f64>,
     /// The reasons why the measurements are incomplete.
     pub missing: Vec<String>,
     pub topics: Vec<TopicUsage>,
-    /// All requests in the periods, by their price class.
+    /// All requests since each broker's start, by their price class.
     pub put_requests: u64,
     pub get_requests: u64,
     #[serde(default)]
     pub failed_put_requests: u64,
-    /// The bytes and requests of no topic: deleted topics, metadata in restore points, listings and checks.
+    /// The bytes and requests of no topic: deleted topics, and the metadata in restore points.
     pub other_bytes: u64,
     pub other: Traffic,
 }

@@ -9,7 +9,7 @@ use strandline_types::{ObjectKey, ObjectKind, SEGMENTS, TopicId, parse_bundle_ke
 
 use super::{Meter, Operation};
 use crate::cost::Traffic;
-use crate::restore_point::{BUNDLES, POINTS};
+use crate::restore_point::BUNDLES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Account {
@@ -20,6 +20,7 @@ pub enum Account {
     Indexes(#[n(0)] TopicId),
     #[n(2)]
     SegmentBundles,
+    /// Tail bundles.
     #[n(3)]
     RestorePoints,
     #[n(4)]
@@ -41,21 +42,30 @@ impl Account {
             Some(key) if key.kind == ObjectKind::Log => Self::Logs(key.partition.topic_id),
             Some(key) => Self::Indexes(key.partition.topic_id),
             None if parse_bundle_key(key).is_some() => Self::SegmentBundles,
-            None if path
-                .rsplit('/')
-                .nth(1)
-                .is_some_and(|folder| [POINTS, BUNDLES].contains(&folder)) =>
-            {
-                Self::RestorePoints
-            }
+            None if path.rsplit('/').nth(1) == Some(BUNDLES) => Self::RestorePoints,
             None => Self::Other,
         }
     }
 }
 
+tokio::task_local! {
+    static IS_CHECK: ();
+}
+
+/// Marks the requests that `work` sends itself as those of a scrub or a listing. Their cost follows from the budget.
+pub async fn as_check<T>(work: impl Future<Output = T>) -> T {
+    IS_CHECK.scope((), work).await
+}
+
 impl Meter {
     /// The billed requests since the start. Deletes are free.
     pub fn accounts(&self) -> BTreeMap<Account, Traffic> {
+        let mut accounts = self.accounts_without_checks();
+        *accounts.entry(Account::Other).or_default() += *self.checks();
+        accounts
+    }
+
+    pub fn accounts_without_checks(&self) -> BTreeMap<Account, Traffic> {
         self.lock().clone()
     }
 
@@ -89,7 +99,15 @@ impl Meter {
                 ..Traffic::default()
             },
         };
-        *self.lock().entry(account).or_default() += request;
+        if IS_CHECK.try_with(|()| ()).is_ok() {
+            *self.checks() += request;
+        } else {
+            *self.lock().entry(account).or_default() += request;
+        }
+    }
+
+    fn checks(&self) -> MutexGuard<'_, Traffic> {
+        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Account, Traffic>> {

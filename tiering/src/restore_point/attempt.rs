@@ -9,13 +9,16 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use strandline_metadata::recovery::POINT_TOPIC_KEY;
-use strandline_metadata::{ClusterImage, MetadataRecord, RemoteLogImage, encode_image};
+use strandline_metadata::{
+    ClusterImage, MetadataRecord, RemoteLogImage, append_records, snapshot_of,
+};
 use strandline_types::{
     BrokerId, EpochStart, LeaderEpoch, Mutant, Offset, TimestampMs, TopicIdPartition,
     is_internal_topic, is_mutant,
 };
 
-use super::format::{PointKey, RestorePoint, TailBundleId, without_secrets};
+use super::base::MetadataBase;
+use super::format::{PointKey, RestorePoint, TailBundleId, split_secrets};
 use super::tail::Tail;
 
 /// A leader's log during a pause.
@@ -141,8 +144,18 @@ impl Draft {
         }
     }
 
+    /// As [`Self::finish_on`], without a base.
+    pub fn finish(self, id: u64, time_ms: TimestampMs) -> (RestorePoint, Vec<MetadataRecord>) {
+        self.finish_on(&MetadataBase::default(), id, time_ms)
+    }
+
     /// The restore point, and the secrets that it leaves out.
-    pub fn finish(mut self, id: u64, time_ms: TimestampMs) -> (RestorePoint, Vec<MetadataRecord>) {
+    pub fn finish_on(
+        mut self,
+        base: &MetadataBase,
+        id: u64,
+        time_ms: TimestampMs,
+    ) -> (RestorePoint, Vec<MetadataRecord>) {
         let named: BTreeSet<_> = self
             .tails
             .values()
@@ -150,7 +163,12 @@ impl Draft {
             .map(|run| run.bundle)
             .collect();
         self.bundles.retain(|bundle, _| named.contains(bundle));
-        let (image, secrets) = without_secrets(&self.image);
+        self.bundles.extend(base.objects());
+        let mut secrets = Vec::new();
+        let image = snapshot_of(|bytes| {
+            base.append_segments(&self.image, bytes);
+            secrets = split_secrets(&self.image, |record| append_records(bytes, [record]));
+        });
         let key = PointKey {
             id,
             time_ms,
@@ -159,7 +177,7 @@ impl Draft {
         (
             RestorePoint {
                 key,
-                image: encode_image(&image),
+                image,
                 tails: self.tails,
                 bundles: self.bundles,
                 unavailable: self.unavailable,

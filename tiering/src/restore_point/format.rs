@@ -22,6 +22,9 @@ pub(crate) const BUNDLES: &str = "bundles";
 /// Upload numbers have 48 bits, and a restore needs room above the last one.
 const MAX_ID: u64 = 1 << 47;
 
+/// Marks the id of a settled bundle. A wrong mark costs uploads or space, but no record.
+const SETTLED: u64 = 0xffff << 48;
+
 /// `restore-points/<id>-<time>.complete`, or `.partial`. A listing needs no further request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct PointKey {
@@ -77,6 +80,26 @@ pub struct TailBundleId {
 }
 
 impl TailBundleId {
+    /// A bundle of the new records of many topics.
+    pub fn fresh(point: u64, random: u64) -> Self {
+        Self {
+            point,
+            random: random >> 1,
+        }
+    }
+
+    /// A bundle whose runs move only to erase records.
+    pub fn settled(point: u64, random: u64) -> Self {
+        Self {
+            point,
+            random: random | SETTLED,
+        }
+    }
+
+    pub(super) fn is_settled(self) -> bool {
+        self.random & SETTLED == SETTLED
+    }
+
     pub fn object(self) -> ObjectName {
         ObjectName {
             store: None,
@@ -104,13 +127,13 @@ impl fmt::Display for TailBundleId {
 pub struct RestorePoint {
     #[n(0)]
     pub key: PointKey,
-    /// A metadata snapshot without secrets.
+    /// A metadata snapshot without secrets. As stored, the snapshot may lack its [base](Self::base).
     #[cbor(n(1), with = "minicbor::bytes")]
     pub image: Vec<u8>,
     /// One for each partition of the image.
     #[n(2)]
     pub tails: BTreeMap<TopicIdPartition, Tail>,
-    /// The length of each bundle that a tail names.
+    /// The length of each bundle that a tail names, and of each object of the base.
     #[n(3)]
     pub bundles: BTreeMap<TailBundleId, u64>,
     /// The partitions that have an earlier state.
@@ -177,14 +200,27 @@ impl PointObject {
 /// Separates SCRAM credentials and passwords from an image. Delegation tokens are dropped. The value
 /// of an unknown broker setting counts as a password.
 pub fn without_secrets(image: &ClusterImage) -> (ClusterImage, Vec<MetadataRecord>) {
-    let (mut public, mut secrets) = (ClusterImage::default(), Vec::new());
+    let mut public = ClusterImage::default();
+    image
+        .segment_records()
+        .for_each(|record| public.apply(record));
+    let secrets = split_secrets(image, |record| public.apply(record));
+    (public, secrets)
+}
+
+/// Passes on the public records that follow the segments, and returns the secrets.
+pub(super) fn split_secrets(
+    image: &ClusterImage,
+    mut public: impl FnMut(MetadataRecord),
+) -> Vec<MetadataRecord> {
+    let mut secrets = Vec::new();
     let stores: Vec<_> = other_remote_stores(image)
         .iter()
         .map(|id| remote_store_key(Some(id)))
         .chain([remote_store_key(None)])
         .collect();
     for record in image
-        .all_records()
+        .records_without_segments()
         .filter_map(ClusterRecord::into_restorable)
     {
         match &record {
@@ -199,8 +235,8 @@ pub fn without_secrets(image: &ClusterImage) -> (ClusterImage, Vec<MetadataRecor
             {
                 secrets.push(record);
             }
-            _ => public.apply(record),
+            _ => public(record),
         }
     }
-    (public, secrets)
+    secrets
 }

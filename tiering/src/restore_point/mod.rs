@@ -4,20 +4,25 @@
 //! |---|---|
 //! | `format` | the object of a restore point, and the keys of bundles |
 //! | `attempt` | decides which captured logs form one instant |
-//! | `tail` | decides which records a restore point uploads |
+//! | `base` | the list of remote segments that restore points share |
+//! | `tail`, `rewrites` | decide which records a restore point uploads, and which it uploads again |
 //! | `expiry` | decides which restore points and bundles go |
 //! | `restoring` | the metadata of a restored cluster, and of a clone |
-//! | `objects` | lists, reads and deletes; the only module here with I/O |
+//! | `objects`, `checks`, `unknown` | list, read and delete; the only modules here with I/O |
 
 mod attempt;
+mod base;
 mod checks;
 mod expiry;
 mod format;
 mod objects;
 mod restoring;
+mod rewrites;
 mod tail;
+mod unknown;
 
 pub use attempt::{Capture, Draft, PauseReport, is_opted_out};
+pub use base::{BasePart, MetadataBase};
 pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_tail_bundles};
 pub(crate) use format::{BUNDLES, POINTS};
@@ -25,10 +30,13 @@ pub use format::{PointKey, PointObject, RestorePoint, TailBundleId, without_secr
 pub(crate) use objects::read_checked;
 pub use objects::{
     ObjectError, delete_bundles, delete_points, list_points, list_tail_bundles, object_size,
-    read_point, read_range, read_run, stored_bytes,
+    read_base_copy, read_point, read_point_object, read_range, read_run, remove_staged_points,
+    stored_bytes,
 };
 pub use restoring::{clone_of, inherited_points, restored_records};
+pub use rewrites::{TailRewrite, TieredRuns, group_rewrites, merge_fresh_runs};
 pub use tail::{CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs};
+pub(crate) use unknown::list_unknown;
 
 // The released names.
 pub use {

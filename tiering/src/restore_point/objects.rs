@@ -6,9 +6,11 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStoreExt};
+use strandline_metadata::recovery::RecoveryImage;
 use strandline_types::ObjectName;
 use thiserror::Error;
 
+use super::base::BasePart;
 use super::format::{BUNDLES, POINTS, PointKey, PointObject, RestorePoint, TailBundleId};
 use super::tail::Run;
 use crate::collector::delete_all;
@@ -175,7 +177,42 @@ pub(crate) async fn read_checked<T>(
     Err(ObjectError::Corrupt(object))
 }
 
+/// The restore point with its whole image.
 pub async fn read_point(
+    store: &RemoteStore,
+    key: PointKey,
+) -> Result<(PointObject, RestorePoint), ObjectError> {
+    let (object, mut point) = read_point_object(store, key).await?;
+    let mut parts = Vec::new();
+    for part in point.base() {
+        let mut read = Err(ObjectError::Corrupt(key.object()));
+        for copy in &part.copies {
+            // A copy that cannot be read now may be intact.
+            read = match (read_base_copy(store, &part, *copy).await, read) {
+                (Err(_), Err(error)) if !error.is_loss() => Err(error),
+                (next, _) => next,
+            };
+            if read.is_ok() {
+                break;
+            }
+        }
+        parts.push(read?);
+    }
+    point.join_base(&parts);
+    Ok((object, point))
+}
+
+pub async fn read_base_copy(
+    store: &RemoteStore,
+    part: &BasePart,
+    copy: TailBundleId,
+) -> Result<Bytes, ObjectError> {
+    let check = |bytes: Bytes| part.is_intact(&bytes).then_some(bytes);
+    read_checked(store, copy.object(), None, check).await
+}
+
+/// As [`read_point`], with one request. The image may lack its base.
+pub async fn read_point_object(
     store: &RemoteStore,
     key: PointKey,
 ) -> Result<(PointObject, RestorePoint), ObjectError> {
@@ -190,6 +227,26 @@ pub async fn read_run(store: &RemoteStore, run: Run) -> Result<Bytes, ObjectErro
         (crc32c(&bytes) == run.crc32c).then_some(bytes)
     })
     .await
+}
+
+/// Removes the files that a kill has left of restore points and tail bundles in a directory.
+pub async fn remove_staged_points(
+    store: &RemoteStore,
+    recovery: &RecoveryImage,
+) -> Result<(), MarkerError> {
+    for folder in [POINTS, BUNDLES].map(|folder| store.keys.named(folder)) {
+        let failed = |error| failed(&folder, error);
+        for upload in store.staged_files(&folder).await.map_err(failed)? {
+            let key = store.keys.key_of(&upload.key).unwrap_or_default();
+            let point = PointKey::parse(&key)
+                .map(|key| key.id)
+                .or(TailBundleId::parse(&key).map(|id| id.point));
+            if point.is_some_and(|id| id <= recovery.state.last_id && !recovery.is_started(id)) {
+                store.abort_upload(&upload).await.map_err(failed)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 pub async fn delete_points(store: &RemoteStore, keys: &[PointKey]) -> Result<(), MarkerError> {

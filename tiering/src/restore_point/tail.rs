@@ -1,9 +1,7 @@
 //! A partition's tail: its records above the remote segments, as runs in bundles. Pure.
 //!
 //! A restore point keeps the runs of its predecessor, and uploads the missing offsets from the local
-//! log. To rewrite a run, it drops the run. A new run with gaps must not join older ones: compaction
-//! may have removed a tombstone or a marker whose records they still have. The uploader then
-//! replaces the whole tail.
+//! log. To rewrite a run, it drops the run. Read next: `rewrites`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,7 +18,7 @@ use crate::lineage::{Comparison, LocalLog, compare, lineage_of};
 
 /// Small runs are merged when there are this many, into at most this many bytes.
 const MERGED_RUNS: usize = 8;
-const MERGED_BYTES: u64 = 4 << 20;
+pub(super) const MERGED_BYTES: u64 = 4 << 20;
 
 /// A bundle is rewritten when tails name less than one in so many of its bytes.
 const SPARSE_SHARE: u64 = 4;
@@ -162,13 +160,13 @@ impl Tail {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Rewrites {
     #[n(0)]
-    sparse: BTreeSet<TailBundleId>,
+    pub(super) sparse: BTreeSet<TailBundleId>,
     /// Bundles with bytes that no tail names. These may be deleted records.
     #[n(1)]
-    with_dead_bytes: BTreeSet<TailBundleId>,
+    pub(super) with_dead_bytes: BTreeSet<TailBundleId>,
     /// A bundle that is older than this restore point must not keep deleted records.
     #[n(2)]
-    oldest_point: u64,
+    pub(super) oldest_point: u64,
 }
 
 impl Rewrites {
@@ -212,6 +210,7 @@ pub struct TailPlan {
 
 impl TailPlan {
     /// Drops the runs that keep deleted records or mostly unused bundles.
+    #[deprecated = "misses a compaction that leaves the size as it was; use `TailRewrite`"]
     pub fn drop_wasteful_runs(&mut self, rewrites: &Rewrites) {
         let (start, bytes, clean_end) =
             (self.tail.start_offset, self.tail.bytes(), self.clean_end());

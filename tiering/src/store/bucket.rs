@@ -176,14 +176,14 @@ impl RemoteStore {
                 uploads.retain(|u| u.key.as_ref().starts_with(prefix.as_ref()));
                 Ok(uploads)
             }
-            None => Ok(Vec::new()),
+            None => self.staged_files(prefix).await,
         }
     }
 
     /// Aborts an upload; one that is gone is no error.
     pub async fn abort_upload(&self, upload: &OpenUpload) -> object_store::Result<()> {
         let Some(bucket) = &self.bucket else {
-            return Ok(());
+            return self.remove_staged_file(upload).await;
         };
         let client: &dyn MultipartStore = match &bucket.api {
             BucketApi::S3(bucket) => bucket.client.as_ref(),

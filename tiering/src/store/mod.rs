@@ -18,6 +18,7 @@ mod range_stream;
 mod responses;
 mod s3;
 mod said;
+mod staging;
 mod timeouts;
 mod transport;
 
@@ -130,6 +131,7 @@ pub struct RemoteStore {
     is_owned: Arc<AtomicBool>,
     /// Absent for a directory and for memory.
     bucket: Option<Arc<Bucket>>,
+    directory: Option<Arc<std::path::Path>>,
     creates_bucket: bool,
     /// The same bucket at `AWS_ENDPOINT_URL_S3`, where the property names another endpoint.
     at_variable: Option<Arc<RemoteStoreConfig>>,
@@ -205,13 +207,10 @@ impl RemoteStore {
                         LocalFileSystem::new_with_prefix(directory).map_err(|e| failed(&e))?;
                     let store: Arc<dyn ObjectStore> =
                         Arc::new(store.with_automatic_cleanup(true).with_fsync(true));
-                    Ok(Self::over(
-                        store.clone(),
-                        store,
-                        "",
-                        config.url.clone(),
-                        meter,
-                    ))
+                    Ok(Self {
+                        directory: Some(directory.into()),
+                        ..Self::over(store.clone(), store, "", config.url.clone(), meter)
+                    })
                 }
                 "memory" => {
                     let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
@@ -252,6 +251,7 @@ impl RemoteStore {
             place,
             is_owned: Arc::default(),
             bucket: None,
+            directory: None,
             creates_bucket: false,
             at_variable: None,
             others: Arc::default(),

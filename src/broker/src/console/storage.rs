@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_security::authorizer::Resource;
-use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf};
+use strandline_tiering::cost::{CostReport, MeasuredUsage, PriceSheet, WhatIf};
 use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
@@ -70,11 +70,17 @@ impl UserClient {
                 .map_err(RecoveryError::Unavailable)?;
             Ok(strandline_remote::usage::measure(&recovery, prices, address).await)
         });
-        let mut usage = measuring.await?;
+        let MeasuredUsage {
+            mut usage, checks, ..
+        } = measuring.await?;
         usage.topics.retain(|topic| self.sees_topic(&topic.topic));
-        let mut report =
-            CostReport::new(&usage, query.topic.as_deref(), what_if.unwrap_or_default())
-                .map_err(ConsoleError::Invalid)?;
+        let mut report = CostReport::with_checks(
+            &usage,
+            &checks,
+            query.topic.as_deref(),
+            what_if.unwrap_or_default(),
+        )
+        .map_err(ConsoleError::Invalid)?;
         let [mut current, mut projected, mut current_projected] =
             [report.other_dollars_per_month; 3];
         let mut without_tiering = 0.0;

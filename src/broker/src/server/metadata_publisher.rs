@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strandline_metadata::ClusterImage;
+use arc_swap::ArcSwap;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
+use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
 use strandline_node::config::reserve_bytes;
 use strandline_node::limits::quotas::QuotaWindows;
 use strandline_node::security::node_config;
@@ -26,6 +27,7 @@ const CREATION_RETRY: Duration = Duration::from_secs(1);
 pub(super) struct MetadataPublisher {
     pub handler: RequestHandler,
     pub fetchers: Arc<ReplicaFetchers>,
+    pub published: ArcSwap<ClusterImage>,
 }
 
 impl MetadataPublisher {
@@ -37,10 +39,9 @@ impl MetadataPublisher {
         loop {
             let image = images.borrow_and_update().clone();
             self.publish(image.clone()).await;
-            for topic in before
-                .topics()
-                .filter(|t| image.topic_by_id(t.id).is_none())
-            {
+            let changed = image.changed_topics(&before).into_iter();
+            let changed = changed.filter_map(|name| before.topic(name));
+            for topic in changed.filter(|topic| image.topic_by_id(topic.id).is_none()) {
                 broker.groups.running.topic_deleted(&topic.name);
             }
             before = image;
@@ -89,18 +90,37 @@ impl MetadataPublisher {
         let level = image.feature_level(STRANDLINE_VERSION);
         partitions.log_dirs.set_level(level);
         let is_first = partitions.applied_index() == 0;
+        let table = partitions.table();
         partitions.apply(image.clone(), config.clone()).await;
         if is_first {
             partitions.lower_checkpoints().await;
         }
-        node.metrics
-            .follow(image.topics().map(|t| (t.id.0, t.name.clone())));
+        let before = self.published.swap(image.clone());
+        let changed = image.changed_topics(&before).into_iter();
+        let changed: Vec<_> = changed
+            .map(|name| [&before, &image].map(|image| image.topic(name)))
+            .collect();
+        if changed
+            .iter()
+            .any(|[old, new]| old.map(|topic| topic.id) != new.map(|topic| topic.id))
+        {
+            node.metrics
+                .follow(image.topics().map(|t| (t.id.0, t.name.clone())));
+        }
         node.quorum.set_context(ControllerContext {
             broker: config.clone(),
             remote_enabled: broker.tier.is_some(),
             ..ControllerContext::default()
         });
-        self.fetchers.follow(&image);
+        if before.brokers != image.brokers
+            || !Arc::ptr_eq(&table, &partitions.table())
+            || changed.iter().any(|[old, new]| {
+                old.zip(*new)
+                    .is_some_and(|(old, new)| sources_differ(old, new))
+            })
+        {
+            self.fetchers.follow(&image);
+        }
         // A leader that has stepped aside, or still takes over, keeps its coordinators: they wait for it.
         let own = BrokerId(node.id());
         let led = |topic: &str| -> Vec<_> {
@@ -115,4 +135,15 @@ impl MetadataPublisher {
         let transactions = &broker.transactions;
         transactions.follow(&led(TRANSACTIONS_TOPIC), &config, version, memory);
     }
+}
+
+/// Whether a follower of the topic may have to fetch from another broker, or from none.
+fn sources_differ(old: &TopicImage, new: &TopicImage) -> bool {
+    let differ = |(old, new): (&Arc<PartitionImage>, &Arc<PartitionImage>)| {
+        old.leader != new.leader || old.offline_replicas != new.offline_replicas
+    };
+    old.partitions
+        .values()
+        .zip(new.partitions.values())
+        .any(differ)
 }

@@ -39,7 +39,7 @@ use strandline_remote::SegmentRepairer;
 use strandline_remote::{
     BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
     RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, SegmentMerging,
-    TailRestorer, Tier, take_over_partitions,
+    TailRestorer, Tier, UsageHistory, take_over_partitions,
 };
 use strandline_services::balancing::{BalanceDriver, Balancer};
 use strandline_services::cluster::cordon::CordonReport;
@@ -196,6 +196,7 @@ impl Components {
         let publisher = Arc::new(MetadataPublisher {
             handler: handler.clone(),
             fetchers: fetchers.clone(),
+            published: arc_swap::ArcSwap::default(),
         });
         let components = Self {
             handler,
@@ -294,7 +295,8 @@ impl Components {
             tasks.schedule(node, SegmentMerging::new(manager.clone()));
             tasks.schedule(node, GarbageCollection::new(manager));
             tasks.schedule(node, PointExpiry::new(recovery.clone()));
-            tasks.schedule(node, OrphanCount(tier.clone()));
+            tasks.schedule(node, OrphanCount::new(recovery.clone()));
+            tasks.schedule(node, UsageHistory::new(recovery.clone()));
             tasks.schedule(node, BackgroundScrub::new(recovery.clone()));
         }
         tasks

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use indicatif::DecimalBytes;
-use strandline_tiering::cost::{ClusterUsage, CostReport, TopicCost, WhatIf};
+use strandline_tiering::cost::{CostReport, MeasuredUsage, TopicCost, WhatIf};
 
 use super::tier_status::{aligned, duration};
 use crate::http_get::Pages;
@@ -31,15 +31,18 @@ pub struct TierCost {
 }
 
 pub async fn run(arguments: TierCost) -> Result<(), String> {
-    let mut usage = measure(&arguments.pages).await?;
+    let MeasuredUsage {
+        mut usage, checks, ..
+    } = measure(&arguments.pages).await?;
     if let Some(path) = &arguments.prices {
         usage.prices = usage
             .prices
             .with_file(path)
             .map_err(|reason| format!("--prices {reason}"))?;
     }
-    let report = CostReport::new(
+    let report = CostReport::with_checks(
         &usage,
+        &checks,
         arguments.topic.as_deref(),
         arguments.what_if.unwrap_or_default(),
     )?;
@@ -47,7 +50,7 @@ pub async fn run(arguments: TierCost) -> Result<(), String> {
 }
 
 /// Asks the first broker that responds.
-async fn measure(pages: &Pages) -> Result<ClusterUsage, String> {
+async fn measure(pages: &Pages) -> Result<MeasuredUsage, String> {
     let mut errors = Vec::new();
     for address in std::iter::once(pages.first_address()).chain(pages.addresses().skip(1)) {
         match pages.call_at(address, "GET", "/tier/usage", &[]).await {
@@ -64,7 +67,7 @@ fn print_report(report: &CostReport) {
         report.prices_date, report.prices_source
     );
     println!(
-        "Sizes are current. Rates are measured since each broker's start, a period of at least {}.",
+        "The next month, at the steady rates of a period of {}. A burst counts once.",
         duration((report.period_seconds * 1000.0) as i64)
     );
     if report.period_seconds < SHORT_PERIOD_SECONDS {
@@ -86,9 +89,7 @@ fn print_report(report: &CostReport) {
     aligned(&rows(report)).for_each(|line| println!("{}", line.trim_end()));
     println!("\nPROJECTED is the total once the topic has filled its retention, or after a year.");
     if report.other_dollars_per_month > 0.0 {
-        println!(
-            "(no topic) has deleted topics, the metadata in restore points, listings and checks."
-        );
+        println!("(no topic) has deleted topics, and the metadata in restore points.");
     }
     if !report.what_if.is_empty() {
         let total = |amount: fn(&TopicCost) -> f64| {

@@ -36,6 +36,16 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
         "{} objects with {} bytes; {} orphans with {} bytes; {} unknown ones are too recent to classify",
         report.objects, report.bytes, report.orphans, report.orphan_bytes, report.young
     );
+    let response: Value = serde_json::from_str(&body).map_err(|e| e.to_string())?;
+    if let Some(faults) = response["faults"]
+        .as_array()
+        .filter(|faults| !faults.is_empty())
+    {
+        println!(
+            "{} objects of remote segments are missing or too short; run `strandline tier scrub --repair`",
+            faults.len()
+        );
+    }
     if action != Action::List {
         println!(
             "{} orphans were deleted, and {} unfinished multipart uploads aborted",
@@ -53,7 +63,15 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
     } else if report.orphans > 0 || report.open_uploads > 0 {
         println!("nothing was deleted; --delete deletes them");
     }
-    let response: Value = serde_json::from_str(&body).map_err(|e| e.to_string())?;
+    if report
+        .named
+        .iter()
+        .any(|orphan| orphan.key.contains("restore-points/"))
+    {
+        println!(
+            "the cluster does not know these restore points, which can still be restored: see `strandline tier restore-points CONFIG`"
+        );
+    }
     let places = response["not_owned"].as_array().into_iter().flatten();
     for place in places.filter_map(Value::as_str) {
         println!("{place} was not listed: the broker does not know it to be its quorum's prefix");

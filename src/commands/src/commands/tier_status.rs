@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
-use strandline_broker::operations::ClusterTierStatus;
+use strandline_broker::operations::{ClusterTierStatus, ScrubCoverage};
 
 use crate::http_get::Pages;
 use crate::http_get::body_of_success;
@@ -63,8 +63,38 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
             .evictions
             .iter()
             .for_each(|line| println!("eviction: {line}"));
+        if let Some(scrub) = status.scrub.filter(|scrub| scrub.segments > 0) {
+            println!("{}", coverage(&scrub, now_ms()));
+        }
     }
     Ok(())
+}
+
+/// The progress and the schedule of the background checks.
+fn coverage(scrub: &ScrubCoverage, now_ms: i64) -> String {
+    let seconds = |seconds: f64| duration((seconds * 1000.0) as i64);
+    let schedule = &scrub.schedule;
+    let last = match scrub.finished_ms {
+        Some(at) => format!(
+            "the last pass ended {} ago",
+            duration(now_ms.saturating_sub(at).max(0))
+        ),
+        None => "no pass has ended".to_owned(),
+    };
+    let read = scrub
+        .read_segments
+        .map(|read| format!("; this pass has read {read} of {} segments", scrub.segments));
+    let reads = match schedule.pass_seconds {
+        Some(pass) => format!("a pass takes {}", seconds(pass)),
+        None => "the background scrub is disabled".to_owned(),
+    };
+    format!(
+        "scrub: {last}{}; {} fault(s)\nscrub: within ${:.2} a month, sizes are checked every {}, and {reads}",
+        read.unwrap_or_default(),
+        scrub.faults,
+        schedule.budget_dollars_per_month,
+        seconds(schedule.listing_seconds),
+    )
 }
 
 /// One line for each partition, the leader's where there is one.

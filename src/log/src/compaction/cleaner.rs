@@ -55,6 +55,7 @@ pub struct Cleaned {
 pub struct Cleaner {
     map: OffsetMap,
     horizons: DeleteHorizons,
+    stamps_tombstones: bool,
 }
 
 impl Cleaner {
@@ -63,7 +64,13 @@ impl Cleaner {
         Self {
             map: OffsetMap::new(memory_bytes),
             horizons: DeleteHorizons::default(),
+            stamps_tombstones: true,
         }
+    }
+
+    /// Tombstones get no delete horizon from this cleaner, because it does not reach all their values.
+    pub fn defer_delete_horizons(&mut self) {
+        self.stamps_tombstones = false;
     }
 
     /// The tombstones and markers that the last complete round has left for a later one to remove.
@@ -181,6 +188,7 @@ impl Cleaner {
             round,
             map: &self.map,
             end_offset,
+            stamps_tombstones: self.stamps_tombstones,
             transactions: Transactions::default(),
             open_in_snapshots: HashSet::new(),
             horizons: DeleteHorizons::default(),

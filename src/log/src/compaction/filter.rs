@@ -14,7 +14,7 @@ use std::collections::HashSet;
 
 use strandline_types::{Offset, TimestampMs};
 use strandline_wire::batch::{
-    BatchHeader, Compacted, DeleteHorizon, RecordError, RecordView, compacted,
+    BatchHeader, Compacted, DeleteHorizon, RecordError, RecordView, compacted, compacted_with,
 };
 
 use super::cleaner::CleaningRound;
@@ -31,6 +31,7 @@ pub(super) struct Filter<'a> {
     pub map: &'a OffsetMap,
     /// Records from here on stay.
     pub end_offset: Offset,
+    pub stamps_tombstones: bool,
     pub transactions: Transactions,
     /// Producers with a transaction that is open in a snapshot, until its marker is met.
     pub open_in_snapshots: HashSet<i64>,
@@ -137,8 +138,10 @@ impl Filter<'_> {
             newest.is_none_or(|newest| record.offset >= newest)
                 && (record.value.is_some() || !is_removable)
         };
-        let horizon = DeleteHorizon::OfTombstones(self.horizon_ms());
-        compacted(header, batch, horizon, stays)
+        // The values of a tombstone in the dirty part may still be in the log.
+        let is_stamped = self.stamps_tombstones && header.last_offset() < self.end_offset;
+        let horizon = is_stamped.then(|| DeleteHorizon::OfTombstones(self.horizon_ms()));
+        compacted_with(header, batch, horizon, stays)
     }
 
     /// The time after which tombstones and markers that are stamped now may go.

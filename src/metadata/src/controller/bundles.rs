@@ -20,7 +20,7 @@ pub enum BundleCommand {
     /// Without effect on a bundle that has finished.
     #[n(2)]
     Abandon(#[n(0)] RemoteLogSegmentId),
-    /// Releases [`ClusterImage::unneeded_bundles`].
+    /// Releases [`ClusterImage::unneeded_bundles`], and forgets [`ClusterImage::redundant_entries`].
     #[n(3)]
     ReleaseUnneeded,
     /// The object is deleted.
@@ -53,12 +53,15 @@ pub(super) fn decide(image: &ClusterImage, command: BundleCommand) -> Result<Dec
             return Err(not_started(bundle.id));
         }
         BundleCommand::Abandon(id) => started(id).into_iter().map(released).collect(),
-        BundleCommand::ReleaseUnneeded => image
-            .unneeded_bundles()
-            .into_iter()
-            .take(RELEASES_PER_COMMAND)
-            .map(released)
-            .collect(),
+        BundleCommand::ReleaseUnneeded => {
+            let bundles = image.unneeded_bundles().into_iter().map(released);
+            let entries = image.redundant_entries().into_iter();
+            let entries = entries.map(|entry| MetadataRecord::RemoveRemoteSegment {
+                partition: entry.partition,
+                id: entry.id,
+            });
+            bundles.chain(entries).take(RELEASES_PER_COMMAND).collect()
+        }
         BundleCommand::Forget(id) => Vec::from_iter(
             image
                 .bundle(id)

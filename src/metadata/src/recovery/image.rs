@@ -114,11 +114,7 @@ impl ClusterImage {
     }
 
     pub(crate) fn remote_mut(&mut self, partition: TopicIdPartition) -> &mut RemoteLogImage {
-        Arc::make_mut(
-            Arc::make_mut(&mut self.remote)
-                .entry(partition)
-                .or_default(),
-        )
+        Arc::make_mut(self.remote.entry(partition).or_default())
     }
 
     /// These must follow the records of remote segments, which would otherwise count as released just now.

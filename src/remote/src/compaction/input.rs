@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use strandline_log::{AbortedTransaction, decode_transaction_index};
 use strandline_tiering::compaction::Survey;
 use strandline_tiering::governor::Way;
@@ -24,6 +25,8 @@ pub(super) struct Input<'a> {
     rewriter: &'a Rewriter<'a>,
     entry: &'a RemoteLogSegmentMetadata,
     pub side: Arc<SideObject>,
+    /// The log object, if it has been downloaded and checked already.
+    staged: Option<Bytes>,
     /// By producer id and the offset of the marker.
     aborted: BTreeMap<(i64, Offset), AbortedTransaction>,
 }
@@ -34,7 +37,14 @@ impl<'a> Input<'a> {
         entry: &'a RemoteLogSegmentMetadata,
     ) -> Result<Self, RemoteLogError> {
         ensure(rewriter.is_current(), RemoteLogError::Overtaken)?;
-        let side = rewriter.manager.tier.reader.cache.side(entry).await?;
+        let staged = rewriter
+            .staged
+            .as_ref()
+            .and_then(|staged| block_in_place(|| staged.read(entry)));
+        let (staged, side) = match staged {
+            Some((log, side)) => (Some(log), Arc::new(side)),
+            None => (None, rewriter.manager.tier.reader.cache.side(entry).await?),
+        };
         let index = side.section(SectionKind::AbortedTransactions);
         let Some(aborted) = decode_transaction_index(&index.unwrap_or_default()) else {
             let reason = "the list of aborted transactions is unreadable";
@@ -44,6 +54,7 @@ impl<'a> Input<'a> {
             rewriter,
             entry,
             side,
+            staged,
             aborted: aborted
                 .into_iter()
                 .map(|one| ((one.producer_id, one.last_offset), one))
@@ -154,6 +165,12 @@ impl<'a> Input<'a> {
         &self,
         mut visit: impl FnMut(&BatchHeader, &[u8]) -> Result<(), RemoteLogError>,
     ) -> Result<(), RemoteLogError> {
+        let incomplete = || self.corrupt("the last batch is incomplete");
+        if let Some(log) = &self.staged {
+            let used = block_in_place(|| self.visit_batches(log, &mut visit))?;
+            ensure(used == log.len(), incomplete())?;
+            return self.pace(used).await;
+        }
         let tier = &self.rewriter.manager.tier;
         let chunk_bytes = self.side.chunk_bytes as usize;
         // The buffer has the front of a batch, and then `filled` bytes of the next chunk.
@@ -185,8 +202,7 @@ impl<'a> Input<'a> {
                 (filled, crc, chunk) = (0, 0, chunk + 1);
             }
         }
-        let incomplete = self.corrupt("the last batch is incomplete");
-        ensure(buffer.is_empty(), incomplete)
+        ensure(buffer.is_empty(), incomplete())
     }
 
     /// Returns the bytes of the whole batches.

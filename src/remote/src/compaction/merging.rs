@@ -19,11 +19,15 @@ use strandline_tiering::restore_point::ObjectError;
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use tokio::task::block_in_place;
 
+use super::staging::{StagedInputs, place_of};
 use super::{Failures, Rewriter};
 use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, ensure, member_id};
 
 /// Partitions whose inputs are read at the same time.
 const CONCURRENCY: usize = 8;
+
+/// The merges whose outputs share one object.
+type Members<'a> = Vec<(Rewriter<'a>, Merge)>;
 
 pub struct SegmentMerging {
     manager: Arc<RemoteLogManager>,
@@ -34,6 +38,7 @@ pub struct SegmentMerging {
 impl SegmentMerging {
     pub fn new(manager: Arc<RemoteLogManager>) -> Self {
         ScratchUse::Merge.clean_up(&manager.partitions);
+        ScratchUse::MergeInputs.clean_up(&manager.partitions);
         Self {
             manager,
             failures: Failures::new("merge"),
@@ -61,8 +66,7 @@ impl Task for SegmentMerging {
         if manager.tier.bundle_turn(node).await.is_err() {
             return Incomplete::check(1, "unfinished bundle is not abandoned");
         }
-        let mut bundled = BTreeMap::<_, Vec<_>>::new();
-        let mut plain = Vec::new();
+        let mut queues = BTreeMap::<_, Vec<_>>::new();
         let now = now_ms();
         let delay_key = keys::STRANDLINE_REMOTE_BUNDLE_REWRITE_DELAY_MS;
         let delay_ms = node.config().number_of(delay_key);
@@ -76,33 +80,28 @@ impl Task for SegmentMerging {
                     failures.note(&rewriter, Ok(()));
                 }
                 for merge in merges {
-                    let queue = if merge.is_bundled {
-                        bundled.entry((merge.window, rules.group)).or_default()
-                    } else {
-                        &mut plain
-                    };
-                    queue.push((rewriter.clone(), merge));
+                    let queue = queues.entry((!merge.is_bundled, merge.window, rules.group));
+                    queue.or_default().push((rewriter.clone(), merge));
                 }
             }
         });
-        let size = |(_, merge): &(_, Merge)| (merge.bytes, merge.inputs.len() + 1);
-        for ((_, group), merges) in bundled {
-            let mut rest = merges.as_slice();
-            while let Some(members) =
-                rest.split_off(..manager.bundles.fitting(rest.iter().map(size)))
-            {
-                let merged = Box::pin(manager.merge_into_bundle(group, members, failures)).await;
-                if let Err(error) = merged.map_err(Arc::new) {
-                    for (rewriter, merge) in members {
-                        let error = RemoteLogError::Bundle(error.clone());
-                        rewriter.merge_failed(merge, error, failures);
-                    }
-                }
-            }
-        }
-        for (rewriter, merge) in plain {
-            if let Err(error) = Box::pin(rewriter.merge_into_segment(&merge)).await {
-                rewriter.merge_failed(&merge, error, failures);
+        for ((.., group), mut merges) in queues {
+            // Neighbours in one bundle tend to be neighbours in the others.
+            merges.sort_by_cached_key(|(_, merge)| {
+                let place = merge.inputs.get(merge.inputs.len() / 2).and_then(place_of);
+                place.map(|(object, range)| (object, range.start))
+            });
+            let mut outputs = manager.split_into_objects(merges).into_iter().peekable();
+            while outputs.peek().is_some() {
+                let mut room = Some(StagedInputs::capacity(manager));
+                let mut fits = |members: &Members<'_>| {
+                    let bytes = members.iter().map(|(_, merge)| merge.bytes).sum();
+                    let had_room = room.is_some();
+                    room = room.and_then(|room| room.checked_sub(bytes));
+                    had_room
+                };
+                let batch = std::iter::from_fn(|| outputs.next_if(&mut fits)).collect();
+                Box::pin(manager.merge_batch(group, batch, failures)).await;
             }
         }
         failures.result(node)
@@ -110,6 +109,57 @@ impl Task for SegmentMerging {
 }
 
 impl RemoteLogManager {
+    fn split_into_objects<'a>(&self, merges: Members<'a>) -> Vec<Members<'a>> {
+        let size = |(_, merge): &(_, Merge)| (merge.bytes, merge.inputs.len() + 1);
+        let mut rest = merges.into_iter();
+        let mut objects = Vec::new();
+        while let Some((_, first)) = rest.as_slice().first() {
+            let count = if first.is_bundled {
+                self.bundles.fitting(rest.as_slice().iter().map(size))
+            } else {
+                1
+            };
+            objects.push(rest.by_ref().take(count).collect());
+        }
+        objects
+    }
+
+    async fn merge_batch(
+        &self,
+        group: BundleGroup,
+        objects: Vec<Members<'_>>,
+        failures: &mut Failures,
+    ) {
+        let inputs = objects
+            .iter()
+            .flatten()
+            .flat_map(|(_, merge)| &merge.inputs);
+        let staged = StagedInputs::load(self, inputs.collect(), group.storage_class).await;
+        let staged = staged.inspect_err(
+            |error| tracing::debug!(%error, "the inputs of merges are read one by one"),
+        );
+        let staged = staged.ok().map(Arc::new);
+        for mut members in objects {
+            members
+                .iter_mut()
+                .for_each(|(rewriter, _)| rewriter.staged.clone_from(&staged));
+            if let [(rewriter, merge)] = members.as_slice()
+                && !merge.is_bundled
+            {
+                if let Err(error) = Box::pin(rewriter.merge_into_segment(merge)).await {
+                    rewriter.merge_failed(merge, error, failures);
+                }
+            } else if let Err(error) =
+                Box::pin(self.merge_into_bundle(group, &members, failures)).await
+            {
+                let error = Arc::new(error);
+                for (rewriter, merge) in &members {
+                    rewriter.merge_failed(merge, RemoteLogError::Bundle(error.clone()), failures);
+                }
+            }
+        }
+    }
+
     async fn merge_into_bundle(
         &self,
         group: BundleGroup,

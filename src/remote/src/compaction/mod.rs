@@ -12,6 +12,7 @@ mod input;
 pub(crate) mod merging;
 mod output;
 pub(crate) mod rounds;
+mod staging;
 
 use std::collections::HashSet;
 use std::sync::atomic::AtomicU64;
@@ -27,6 +28,7 @@ use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::partition::Partition;
 use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
+use self::staging::StagedInputs;
 use crate::upload::back_off::BackOff;
 use crate::upload::replica::leader_of;
 use crate::{RemoteLogError, RemoteLogManager, ensure, lock};
@@ -73,6 +75,7 @@ pub(crate) struct Rewriter<'a> {
     partition: Arc<Partition>,
     image: Arc<ClusterImage>,
     leader: (BrokerId, LeaderEpoch),
+    staged: Option<Arc<StagedInputs>>,
 }
 
 impl<'a> Rewriter<'a> {
@@ -88,6 +91,7 @@ impl<'a> Rewriter<'a> {
             partition,
             image,
             leader,
+            staged: None,
         })
         .filter(|rewriter| is_allowed && rewriter.is_current())
     }

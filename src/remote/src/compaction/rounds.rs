@@ -158,7 +158,9 @@ impl Rewriter<'_> {
         // The local cleaner may use all of its buffer at the same time.
         let buffer_key = keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
         let buffer_bytes = self.manager.node.config().number_of(buffer_key);
-        let mut survey = Survey::new(*plan, buffer_bytes.max(1 << 16) as usize / 2);
+        let state = self.image.compaction(self.partition.id());
+        let mut survey =
+            Survey::new(*plan, buffer_bytes.max(1 << 16) as usize / 2).after(&state, groups);
         loop {
             for group in groups.iter().rev() {
                 for segment in *group {

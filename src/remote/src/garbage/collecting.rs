@@ -7,7 +7,7 @@ use futures::StreamExt;
 use strandline_metadata::controller::{BundleCommand, Command};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
-use strandline_metadata::{ClusterImage, SegmentBundle};
+use strandline_metadata::{BundleState, ClusterImage, SegmentBundle};
 use strandline_node::Node;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::Task;
@@ -32,13 +32,12 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMITS: usize = 8;
 /// Bundles are released once in so many intervals, because each deletion writes a generation.
 const BUNDLE_INTERVALS: usize = 10;
+const RELEASE_COMMANDS: usize = 8;
 
 /// Garbage is gathered for an interval, because each batch costs requests of its own.
 pub struct GarbageCollection {
     manager: Arc<RemoteLogManager>,
     collector: Collector,
-    /// Of the batches that have failed; at most `BATCH`.
-    retried: Vec<Garbage>,
     round: usize,
 }
 
@@ -72,7 +71,6 @@ impl GarbageCollection {
         Self {
             manager,
             collector: Collector::default(),
-            retried: Vec::new(),
             round: 0,
         }
     }
@@ -89,12 +87,23 @@ impl Task for GarbageCollection {
     async fn run(&mut self, node: &Node) -> Result<(), DeletionFailed> {
         let mut errors = Vec::new();
         let manager = &self.manager;
-        if self.round == 0
-            && node.is_first_broker()
-            && !node.quorum.image().unneeded_bundles().is_empty()
-            && let Err(error) = manager.commit(BundleCommand::ReleaseUnneeded.into()).await
-        {
-            tracing::debug!(%error, "no bundle was released");
+        let is_due = |image: Arc<ClusterImage>| {
+            let pins = Pins::of(&image);
+            self.round == 0 && !image.unneeded_bundles().is_empty()
+                || image
+                    .redundant_entries()
+                    .iter()
+                    .any(|entry| pins.holds_entry(entry))
+        };
+        // One command has a limit, and a controller of an older release forgets no entries.
+        for _ in 0..RELEASE_COMMANDS {
+            if !node.is_first_broker() || !is_due(node.quorum.image()) {
+                break;
+            }
+            if let Err(error) = manager.commit(BundleCommand::ReleaseUnneeded.into()).await {
+                tracing::debug!(%error, "no bundle was released");
+                break;
+            }
         }
         self.round = (self.round + 1) % BUNDLE_INTERVALS;
         loop {
@@ -103,20 +112,14 @@ impl Task for GarbageCollection {
                 |partition| collecting_broker(&image, partition) == Some(BrokerId(node.id()));
             let batch = self.collector.choose(&image, monotonic(), BATCH, is_own);
             let is_full = batch.len() == BATCH;
-            self.retried
-                .retain(|garbage| !batch.contains(garbage) && is_known(&image, garbage));
-            let failed = manager
-                .collect(&mut self.collector, &image, batch.clone())
-                .await;
+            let failed = manager.collect(&mut self.collector, &image, batch).await;
             if !failed.is_empty() {
                 manager.tier.count_failed_step();
-                self.retried.extend(batch);
-                self.retried.truncate(BATCH);
             }
             let is_last = !is_full || failed.len() == BATCH;
             errors.extend(failed.into_iter().take(BATCH.saturating_sub(errors.len())));
             if is_last {
-                if errors.is_empty() && !self.retried.is_empty() {
+                if errors.is_empty() && self.collector.has_failures() {
                     errors.push(CollectError::Waiting);
                 }
                 let count = errors.len();
@@ -149,7 +152,10 @@ impl RemoteLogManager {
             match (refusal(&garbage), garbage) {
                 (Some(error), garbage) => results.push((garbage, Err(error))),
                 (None, Garbage::Entry(entry)) => entries.push(entry),
-                (None, Garbage::Bundle(bundle)) => bundles.push(bundle),
+                (None, Garbage::Bundle(bundle)) => match self.remove_staged(&bundle).await {
+                    Ok(()) => bundles.push(bundle),
+                    Err(error) => results.push((Garbage::Bundle(bundle), Err(error.into()))),
+                },
                 (None, topic @ Garbage::Topic { id, .. }) => topics.push((topic, id)),
             }
         }
@@ -186,6 +192,16 @@ impl RemoteLogManager {
         errors
     }
 
+    async fn remove_staged(&self, bundle: &SegmentBundle) -> Result<(), ObjectError> {
+        if bundle.state != BundleState::Abandoned {
+            return Ok(());
+        }
+        let object = bundle.object();
+        let (store, key) = self.tier.store.locate(&object)?;
+        let removed = store.remove_staged_files(&key).await;
+        removed.map_err(|error| ObjectError::of(&object, &error))
+    }
+
     /// Asks, after the garbage was chosen, whether its stores still belong to this quorum. Returns those that may not.
     async fn confirm_stores(
         &self,
@@ -218,17 +234,6 @@ impl RemoteLogManager {
             tracing::info!(%topic, objects, "the remote data of a deleted topic is gone");
         }
         Ok(())
-    }
-}
-
-/// Whether the quorum has not forgotten the garbage yet.
-fn is_known(image: &ClusterImage, garbage: &Garbage) -> bool {
-    match garbage {
-        Garbage::Entry(entry) => image
-            .remote_log(entry.partition)
-            .is_some_and(|log| log.get(entry.base_offset, entry.id).is_some()),
-        Garbage::Bundle(bundle) => image.bundle(bundle.id).is_some(),
-        Garbage::Topic { id, .. } => image.purging().any(|(other, _)| other == id),
     }
 }
 

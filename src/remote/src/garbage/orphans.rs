@@ -1,24 +1,25 @@
-//! Orphans: objects at the prefix that no record names. One broker counts them every hour. Only an
-//! operator's request removes them, because they may be the only copy of another history.
+//! Orphans: objects at the prefix that no record names. One broker counts them as often as the budget
+//! allows. Only an operator's request removes them, because they may be the only copy of another history.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::Serialize;
+use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
-use strandline_metadata::{ClusterImage, SegmentBundle};
 use strandline_node::Node;
 use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::known::KnownObjects;
+use strandline_tiering::meter::as_check;
 use strandline_tiering::orphans::{
     SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
 };
 use strandline_tiering::ownership::Purpose;
 use thiserror::Error;
 
-use crate::Tier;
 use crate::ownership::{OwnershipError, confirmed_image, recheck};
+use crate::{Fault, Recovery, RecoveryError, Tier};
 
 /// Above this share of all objects, only [`OrphanRequest::ForceRemove`] removes orphans.
 const SWEEP_MAX_SHARE: f64 = 0.5;
@@ -39,6 +40,8 @@ pub struct OrphanReport {
     sweep: SweepReport,
     /// Places that were not listed, because the broker does not know them to be its quorum's.
     not_owned: Vec<String>,
+    /// The objects that the metadata name, and that are missing or too short.
+    faults: Vec<Fault>,
 }
 
 #[derive(Debug, Error)]
@@ -53,10 +56,25 @@ pub enum OrphanError {
     Sweep(#[from] SweepError),
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
+    #[error("objects that the listing lacks were not checked: {0}")]
+    Check(#[from] RecoveryError),
 }
 
-/// The hourly look at the bucket: verifies its owner and reports orphans. Deletes nothing.
-pub struct OrphanCount(pub Arc<Tier>);
+/// The hourly look at the bucket: verifies its owner, and lists it if the budget allows. The listing
+/// reports orphans, and objects that are missing. Deletes nothing.
+pub struct OrphanCount {
+    recovery: Arc<Recovery>,
+    listed: Option<Instant>,
+}
+
+impl OrphanCount {
+    pub fn new(recovery: Arc<Recovery>) -> Self {
+        Self {
+            recovery,
+            listed: None,
+        }
+    }
+}
 
 impl Task for OrphanCount {
     const NAME: &str = "orphan-count";
@@ -65,7 +83,7 @@ impl Task for OrphanCount {
     type Error = OrphanError;
 
     async fn run(&mut self, node: &Node) -> Result<(), OrphanError> {
-        let tier = &self.0;
+        let tier = &self.recovery.tier;
         if !tier.is_owned() {
             return Err(OrphanError::NotOwned);
         }
@@ -74,8 +92,17 @@ impl Task for OrphanCount {
                 tracing::warn!(%error, "the owner of the bucket prefix was not verified");
             }
         }
+        let pause = self.recovery.check_schedule().await.listing_seconds;
+        if self
+            .listed
+            .is_some_and(|at| at.elapsed().as_secs_f64() < pause)
+        {
+            return Ok(());
+        }
+        let began = Instant::now();
         let OrphanReport { sweep, .. } =
-            look_for_orphans(node, tier, OrphanRequest::Report).await?;
+            look_for_orphans(&self.recovery, OrphanRequest::Report).await?;
+        self.listed = Some(began);
         if sweep.orphans > 0 || sweep.open_uploads > 0 {
             tracing::warn!(
                 orphans = sweep.orphans,
@@ -95,10 +122,10 @@ impl Task for OrphanCount {
     reason = "compared with the times that the store gives to objects"
 )]
 pub async fn look_for_orphans(
-    node: &Node,
-    tier: &Tier,
+    recovery: &Arc<Recovery>,
     request: OrphanRequest,
 ) -> Result<OrphanReport, OrphanError> {
+    let Recovery { node, tier, .. } = &**recovery;
     let grace_key = keys::STRANDLINE_REMOTE_ORPHAN_GRACE_MS;
     let grace = node.config().number_of(grace_key).max(60_000) as u64;
     let (mode, max_share) = match request {
@@ -121,13 +148,20 @@ pub async fn look_for_orphans(
     let not_owned = tier.store.all().filter(|(_, store)| !store.is_owned());
     let not_owned = not_owned.map(|(_, store)| store.place().to_owned());
     let not_owned = not_owned.collect();
-    let known = known_objects(&image);
+    let known = KnownObjects::of(image);
     let cache = &tier.reader.cache;
-    let found = find_orphans(&tier.store, cache, &known, &rules, SystemTime::now()).await;
-    let (mut sweep, orphans) = found?;
+    let finding = Box::pin(find_orphans(
+        &tier.store,
+        cache,
+        &known,
+        &rules,
+        SystemTime::now(),
+    ));
+    let (mut sweep, orphans) = as_check(finding).await?;
+    let faults = as_check(Box::pin(recovery.check_suspects(orphans.suspects()))).await?;
     let mut left = (sweep.orphans, sweep.orphan_bytes);
     if mode == SweepMode::Delete {
-        let known = known_objects(&*confirm_all(node, tier).await?);
+        let known = KnownObjects::of(confirm_all(node, tier).await?);
         sweep.deleted = remove_orphans(&tier.store, cache, orphans, &known).await?;
         let deleted = sweep.deleted;
         let bytes = sweep.orphan_bytes;
@@ -137,7 +171,11 @@ pub async fn look_for_orphans(
     let metrics = &node.metrics;
     metrics.orphan_objects.store(left.0, Ordering::Relaxed);
     metrics.orphan_bytes.store(left.1, Ordering::Relaxed);
-    Ok(OrphanReport { sweep, not_owned })
+    Ok(OrphanReport {
+        sweep,
+        not_owned,
+        faults,
+    })
 }
 
 /// Fails unless the quorum owns every prefix.
@@ -146,11 +184,4 @@ async fn confirm_all(node: &Node, tier: &Tier) -> Result<Arc<ClusterImage>, Owne
         confirmed_image(store, id, &node.quorum).await?;
     }
     Ok(node.quorum.image())
-}
-
-fn known_objects(image: &ClusterImage) -> KnownObjects {
-    let entries = image.remote_logs().flat_map(|(_, log)| log.segments());
-    let bundles: Vec<_> = image.bundles().map(SegmentBundle::object).collect();
-    KnownObjects::new(entries, image.shared_objects().keys().chain(&bundles))
-        .with_purging(image.purging().map(|(id, _)| *id))
 }

@@ -14,7 +14,7 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::collector::delete_objects;
 use strandline_tiering::restore_point::{
     ExpiryStep, TailBundleId, delete_points, expired_points, expiry_steps, list_points,
-    list_tail_bundles, read_point, unneeded_tail_bundles,
+    list_tail_bundles, read_point_object, remove_staged_points, unneeded_tail_bundles,
 };
 use strandline_tiering::store::RemoteStore;
 use strandline_types::MonotonicMs;
@@ -116,6 +116,7 @@ impl PointExpiry {
                 deleted?;
             }
         }
+        remove_staged_points(store, image.recovery()).await?;
         self.is_idle = image.recovery().points().next().is_none();
         Ok(())
     }
@@ -127,7 +128,7 @@ impl PointExpiry {
         });
         for key in listed {
             if let std::collections::btree_map::Entry::Vacant(entry) = self.named.entry(key.id) {
-                entry.insert(match read_point(store, key).await {
+                entry.insert(match read_point_object(store, key).await {
                     Err(error) if error.is_loss() => None,
                     read => Some(read?.1.bundles.into_keys().collect()),
                 });

@@ -1,8 +1,9 @@
-//! Shrinks the disk cache when the logs on its file system need the space.
+//! Shrinks the disk cache when the logs on its file system need the space, and expires unused chunks.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::config::reserve_bytes;
 use strandline_node::tasks::Task;
@@ -32,7 +33,11 @@ impl Task for CacheReserve {
             reserves.push((dir.path.clone(), bytes));
         }
         reserves.push((node.settings.metadata_dir.clone(), reserved_bytes));
+        let retention_ms = node
+            .config()
+            .number_of(keys::STRANDLINE_REMOTE_CACHE_RETENTION_MS);
         let shrinking = tokio::task::spawn_blocking(move || {
+            cache.expire(Duration::from_millis(retention_ms as u64));
             if let Some(disk) = cache.disk() {
                 disk.respect_reserves(reserves.iter().map(|(path, bytes)| (&**path, *bytes)));
             }

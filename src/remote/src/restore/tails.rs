@@ -17,7 +17,9 @@ use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::PendingTail;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionError};
 use strandline_replica::{RemoteState, RemoteStateError};
-use strandline_tiering::restore_point::{PointKey, RestorePoint, Tail, read_point, read_run};
+use strandline_tiering::restore_point::{
+    PointKey, RestorePoint, Tail, read_point_object, read_run,
+};
 use strandline_types::{BrokerId, LeaderEpoch, Offset, RemoteLogSegmentMetadata, TopicIdPartition};
 use tokio::sync::Semaphore;
 
@@ -146,7 +148,7 @@ impl Reconciler {
             .map(PointKey::of);
         let key = key.ok_or(RemoteLogError::NoTail(id))?;
         let store = tier.store.clone();
-        let reading = tier.spawn(async move { read_point(&store, key).await });
+        let reading = tier.spawn(async move { read_point_object(&store, key).await });
         let point = Arc::new(reading.await??.1);
         *cached = Arc::downgrade(&point);
         Ok(point)

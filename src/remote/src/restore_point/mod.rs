@@ -6,12 +6,16 @@
 //! | `taking` | takes one restore point |
 //! | `participant` | one broker's pause and upload |
 //! | `parts` | splits long messages between brokers |
-//! | `tail_bundles` | packs tails into objects |
+//! | `tail_upload` | uploads the new records of a broker, and then the runs that move |
+//! | `tail_bundles` | packs runs into objects |
+//! | `stale_runs` | finds the runs that compaction has changed |
 //! | `requests` | an operator lists or requests restore points, or finishes a restore |
 
 pub(crate) mod participant;
 pub(crate) mod parts;
 pub(crate) mod requests;
 pub(crate) mod schedule;
+pub(crate) mod stale_runs;
 pub(crate) mod tail_bundles;
+pub(crate) mod tail_upload;
 pub(crate) mod taking;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Shared};
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::parts::MessagePart;
-use super::tail_bundles::upload_tails;
+use super::tail_upload::TailUpload;
 use crate::peer::Attempt;
 use crate::{Recovery, RecoveryError};
 
@@ -28,6 +28,8 @@ const POLL: Duration = Duration::from_secs(2);
 pub(crate) struct Session {
     pub attempt: Attempt,
     logs: Vec<LeaderLog>,
+    /// Before the logs were captured.
+    began: Instant,
     /// The task holds the pause, and returns whether the sender has ended it.
     pause: Option<(oneshot::Sender<()>, AbortOnDropHandle<bool>)>,
     was_paused: bool,
@@ -63,6 +65,7 @@ impl Recovery {
             return Err(RecoveryError::Abandoned);
         }
         session.take();
+        let began = Instant::now();
         let deadline = tokio::time::Instant::now() + limit.min(MAX_PAUSE);
         let capturing = async {
             let pause = self.partitions.pause_appends().await;
@@ -79,6 +82,7 @@ impl Recovery {
         *session = Some(Session {
             attempt,
             logs,
+            began,
             pause: Some((resume, holding)),
             was_paused: false,
             received: Vec::new(),
@@ -114,8 +118,14 @@ impl Recovery {
                 .drain(..)
                 .filter_map(|log| Some((tails.remove(&log.partition.id())?, log)))
                 .collect();
-            let uploading = upload_tails(self.tier.clone(), attempt.point, logs, rewrites);
-            let uploading = self.tier.spawn(uploading);
+            let upload = TailUpload {
+                tier: self.tier.clone(),
+                comparisons: self.comparisons.clone(),
+                point: attempt.point,
+                began: session.began,
+                rewrites,
+            };
+            let uploading = self.tier.spawn(upload.run(logs));
             let response = async { Ok(to_bytes(&uploading.await??).into()) };
             let response = response.map_err(Arc::new);
             session.upload = Some(response.boxed().shared());

@@ -11,10 +11,10 @@ use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::restore::{StoreHandover, read_claims};
-use strandline_tiering::restore_point::RestorePoint;
 use strandline_types::LogWindow;
 use thiserror::Error;
 
+use super::taking::Predecessor;
 use crate::{Recovery, RecoveryError, lock};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -43,7 +43,7 @@ pub fn recovery_warning(image: &ClusterImage) -> Option<String> {
 
 pub struct RestorePoints {
     recovery: Arc<Recovery>,
-    previous: Option<RestorePoint>,
+    previous: Predecessor,
     began: Option<Instant>,
     backoff: Backoff,
     retry_pause: Option<Duration>,
@@ -57,7 +57,7 @@ impl RestorePoints {
     pub fn new(recovery: Arc<Recovery>) -> Self {
         Self {
             recovery,
-            previous: None,
+            previous: Predecessor::default(),
             began: None,
             backoff: Backoff::new(FIRST_RETRY, Duration::MAX),
             retry_pause: None,
@@ -82,7 +82,7 @@ impl RestorePoints {
 
     async fn attempt(&mut self) -> Result<(), RecoveryError> {
         let recovery = &self.recovery;
-        let taken = Box::pin(recovery.take_point(self.previous.take())).await;
+        let taken = Box::pin(recovery.take_point(&mut self.previous)).await;
         if let Err(error) = &taken {
             let failure = RecoveryCommand::FailPoint(error.to_string());
             // The record would expire the restore point of a successor.
@@ -90,7 +90,7 @@ impl RestorePoints {
                 tokio::time::sleep(TICK).await;
             }
         }
-        self.previous = Some(taken?);
+        taken?;
         let partial = recovery.image().recovery().state.last_error.clone();
         partial.map_or(Ok(()), |reason| Err(RecoveryError::Unavailable(reason)))
     }
@@ -124,6 +124,10 @@ impl Task for RestorePoints {
         }
         self.retry_pause = result.is_err().then(|| self.backoff.next_pause());
         result.map_err(NoCompletePoint)
+    }
+
+    fn stand_by(&mut self) {
+        self.previous = Predecessor::default();
     }
 }
 

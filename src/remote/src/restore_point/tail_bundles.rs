@@ -5,33 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
 use minicbor::{Decode, Encode};
-use strandline_log::{LogView, ReadError};
-use strandline_replica::partition::{LeaderLog, Reach, has_gaps, read_batches};
-use strandline_tiering::restore_point::{
-    CleanPart, Rewrites, Run, Tail, TailBundleId, TailPlan, merge_small_runs,
-};
+use strandline_log::LogView;
+use strandline_replica::partition::{has_gaps, read_batches};
+use strandline_tiering::restore_point::{Run, Tail, TailBundleId};
 use strandline_tiering::upload::PART_BYTES;
 use strandline_types::{Offset, TopicIdPartition};
 use strandline_wire::batch::split_batches;
 
 use crate::{RecoveryError, Tier};
 
-const BUNDLE_BYTES: u64 = PART_BYTES as u64;
-const READ_BYTES: usize = 1 << 20;
-
-/// A tail that uploads this much shares no bundle, so its records keep no others in the bucket.
-const OWN_BUNDLE_BYTES: u64 = 8 << 20;
-const CONCURRENCY: usize = 3;
-
-/// A partition is unavailable if its high watermark takes longer to reach the captured end.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-const COMMIT_POLL: Duration = Duration::from_millis(5);
+pub(super) const BUNDLE_BYTES: u64 = PART_BYTES as u64;
+const READ_BYTES: u64 = 1 << 20;
+const MIN_HALVED_BYTES: u64 = 16 << 10;
 
 #[derive(Clone, Default, Encode, Decode)]
 pub struct Uploaded {
@@ -42,201 +30,84 @@ pub struct Uploaded {
     pub bundles: BTreeMap<TailBundleId, u64>,
 }
 
-pub(crate) async fn upload_tails(
-    tier: Arc<Tier>,
-    point: u64,
-    captured: Vec<(Tail, LeaderLog)>,
-    rewrites: Rewrites,
-) -> Result<Uploaded, RecoveryError> {
-    if !tier.store.is_owned() {
-        let reason = "the bucket prefix is not known to belong to this cluster";
-        return Err(RecoveryError::Unavailable(reason.into()));
-    }
-    let deadline = Instant::now() + COMMIT_TIMEOUT;
-    let mut committed = Vec::new();
-    for (tail, log) in captured {
-        if is_committed(&log, deadline).await {
-            committed.push((tail, log));
-        }
-    }
-    let groups = tokio::task::spawn_blocking(move || plan_groups(committed, &rewrites)).await?;
-    let writers: Vec<_> = groups
-        .into_iter()
-        .map(|group| write_group(&tier, point, group))
-        .collect();
-    let mut writers = futures::stream::iter(writers).buffer_unordered(CONCURRENCY);
-    let mut all = Uploaded::default();
-    while let Some(uploaded) = writers.try_next().await? {
-        all.tails.extend(uploaded.tails);
-        all.bundles.extend(uploaded.bundles);
-    }
-    Ok(all)
-}
-
-/// A view is stable only below the high watermark: a follower truncates the same files above it.
-async fn is_committed(log: &LeaderLog, deadline: Instant) -> bool {
-    let mut high_watermark = log.view.high_watermark;
-    while high_watermark < log.view.log_end_offset {
-        // The role is published before any view of a later epoch.
-        high_watermark = log.partition.view().high_watermark;
-        if log.partition.leader_epoch() != log.leader_epoch {
-            return false;
-        }
-        if high_watermark < log.view.log_end_offset {
-            if Instant::now() > deadline || log.partition.is_offline() {
-                return false;
-            }
-            tokio::time::sleep(COMMIT_POLL).await;
-        }
-    }
-    true
-}
-
-/// The tails of a group share bundles. Reads files.
-fn plan_groups(
-    captured: Vec<(Tail, LeaderLog)>,
-    rewrites: &Rewrites,
-) -> Vec<Vec<(Tail, LeaderLog)>> {
-    let mut plans = Vec::new();
-    let mut logs = BTreeMap::new();
-    for (tail, log) in captured {
-        match plan_tail(tail, &log, rewrites) {
-            Ok(plan) => plans.push(plan),
-            Err(error) => report_unreadable(&log, &error.into()),
-        }
-        logs.insert(log.partition.id(), log);
-    }
-    merge_small_runs(&mut plans, BUNDLE_BYTES);
-    // Partitions of one topic have one retention.
-    plans.sort_by_key(|plan| (plan.missing_bytes >= OWN_BUNDLE_BYTES, plan.partition));
-    let mut groups = Vec::new();
-    let mut group = Vec::new();
-    let mut bytes = 0_u64;
-    for plan in plans {
-        bytes = bytes.saturating_add(plan.missing_bytes);
-        if bytes > BUNDLE_BYTES || plan.missing_bytes >= OWN_BUNDLE_BYTES {
-            groups.push(std::mem::take(&mut group));
-            bytes = plan.missing_bytes;
-        }
-        group.extend(logs.remove(&plan.partition).map(|log| (plan.tail, log)));
-    }
-    groups.push(group);
-    groups
-}
-
-fn plan_tail(tail: Tail, log: &LeaderLog, rewrites: &Rewrites) -> Result<TailPlan, ReadError> {
-    let cleaned_offset = log.partition.cleaned.get(Reach::BehindCopies);
-    let clean = match cleaned_offset.zip(tail.runs.last()) {
-        Some((end_offset, last)) => Some(CleanPart {
-            end_offset,
-            bytes_of_runs: log.view.bytes_of(tail.start_offset..last.end_offset)?,
-        }),
-        None => None,
+/// The first batches of these offsets, and the offset behind them.
+pub(super) async fn read_front(
+    view: &LogView,
+    offsets: Range<Offset>,
+    max_bytes: u64,
+) -> Result<(Bytes, Offset), RecoveryError> {
+    let batches = match view.slice(
+        offsets.start,
+        max_bytes.min(READ_BYTES) as usize,
+        offsets.end,
+    )? {
+        Some(slice) => read_batches(slice).await?,
+        None => Bytes::new(),
     };
-    let mut plan = TailPlan {
-        partition: log.partition.id(),
-        tail,
-        clean,
-        missing_bytes: 0,
-    };
-    plan.drop_wasteful_runs(rewrites);
-    for offsets in plan.tail.missing() {
-        plan.missing_bytes += log.view.bytes_of(offsets)?;
-    }
-    Ok(plan)
+    // Reads from the page cache never yield.
+    tokio::task::yield_now().await;
+    let last = split_batches(&batches).map_while(Result::ok).last();
+    let next = last.map_or(offsets.end, |(_, header)| header.end_offset());
+    Ok((batches, next))
 }
 
-fn report_unreadable(log: &LeaderLog, error: &RecoveryError) {
-    if let RecoveryError::Log(error) | RecoveryError::Read(ReadError::Log(error)) = error {
-        log.partition.report(error);
-    }
-    if !log.partition.is_offline() {
-        tracing::warn!(partition = %log.partition.topic_partition, %error, "a log cannot be read for a restore point");
-    }
-}
-
-async fn write_group(
-    tier: &Tier,
-    point: u64,
-    group: Vec<(Tail, LeaderLog)>,
-) -> Result<Uploaded, RecoveryError> {
-    let _room = tier.uploader.memory.room(BUNDLE_BYTES).await;
-    let mut writer = TailBundleWriter {
-        tier,
-        id: TailBundleId {
-            point,
-            random: rand::random(),
-        },
-        bytes: Vec::new(),
-        uploaded: Uploaded::default(),
-    };
-    for (mut tail, log) in group {
-        match writer.add_tail(&mut tail, &log.view).await {
-            Ok(()) => {
-                writer.uploaded.tails.insert(log.partition.id(), tail);
-            }
-            Err(error @ (RecoveryError::Read(_) | RecoveryError::Log(_))) => {
-                report_unreadable(&log, &error);
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    writer.flush().await?;
-    Ok(writer.uploaded)
-}
-
-struct TailBundleWriter<'a> {
+pub(super) struct TailBundleWriter<'a> {
     tier: &'a Tier,
+    new_id: fn(u64, u64) -> TailBundleId,
     id: TailBundleId,
     bytes: Vec<u8>,
-    uploaded: Uploaded,
+    /// The bytes that are still to be added, if each bundle takes half of them.
+    halved_bytes: Option<u64>,
+    bundles: BTreeMap<TailBundleId, u64>,
 }
 
-impl TailBundleWriter<'_> {
-    async fn add_tail(&mut self, tail: &mut Tail, view: &LogView) -> Result<(), RecoveryError> {
-        let began = (self.id, self.bytes.len());
-        if self.add_missing(tail, view).await? {
-            return Ok(());
+impl<'a> TailBundleWriter<'a> {
+    pub fn new(tier: &'a Tier, point: u64, new_id: fn(u64, u64) -> TailBundleId) -> Self {
+        Self {
+            tier,
+            new_id,
+            id: new_id(point, rand::random()),
+            bytes: Vec::new(),
+            halved_bytes: None,
+            bundles: BTreeMap::new(),
         }
-        self.bytes
-            .truncate(if self.id == began.0 { began.1 } else { 0 });
-        tail.runs.clear();
-        let is_large = view.bytes_of(tail.start_offset..tail.end_offset)? >= OWN_BUNDLE_BYTES;
-        if is_large {
-            self.flush().await?;
-        }
-        self.add_missing(tail, view).await?;
-        if is_large {
-            self.flush().await?;
-        }
-        Ok(())
     }
 
-    /// Returns `false` if compaction has left a gap, and the tail has older runs.
-    async fn add_missing(
+    /// Spreads the next `bytes` over ever smaller bundles. Compaction mostly removes new records,
+    /// and each removal rewrites a bundle.
+    pub fn halve_bundles(&mut self, bytes: u64) {
+        self.halved_bytes = Some(bytes);
+    }
+
+    fn bundle_bytes(&self) -> u64 {
+        let half = self.halved_bytes.map_or(BUNDLE_BYTES, |bytes| bytes / 2);
+        half.clamp(MIN_HALVED_BYTES, BUNDLE_BYTES)
+    }
+
+    /// Returns whether compaction has left a gap in the added offsets.
+    pub async fn add_missing(
         &mut self,
         tail: &mut Tail,
         view: &LogView,
     ) -> Result<bool, RecoveryError> {
-        let allows_gaps = tail.runs.is_empty();
+        let mut found_gap = false;
         for Range { mut start, end } in tail.missing() {
             while start < end {
-                let batches = match view.slice(start, READ_BYTES, end)? {
-                    Some(slice) => read_batches(slice).await?,
-                    None => Bytes::new(),
-                };
-                if !allows_gaps && (batches.is_empty() || has_gaps(&batches, start)) {
-                    return Ok(false);
-                }
-                let last = split_batches(&batches).map_while(Result::ok).last();
-                let next = last.map_or(end, |(_, header)| header.end_offset());
+                let (batches, next) = read_front(view, start..end, self.bundle_bytes() / 2).await?;
+                found_gap |= batches.is_empty() || has_gaps(&batches, start);
                 self.add_batches(&mut tail.runs, start..next, &batches)
                     .await?;
                 start = next;
             }
         }
         tail.runs.sort_by_key(|run| run.base_offset);
-        Ok(true)
+        Ok(found_gap)
+    }
+
+    /// Returns the lengths of the bundles.
+    pub async fn finish(mut self) -> Result<BTreeMap<TailBundleId, u64>, RecoveryError> {
+        self.flush().await?;
+        Ok(self.bundles)
     }
 
     async fn add_batches(
@@ -245,7 +116,7 @@ impl TailBundleWriter<'_> {
         offsets: Range<Offset>,
         batches: &[u8],
     ) -> Result<(), RecoveryError> {
-        if self.bytes.len().saturating_add(batches.len()) as u64 > BUNDLE_BYTES {
+        if self.bytes.len().saturating_add(batches.len()) as u64 > self.bundle_bytes() {
             self.flush().await?;
         }
         let new = Run {
@@ -266,8 +137,6 @@ impl TailBundleWriter<'_> {
             ..run
         });
         self.bytes.extend_from_slice(batches);
-        // Reads from the page cache never yield.
-        tokio::task::yield_now().await;
         Ok(())
     }
 
@@ -276,8 +145,9 @@ impl TailBundleWriter<'_> {
             let object = self.id.object();
             let bytes = std::mem::take(&mut self.bytes).into();
             let (length, _) = self.tier.uploader.upload_object(&object, bytes).await?;
-            self.uploaded.bundles.insert(self.id, length);
-            self.id.random = rand::random();
+            self.bundles.insert(self.id, length);
+            self.halved_bytes = self.halved_bytes.map(|bytes| bytes.saturating_sub(length));
+            self.id = (self.new_id)(self.id.point, rand::random());
         }
         Ok(())
     }

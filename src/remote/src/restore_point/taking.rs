@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use strandline_metadata::config::topic_value;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::{POINT_KEY, PointRequest};
@@ -22,8 +23,8 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_replica::peer::to_bytes;
 use strandline_security::sealed::seal;
 use strandline_tiering::restore_point::{
-    Draft, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail, list_tail_bundles,
-    read_point,
+    Draft, MetadataBase, PauseReport, PointKey, PointObject, RestorePoint, Rewrites, Tail,
+    TailBundleId, TieredRuns, list_tail_bundles, read_point_object,
 };
 use strandline_types::{BrokerId, TopicIdPartition};
 
@@ -43,12 +44,22 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Partitions that an error names.
 const NAMED: usize = 5;
 
+/// A new base costs two PUTs, so restore points first repeat this many bytes.
+const MIN_REPEATED_BYTES: u64 = 64 << 10;
+
+/// The state that one restore point passes to the next. Without it, the next one uploads more.
+#[derive(Default)]
+pub(crate) struct Predecessor {
+    point: Option<RestorePoint>,
+    base: MetadataBase,
+    tiered: TieredRuns,
+}
+
 impl Recovery {
-    /// `cached` may be the newest restore point.
     pub(crate) async fn take_point(
         self: &Arc<Self>,
-        cached: Option<RestorePoint>,
-    ) -> Result<RestorePoint, RecoveryError> {
+        previous: &mut Predecessor,
+    ) -> Result<(), RecoveryError> {
         self.check_enabled()?;
         let config = self.node.config();
         let key = tokio::task::spawn_blocking(move || secret(&config, POINT_KEY)).await??;
@@ -57,27 +68,10 @@ impl Recovery {
         let time_ms = now_ms();
         let start = RecoveryCommand::StartPoint { id, time_ms };
         let started = self.commit(start).await?;
-        let previous = match before.recovery().state.request {
-            Some(PointRequest::Full) => None,
-            // An operator relies on this one, so it does not wait for the listing of the next cleanup.
-            Some(PointRequest::Incremental) => {
-                let listed = list_tail_bundles(&self.tier.store).await?;
-                let is_listed = |bundle: &_| listed.binary_search(bundle).is_ok();
-                let previous = self.previous_point(&started, cached).await?;
-                previous.filter(|point| point.bundles.keys().all(is_listed))
-            }
-            None => self.previous_point(&started, cached).await?,
-        };
-        let oldest = started
-            .recovery()
-            .points()
-            .find(|point| point.is_finished())
-            .map_or(0, |point| point.id);
-        let rewrites = previous
-            .as_ref()
-            .map(|point| Rewrites::after(point, oldest))
-            .unwrap_or_default();
-        let (attempt, mut draft, mut errors) = self.capture(id, previous.as_ref()).await?;
+        self.load_previous(&started, before.recovery().state.request, previous)
+            .await?;
+        let rewrites = self.rewrites(&started, previous);
+        let (attempt, mut draft, mut errors) = self.capture(id, previous.point.as_ref()).await?;
         let uploads = std::mem::take(&mut draft.uploads)
             .into_iter()
             .map(|(broker, tails)| self.upload_on(broker, attempt, tails, rewrites.clone()));
@@ -88,17 +82,19 @@ impl Recovery {
             }
         }
         let image = draft.image.clone();
+        let base = self.upload_base(id, &image, previous).await?;
         // The key derivation takes seconds on these low-priority threads if the CPUs are busy, and
         // a stop must not wait for it.
         let encoding = tokio::task::spawn_blocking(move || {
-            let (point, secrets) = draft.finish(id, time_ms);
+            let (mut point, secrets) = draft.finish_on(&base, id, time_ms);
             let mut object = PointObject::new(&point);
             if let Some(key) = key {
                 object.secrets = Some(seal(&key, &object.body, encode_records(&secrets))?);
             }
-            Some((point, object.encode()))
+            point.image = Vec::new();
+            Some((point, base, object.encode()))
         });
-        let (point, encoded) = encoding
+        let (point, base, encoded) = encoding
             .await?
             .ok_or_else(|| RecoveryError::Unavailable("the secrets cannot be encrypted".into()))?;
         if !self.current_image().await?.recovery().is_started(id) {
@@ -114,27 +110,93 @@ impl Recovery {
             error,
         })
         .await?;
-        Ok(point)
+        if let Some(before) = &previous.point {
+            previous.tiered.note(before, &point);
+        }
+        previous.point = Some(point);
+        previous.base = base;
+        Ok(())
     }
 
-    async fn previous_point(
+    /// Leaves in `previous` the restore point that the new one continues, if any.
+    async fn load_previous(
         &self,
         image: &ClusterImage,
-        cached: Option<RestorePoint>,
-    ) -> Result<Option<RestorePoint>, RecoveryError> {
-        let Some(key) = image.recovery().newest_finished().map(PointKey::of) else {
-            return Ok(None);
-        };
-        if cached.as_ref().is_some_and(|point| point.key == key) {
-            return Ok(cached);
+        request: Option<PointRequest>,
+        previous: &mut Predecessor,
+    ) -> Result<(), RecoveryError> {
+        let store = &self.tier.store;
+        let key = image.recovery().newest_finished().map(PointKey::of);
+        let key = key.filter(|_| request != Some(PointRequest::Full));
+        if previous.point.as_ref().map(|point| point.key) != key {
+            *previous = Predecessor::default();
         }
-        match read_point(&self.tier.store, key).await {
-            Err(error) if error.is_loss() => {
-                tracing::warn!(%error, "the last restore point is lost; the next one uploads all tails again");
-                Ok(None)
+        if let Some(key) = key.filter(|_| previous.point.is_none()) {
+            match read_point_object(store, key).await {
+                Err(error) if error.is_loss() => {
+                    tracing::warn!(%error, "the last restore point is lost; the next one uploads all tails again");
+                }
+                read => previous.point = Some(read?.1),
             }
-            read => Ok(Some(read?.1)),
         }
+        // An operator relies on this one, so it does not wait for the listing of the next cleanup.
+        if let Some(point) = previous.point.as_ref().filter(|_| request.is_some()) {
+            let listed = list_tail_bundles(store).await?;
+            if point
+                .bundles
+                .keys()
+                .any(|bundle| listed.binary_search(bundle).is_err())
+            {
+                *previous = Predecessor::default();
+            }
+        }
+        Ok(())
+    }
+
+    fn rewrites(&self, image: &ClusterImage, previous: &mut Predecessor) -> Rewrites {
+        let Some(point) = &previous.point else {
+            return Rewrites::default();
+        };
+        let oldest = image.recovery().points().find(|point| point.is_finished());
+        let broker = self.node.config();
+        let is_compacted = |id| {
+            let overrides = image
+                .topic_by_id(id)
+                .map(|topic| image.topic_configs(&topic.name));
+            let policy =
+                overrides.and_then(|overrides| topic_value("cleanup.policy", overrides, &broker));
+            policy.is_none_or(|policy| policy.to_lowercase().contains("compact"))
+        };
+        previous
+            .tiered
+            .rewrites(point, oldest.map_or(0, |point| point.id), is_compacted)
+    }
+
+    /// The base for the restore point of `image`.
+    async fn upload_base(
+        &self,
+        point: u64,
+        image: &Arc<ClusterImage>,
+        previous: &Predecessor,
+    ) -> Result<MetadataBase, RecoveryError> {
+        if image.feature_level(STRANDLINE_VERSION) < LEVEL_4 {
+            return Ok(MetadataBase::default());
+        }
+        let mut base = previous.base.clone();
+        let image = image.clone();
+        let advancing = tokio::task::spawn_blocking(move || {
+            let new_id = || TailBundleId::settled(point, rand::random());
+            let objects = base.advance(&image, MIN_REPEATED_BYTES, new_id);
+            (base, objects)
+        });
+        let (base, objects) = advancing.await?;
+        for (id, bytes) in objects {
+            self.tier
+                .uploader
+                .upload_object(&id.object(), bytes)
+                .await?;
+        }
+        Ok(base)
     }
 
     /// Pauses until all leaders are captured together, or the attempts are used up.

@@ -1,4 +1,4 @@
-//! The scrub that runs in steps within a rate, once in each interval.
+//! The scrub that runs in steps within a rate and a budget, once in each interval.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::tasks::{Scope, Task};
+use strandline_tiering::cost::{CheckBudget, CheckSchedule};
 use strandline_types::MonotonicMs;
 
 use super::report::Cursor;
@@ -15,12 +16,20 @@ use crate::{Recovery, RecoveryError};
 
 /// The first pass of a cluster begins after the interval, or after this time.
 const FIRST_PASS_MS: i64 = 86_400_000;
+/// The scrub may spend this much ahead of its budget.
+const CREDIT_DOLLARS: f64 = 0.02;
+/// The schedule follows a change of the settings at once, and the size of the bucket after this time.
+const SCHEDULE_MS: i64 = 60_000;
 
 pub struct BackgroundScrub {
     recovery: Arc<Recovery>,
     started: MonotonicMs,
     /// The start and the bytes of the last step.
     last_step: (MonotonicMs, u64),
+    /// The dollars that the scrub had spent ahead of its budget at the last step.
+    debt: f64,
+    schedule: CheckSchedule,
+    scheduled: Option<(MonotonicMs, CheckBudget)>,
 }
 
 impl BackgroundScrub {
@@ -29,7 +38,18 @@ impl BackgroundScrub {
             recovery,
             started: monotonic(),
             last_step: (monotonic(), 0),
+            debt: 0.0,
+            schedule: CheckSchedule::default(),
+            scheduled: None,
         }
+    }
+
+    fn seconds_since_step(&self) -> f64 {
+        monotonic().ms_since(self.last_step.0) as f64 / 1000.0
+    }
+
+    fn debt_now(&self) -> f64 {
+        (self.debt - self.seconds_since_step() * self.schedule.read_dollars_per_second).max(0.0)
     }
 }
 
@@ -40,6 +60,16 @@ impl Task for BackgroundScrub {
         Some((Duration::from_secs(60), Duration::from_secs(600)));
     type Error = RecoveryError;
 
+    async fn wait(&mut self, node: &Node) {
+        tokio::time::sleep(Self::INTERVAL).await;
+        let budget = CheckBudget::of(&node.config());
+        let is_old = |(at, before)| before != budget || monotonic().ms_since(at) >= SCHEDULE_MS;
+        if node.is_first_broker() && self.scheduled.is_none_or(is_old) {
+            self.schedule = self.recovery.check_schedule().await;
+            self.scheduled = Some((monotonic(), budget));
+        }
+    }
+
     fn is_due(&mut self, node: &Node) -> bool {
         let config = node.config();
         let image = node.quorum.image();
@@ -47,14 +77,13 @@ impl Task for BackgroundScrub {
         let interval = config.number_of(keys::STRANDLINE_REMOTE_SCRUB_INTERVAL_MS);
         let is_pass_due = state.cursor.is_some()
             || match state.finished_ms {
-                Some(at) => now_ms().abs_diff(at) >= interval as u64,
+                Some(at) => now_ms().abs_diff(at) as f64 >= self.schedule.pause_seconds * 1000.0,
                 None => monotonic().ms_since(self.started) >= interval.min(FIRST_PASS_MS),
             };
-        let rate = config.number_of(keys::STRANDLINE_REMOTE_SCRUB_BYTES_PER_SECOND);
-        let allowed_bytes = monotonic().ms_since(self.last_step.0).saturating_mul(rate) / 1000;
-        interval > 0
+        self.schedule.pass_seconds.is_some()
             && is_pass_due
-            && allowed_bytes as u64 >= self.last_step.1
+            && self.seconds_since_step() * self.schedule.bytes_per_second >= self.last_step.1 as f64
+            && self.debt_now() < CREDIT_DOLLARS
             && self.recovery.is_driver()
             && self.recovery.tier.store.is_owned()
     }
@@ -66,7 +95,9 @@ impl Task for BackgroundScrub {
         let step = self
             .recovery
             .scrub(ScrubMode::Background, None, cursor.as_deref());
-        self.last_step = (began, cost(&step.await?));
+        let report = step.await?;
+        self.debt = self.debt_now() + report.dollars;
+        self.last_step = (began, cost(&report));
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{Seek, Write};
 
 use bytes::Bytes;
-use strandline_tiering::restore_point::{PointKey, read_point, read_run};
+use strandline_tiering::restore_point::{PointKey, read_point_object, read_run};
 use strandline_types::{BrokerId, Offset, TopicIdPartition};
 use strandline_wire::batch::split_batches;
 
@@ -142,7 +142,8 @@ impl Step<'_> {
         let mut runs = BTreeMap::new();
         for entry in self.image.recovery().points() {
             if entry.is_finished()
-                && let Ok((_, mut point)) = read_point(self.store(), PointKey::of(entry)).await
+                && let Ok((_, mut point)) =
+                    read_point_object(self.store(), PointKey::of(entry)).await
             {
                 for run in point.tails.remove(&partition).unwrap_or_default().runs {
                     runs.insert((run.bundle, run.position), run);

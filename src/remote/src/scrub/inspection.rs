@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use strandline_tiering::cost::SCRUB_RANGE_BYTES;
 use strandline_tiering::manifest::ManifestPage;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
@@ -13,8 +14,6 @@ use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegme
 
 use super::report::{Fault, FaultKind};
 use crate::{BatchCheck, Claimed, RecoveryError};
-
-const RANGE_BYTES: u64 = 8 << 20;
 
 /// A larger side object or page is not decoded.
 const MAX_DECODED_BYTES: u64 = 256 << 20;
@@ -60,8 +59,8 @@ pub(super) async fn stream(
     mut sink: impl FnMut(&[u8]),
 ) -> Result<u32, ObjectError> {
     let mut crc = 0;
-    for start in range.clone().step_by(RANGE_BYTES as usize) {
-        let end = start.saturating_add(RANGE_BYTES).min(range.end);
+    for start in range.clone().step_by(SCRUB_RANGE_BYTES as usize) {
+        let end = start.saturating_add(SCRUB_RANGE_BYTES).min(range.end);
         let part = read_range(store, object, Some(start..end)).await?;
         crc = crc32c::crc32c_append(crc, &part);
         sink(&part);

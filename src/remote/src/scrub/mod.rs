@@ -13,7 +13,7 @@
 //! | `repair` | writes log objects again, and has pages rebuilt |
 //! | `bundled` | replaces a faulty segment of a segment bundle |
 //! | `side` | rebuilds a side object from its log object |
-//! | `background` | the task that scrubs within a rate |
+//! | `background`, `schedule` | the task that scrubs within a budget |
 //! | `segment_repair` | the task that repairs local segments |
 //! | `verify` | checks the sizes of objects, and manifest pages against side objects |
 
@@ -24,6 +24,7 @@ mod inspection;
 mod points;
 mod repair;
 mod report;
+pub(crate) mod schedule;
 pub(crate) mod segment_repair;
 mod segments;
 mod side;
@@ -33,14 +34,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use strandline_metadata::ClusterImage;
+use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::recovery::ScrubState;
 use strandline_node::runtime::clock::now_ms;
+use strandline_tiering::cost::{Archive, ClassPrices, PriceSheet, SCRUB_OBJECT_BYTES};
+use strandline_tiering::meter::as_check;
 use strandline_tiering::restore_point::Run;
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};
 
+use self::inspection::Target;
 use self::report::{Cursor, Position};
 use crate::{Recovery, RecoveryError};
 
@@ -48,7 +53,8 @@ pub use report::{Fault, FaultKind, ScrubReport};
 
 /// A step ends after so many bytes. Each object adds some, for its request.
 const STEP_BYTES: u64 = 64 << 20;
-const OBJECT_BYTES: u64 = 64 << 10;
+/// However short the interval, a pass reaches its segments.
+const MIN_POINTS_PAUSE_MS: i64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScrubMode {
@@ -72,6 +78,7 @@ pub(crate) struct Step<'a> {
     image: Arc<ClusterImage>,
     mode: ScrubMode,
     report: ScrubReport,
+    prices: PriceSheet,
     /// The runs of one partition in all restore points, once a repair has needed them.
     runs: Option<(TopicIdPartition, Vec<Run>)>,
 }
@@ -81,7 +88,14 @@ impl Step<'_> {
         &self.recovery.tier.store
     }
 
+    /// An object of the default class.
     fn count(&mut self, bytes: u64) {
+        self.count_in(self.prices.class(None), bytes);
+    }
+
+    fn count_in(&mut self, class: ClassPrices, bytes: u64) {
+        // A segment has two objects.
+        self.report.dollars += Archive::of(bytes as f64, 0.5, class).read_dollars;
         self.report.objects = self.report.objects.saturating_add(1);
         self.report.bytes = self.report.bytes.saturating_add(bytes);
     }
@@ -100,7 +114,7 @@ fn first_point(image: &ClusterImage) -> Position {
 }
 
 fn cost(report: &ScrubReport) -> u64 {
-    let request_bytes = report.objects.saturating_mul(OBJECT_BYTES);
+    let request_bytes = report.objects.saturating_mul(SCRUB_OBJECT_BYTES);
     report.bytes.saturating_add(request_bytes)
 }
 
@@ -124,29 +138,51 @@ impl Recovery {
         let topic = topic.map(|name| image.topic(name).map(|topic| topic.id).ok_or(name));
         let topic = topic.transpose().map_err(RecoveryError::no_topic)?;
         let points = first_point(&image);
-        let mut step = Step {
-            recovery: self,
-            image,
-            mode,
-            report: ScrubReport::default(),
-            runs: None,
-        };
+        let mut step = self.step(image, mode).await;
         step.report.total_segments = step
             .logs(topic)
             .iter()
             .flat_map(|(_, log)| log.readable())
             .map(RemoteLogSegmentMetadata::segment_count)
             .sum();
-        let next = match cursor.position {
-            Position::Segments(from) => Box::pin(step.check_segments(topic, from))
-                .await?
-                .or(topic.is_none().then_some(points)),
-            Position::Points {
-                checked,
-                last,
-                bundle,
-            } => Box::pin(step.check_points(checked, last, bundle)).await?,
+        // A pass may take years within its budget, and restore points are cheap.
+        let interval_ms = self
+            .node
+            .config()
+            .number_of(keys::STRANDLINE_REMOTE_SCRUB_INTERVAL_MS);
+        if let Position::Segments(from) = cursor.position
+            && mode == ScrubMode::Background
+            && cursor.points_ms.is_none_or(|at| {
+                now_ms().abs_diff(at) >= interval_ms.max(MIN_POINTS_PAUSE_MS) as u64
+            })
+        {
+            cursor.position = points.before(from);
+            cursor.points_ms = Some(now_ms());
+        }
+        let ends_with_points = topic.is_none() && mode != ScrubMode::Background;
+        let checking = async {
+            Ok::<_, RecoveryError>(match cursor.position {
+                Position::Segments(from) => step
+                    .check_segments(topic, from)
+                    .await?
+                    .or(ends_with_points.then_some(points)),
+                Position::Points {
+                    checked,
+                    last,
+                    bundle,
+                } => step.check_points(checked, last, bundle).await?,
+                Position::PointsBefore {
+                    checked,
+                    last,
+                    bundle,
+                    segment,
+                } => {
+                    let next = step.check_points(checked, last, bundle).await?;
+                    Some(next.map_or(Position::Segments(segment), |points| points.before(segment)))
+                }
+            })
         };
+        let next = as_check(Box::pin(checking)).await?;
         let mut report = step.report;
         self.note(&report);
         cursor.faults = cursor.faults.saturating_add(report.unrepaired() as u64);
@@ -162,11 +198,38 @@ impl Recovery {
         Ok(report)
     }
 
+    async fn step(self: &Arc<Self>, image: Arc<ClusterImage>, mode: ScrubMode) -> Step<'_> {
+        Step {
+            recovery: self,
+            image,
+            mode,
+            report: ScrubReport::default(),
+            prices: self.prices().await,
+            runs: None,
+        }
+    }
+
+    /// Checks the segments whose objects a listing lacks, and reports their faults as a scrub does.
+    pub(crate) async fn check_suspects(
+        self: &Arc<Self>,
+        suspects: &[RemoteLogSegmentMetadata],
+    ) -> Result<Vec<Fault>, RecoveryError> {
+        if suspects.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut step = self.step(self.image(), ScrubMode::Check).await;
+        step.check_targets(suspects.iter().flat_map(Target::all_of).collect())
+            .await?;
+        self.note(&step.report);
+        self.raise_faults(step.report.unrepaired() as u64).await?;
+        Ok(step.report.faults)
+    }
+
     /// The faults of the restore points and their bundles.
     pub(crate) async fn scrub_points(self: &Arc<Self>) -> Result<Vec<Fault>, RecoveryError> {
         let first = Cursor {
             position: first_point(&self.image()),
-            faults: 0,
+            ..Cursor::default()
         };
         let mut next = Some(first.to_text());
         let mut faults = Vec::new();

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use strandline_metadata::controller::RecoveryCommand;
 use strandline_metadata::recovery::{PointEntry, PointRequest};
 use strandline_tiering::restore_point::{
-    ObjectError, PointKey, RestorePoint, Run, TailBundleId, read_point, read_range,
+    BasePart, ObjectError, PointKey, RestorePoint, Run, TailBundleId, read_base_copy,
+    read_point_object, read_range,
 };
 use strandline_types::{ObjectName, TopicIdPartition};
 
@@ -29,7 +30,7 @@ impl Step<'_> {
             points.filter(|point| point.is_finished() && point.id > checked && point.id <= last);
         let keys: Vec<_> = points.map(PointKey::of).collect();
         for key in keys {
-            let read = confirmed(self.store(), || read_point(self.store(), key)).await?;
+            let read = confirmed(self.store(), || read_point_object(self.store(), key)).await?;
             let (object, point) = match read {
                 Ok(read) => read,
                 Err(error) => {
@@ -40,6 +41,11 @@ impl Step<'_> {
             let first = from.take();
             if first.is_none() {
                 self.count(object.body.len() as u64);
+                for part in point.base() {
+                    if part.copies.iter().any(|copy| copy.point > checked) {
+                        self.check_base_part(key, &part).await?;
+                    }
+                }
             }
             for (bundle, runs) in point.runs_by_bundle() {
                 if bundle.point <= checked || Some(bundle) < first {
@@ -93,6 +99,38 @@ impl Step<'_> {
         Ok(format!("the new restore point {id}, which replaces it"))
     }
 
+    /// One copy repairs the other.
+    async fn check_base_part(
+        &mut self,
+        key: PointKey,
+        part: &BasePart,
+    ) -> Result<(), RecoveryError> {
+        let mut intact = None;
+        let mut faulty = Vec::new();
+        for copy in &part.copies {
+            self.count(part.length);
+            match confirmed(self.store(), || read_base_copy(self.store(), part, *copy)).await? {
+                Ok(bytes) => intact = Some(bytes),
+                Err(error) => faulty.push((*copy, error)),
+            }
+        }
+        for (copy, error) in faulty {
+            if !self.is_retained(key).await? {
+                break;
+            }
+            let mut fault = Fault::from(&error);
+            if let Some(bytes) = intact
+                .clone()
+                .filter(|_| self.mode == ScrubMode::Repair && error.is_loss())
+            {
+                let written = self.overwrite(&copy.object(), bytes).await;
+                fault.note_repair(written.map(|()| "its other copy".into()));
+            }
+            self.report_bundle(copy, fault).await;
+        }
+        Ok(())
+    }
+
     async fn check_bundle(
         &mut self,
         point: &RestorePoint,
@@ -128,6 +166,11 @@ impl Step<'_> {
             bytes.resize(length as usize, 0);
             fault.note_repair(self.repair_bundle(&object, bytes, lost).await);
         }
+        self.report_bundle(bundle, fault).await;
+        Ok(())
+    }
+
+    async fn report_bundle(&mut self, bundle: TailBundleId, fault: Fault) {
         if self.mode != ScrubMode::Check
             && fault.repaired_from.is_none()
             && let Err(error) = self.stop_using(bundle).await
@@ -135,7 +178,6 @@ impl Step<'_> {
             tracing::warn!(%bundle, %error, "new restore points may still name a faulty bundle");
         }
         self.report.faults.push(fault);
-        Ok(())
     }
 
     async fn repair_bundle(
@@ -162,7 +204,7 @@ impl Step<'_> {
         let Some(key) = newest.as_ref().map(PointKey::of) else {
             return Ok(());
         };
-        let named = read_point(self.store(), key).await?.1.bundles;
+        let named = read_point_object(self.store(), key).await?.1.bundles;
         if named.contains_key(&bundle) {
             self.recovery.fresh_point(PointRequest::Full).await?;
         }

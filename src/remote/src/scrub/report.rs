@@ -9,7 +9,9 @@ use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_tiering::restore_point::{ObjectError, TailBundleId};
-use strandline_types::{ObjectName, Offset, PartitionId, TopicIdPartition};
+use strandline_types::{
+    ObjectName, Offset, PartitionId, RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition,
+};
 
 /// The response of `/tier/scrub`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -24,6 +26,9 @@ pub struct ScrubReport {
     /// The cursor of the next step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// The price of a background step.
+    #[serde(skip)]
+    pub(super) dollars: f64,
 }
 
 impl ScrubReport {
@@ -135,6 +140,9 @@ pub(super) struct Cursor {
     /// The unrepaired faults of the pass so far.
     #[n(1)]
     pub faults: u64,
+    /// When the background pass last began to check the restore points.
+    #[n(2)]
+    pub points_ms: Option<TimestampMs>,
 }
 
 #[derive(Clone, Copy, Encode, Decode)]
@@ -152,6 +160,46 @@ pub(super) enum Position {
         #[n(2)]
         bundle: Option<TailBundleId>,
     },
+    /// As `Points`, and the segments from this one on follow.
+    #[n(2)]
+    PointsBefore {
+        #[n(0)]
+        checked: u64,
+        #[n(1)]
+        last: u64,
+        #[n(2)]
+        bundle: Option<TailBundleId>,
+        #[n(3)]
+        segment: Option<(TopicIdPartition, Offset)>,
+    },
+}
+
+impl Position {
+    /// Puts the remaining restore points in front of a segment.
+    pub fn before(self, segment: Option<(TopicIdPartition, Offset)>) -> Self {
+        match self {
+            Self::Points {
+                checked,
+                last,
+                bundle,
+            } => Self::PointsBefore {
+                checked,
+                last,
+                bundle,
+                segment,
+            },
+            other => other,
+        }
+    }
+
+    pub fn has_passed(self, entry: &RemoteLogSegmentMetadata) -> bool {
+        match self {
+            Self::Segments(segment) | Self::PointsBefore { segment, .. } => {
+                Some((entry.partition, entry.end_offset)) <= segment
+            }
+            Self::Points { .. } => true,
+        }
+    }
 }
 
 impl Default for Position {

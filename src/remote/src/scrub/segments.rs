@@ -10,6 +10,7 @@ use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicId, TopicIdPartiti
 
 use super::inspection::{Finding, Target, inspect};
 use super::report::{FaultKind, Position};
+use super::schedule::class_of;
 use super::{ScrubMode, Step};
 use crate::RecoveryError;
 
@@ -34,6 +35,14 @@ impl Step<'_> {
     ) -> Result<Option<Position>, RecoveryError> {
         let mut targets = Vec::new();
         let next = self.choose(topic, from, &mut targets).await?;
+        self.check_targets(targets).await?;
+        Ok(next.map(|next| Position::Segments(Some(next))))
+    }
+
+    pub(super) async fn check_targets(
+        &mut self,
+        targets: Vec<Target>,
+    ) -> Result<(), RecoveryError> {
         let checks: Vec<_> = targets
             .into_iter()
             .map(|target| inspect(self.store(), target))
@@ -54,7 +63,7 @@ impl Step<'_> {
         }
         let faults = findings.into_iter().map(|finding| finding.fault);
         self.report.faults.extend(faults);
-        Ok(next.map(|next| Position::Segments(Some(next))))
+        Ok(())
     }
 
     /// Gathers the objects of this step's segments, and checks the pages on the way.
@@ -67,6 +76,10 @@ impl Step<'_> {
         // Segments with one base offset belong to one step.
         let mut last = None;
         for (partition, log) in self.logs(topic) {
+            if Some((partition, Offset::MAX)) < from {
+                continue;
+            }
+            let class = class_of(&self.prices, &self.image, partition.topic_id);
             for entry in log.readable() {
                 let start = Some((partition, entry.base_offset));
                 if Some((partition, entry.end_offset)) <= from {
@@ -93,7 +106,7 @@ impl Step<'_> {
                     self.report.segments = self.report.segments.saturating_add(1);
                     segment
                         .extents()
-                        .for_each(|(extent, _)| self.count(extent.length));
+                        .for_each(|(extent, _)| self.count_in(class, extent.length));
                     targets.extend(Target::all_of(&segment));
                 }
             }

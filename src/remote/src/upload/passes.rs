@@ -103,12 +103,22 @@ impl RemoteLogManager {
         let counters = self.node.metrics.task(Self::TASK);
         let mut pass = Pass::All;
         let mut began = monotonic();
+        let mut checked = self.node.quorum.image();
+        let mut has_requests = false;
         let mut all_are_due = Box::pin(retention_is_due(&self.node, &self.partitions, true));
         loop {
             if pass != Pass::Urgent {
                 began = monotonic();
             }
-            let has_requests = self.pass(&mut work, pass);
+            let partitions = if pass == Pass::Urgent && !has_requests {
+                self.changed_since(&checked)
+            } else {
+                self.partitions.all()
+            };
+            if pass == Pass::All {
+                checked = self.node.quorum.image();
+            }
+            has_requests = self.pass(&mut work, pass, partitions);
             if pass == Pass::All {
                 let failed = self.lock().back_off.count(|_| true);
                 counters.note(&Incomplete::check(failed, "step(s) wait for a retry"));
@@ -153,9 +163,29 @@ impl RemoteLogManager {
         }
     }
 
+    /// The replicas whose metadata differ from those in `before`.
+    fn changed_since(&self, before: &ClusterImage) -> Vec<Arc<Partition>> {
+        let image = self.node.quorum.image();
+        let table = self.partitions.table();
+        let topics = image.changed_topics(before);
+        let others = image.changed_remote_states(before).filter_map(|id| {
+            let name = &*image.topic_by_id(id.topic_id)?.name;
+            table
+                .get(name, id.partition)
+                .filter(|_| !topics.contains(name))
+        });
+        let of_topics = topics.iter().flat_map(|name| table.of_topic(name));
+        of_topics.chain(others).cloned().collect()
+    }
+
     /// Tells the machines of the partitions which steps are due. Each runs in a task of its own, so that a slow partition
     /// delays no other. Returns whether an eviction waits for an upload of this broker.
-    fn pass(self: &Arc<Self>, work: &mut JoinSet<()>, pass: Pass) -> bool {
+    fn pass(
+        self: &Arc<Self>,
+        work: &mut JoinSet<()>,
+        pass: Pass,
+        mut partitions: Vec<Arc<Partition>>,
+    ) -> bool {
         let image = self.node.quorum.image();
         let is_requested = |partition: &Partition| {
             partition.is_leader() && image.requested_upload(partition.id()).is_some()
@@ -169,7 +199,6 @@ impl RemoteLogManager {
         let is_tiered = |partition: &Partition| {
             partition.config().remote_storage_enable || image.remote_log(partition.id()).is_some()
         };
-        let mut partitions = self.partitions.all();
         partitions.retain(|p| {
             !p.is_offline()
                 && (pass != Pass::Urgent && is_tiered(p) || is_urgent(p) || is_requested(p))

@@ -1,4 +1,4 @@
-//! A file in a log directory that holds one segment on its way to the bucket.
+//! A file in a log directory that holds segments on their way to the bucket.
 
 use std::cmp::Reverse;
 use std::fs::File;
@@ -14,6 +14,7 @@ pub enum ScratchUse {
     Scrub,
     Compaction,
     Merge,
+    MergeInputs,
 }
 
 impl ScratchUse {
@@ -22,6 +23,7 @@ impl ScratchUse {
             Self::Scrub => ".scrub-segment",
             Self::Compaction => ".compacted-segment",
             Self::Merge => ".merged-segment",
+            Self::MergeInputs => ".merge-inputs",
         }
     }
 
@@ -50,7 +52,13 @@ impl Scratch {
         let mut last_error = io::ErrorKind::NotFound.into();
         for (directory, dir) in directories {
             let path = dir.path.join(purpose.file_name());
-            match File::create(&path) {
+            match File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .open(&path)
+            {
                 Ok(file) => {
                     return Ok(Self {
                         path,

@@ -1,4 +1,4 @@
-//! The disk space, the traffic and the requests of one broker since its start.
+//! The disk space, the traffic and the requests of one broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 use strandline_metadata::PartitionImage;
 use strandline_node::Node;
 use strandline_replica::partition::PartitionManager;
-use strandline_tiering::cost::Traffic;
+use strandline_tiering::cost::{Counter, Traffic};
 use strandline_tiering::meter::Account;
 use strandline_types::{BrokerId, TopicId};
 
@@ -24,6 +24,9 @@ pub struct BrokerUsage {
     pub topics: BTreeMap<TopicId, ReplicaUsage>,
     #[n(3)]
     pub failed_writes: u64,
+    /// The steady rates, and the seconds over which they are measured. An older release has only totals.
+    #[n(4)]
+    pub rates: Option<(BTreeMap<Counter, f64>, f64)>,
 }
 
 #[derive(Clone, Default, Encode, Decode)]
@@ -94,6 +97,29 @@ impl BrokerUsage {
             accounts: tier.store.meter.accounts(),
             topics,
             failed_writes: tier.store.meter.failed_writes(),
+            rates: None,
         }
+    }
+
+    /// The counters since the broker's start.
+    pub(super) fn totals(&self, accounts: &BTreeMap<Account, Traffic>) -> BTreeMap<Counter, f64> {
+        let accounts = accounts.iter().flat_map(|(&account, traffic)| {
+            [
+                (Counter::Puts(account), traffic.puts),
+                (Counter::Gets(account), traffic.gets),
+                (Counter::WrittenBytes(account), traffic.written_bytes),
+                (Counter::ReadBytes(account), traffic.read_bytes),
+            ]
+        });
+        let topics = self.topics.iter().flat_map(|(&id, usage)| {
+            [
+                (Counter::ProducedBytes(id), usage.produced_bytes),
+                (Counter::CrossZoneBytes(id), usage.cross_zone_bytes),
+            ]
+        });
+        accounts
+            .chain(topics)
+            .filter(|(_, total)| *total > 0.0)
+            .collect()
     }
 }

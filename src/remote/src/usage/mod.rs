@@ -2,6 +2,7 @@
 //! and all else from the brokers.
 
 pub(crate) mod broker_usage;
+pub(crate) mod history;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -9,8 +10,12 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use strandline_metadata::config::upload_store_url;
-use strandline_tiering::cost::{ClusterUsage, CostSettings, PriceSheet, TopicUsage, Traffic};
+use strandline_tiering::cost::{
+    CheckBudget, ClusterUsage, CostSettings, Counter, MeasuredUsage, PriceSheet, TopicUsage,
+    Traffic,
+};
 use strandline_tiering::meter::Account;
+use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::TopicId;
 
 use self::stored::Stored;
@@ -21,7 +26,7 @@ pub async fn measure(
     recovery: &Arc<Recovery>,
     prices: PriceSheet,
     bootstrap_server: String,
-) -> ClusterUsage {
+) -> MeasuredUsage {
     let image = recovery.image();
     let config = recovery.node.config();
     let url = upload_store_url(&config);
@@ -31,8 +36,7 @@ pub async fn measure(
         prices,
         provider,
         bootstrap_server,
-        missing: stored.missing,
-        other_bytes: stored.other_bytes,
+        missing: std::mem::take(&mut stored.missing),
         ..ClusterUsage::default()
     };
     let mut topics = BTreeMap::new();
@@ -59,54 +63,102 @@ pub async fn measure(
         let Ok(broker) = response.map_err(|error| cluster.missing.push(error.to_string())) else {
             continue;
         };
-        let per_second = broker.seconds.max(1.0).recip();
-        cluster.periods.insert(id.0, broker.seconds.round());
         cluster.failed_put_requests += broker.failed_writes;
-        for (account, traffic) in broker.accounts {
+        for traffic in broker.accounts.values() {
             cluster.put_requests += traffic.puts as u64;
             cluster.get_requests += traffic.gets as u64;
-            *rates.entry(account).or_default() += traffic * per_second;
         }
-        for (id, own) in broker.topics {
-            topics.entry(id).and_modify(|topic| {
+        for (id, own) in &broker.topics {
+            topics.entry(*id).and_modify(|topic| {
                 topic.local_bytes += own.local_bytes;
                 topic.log_bytes += own.unuploaded_bytes;
-                topic.ingest += own.produced_bytes * per_second;
-                topic.cross_zone += own.cross_zone_bytes * per_second;
             });
         }
+        let (own_rates, seconds) = broker.rates.clone().unwrap_or_else(|| {
+            let totals = broker.totals(&broker.accounts).into_iter();
+            (
+                totals
+                    .map(|(counter, total)| (counter, total / broker.seconds.max(1.0)))
+                    .collect(),
+                broker.seconds,
+            )
+        });
+        cluster.periods.insert(id.0, seconds.round());
+        for (counter, rate) in own_rates {
+            let total = match counter {
+                Counter::Puts(account) => Some(&mut rates.entry(account).or_default().puts),
+                Counter::Gets(account) => Some(&mut rates.entry(account).or_default().gets),
+                Counter::WrittenBytes(account) => {
+                    Some(&mut rates.entry(account).or_default().written_bytes)
+                }
+                Counter::ReadBytes(account) => {
+                    Some(&mut rates.entry(account).or_default().read_bytes)
+                }
+                Counter::ProducedBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.ingest),
+                Counter::CrossZoneBytes(id) => {
+                    topics.get_mut(&id).map(|topic| &mut topic.cross_zone)
+                }
+                _ => None,
+            };
+            if let Some(total) = total {
+                *total += rate;
+            }
+        }
     }
-    attribute(&mut topics, &stored.tails, &mut rates);
+    attribute_bundles(&mut topics, &mut rates);
+    let saved = topics
+        .values_mut()
+        .filter(|topic| !is_opted_out(&image, &topic.topic));
+    cluster.other_bytes = stored.other_bytes
+        + attribute_restore_points(saved.collect(), stored.earlier_tail_bytes, &mut rates);
     rates
         .into_values()
         .for_each(|traffic| cluster.other += traffic);
     cluster.topics = topics.into_values().collect();
-    cluster
+    let mut measured = MeasuredUsage::default();
+    measured.usage = cluster;
+    measured.checks = CheckBudget::of(&config);
+    measured
 }
 
-/// Moves requests to the topics. Requests for shared objects are split by bytes.
-fn attribute(
+/// Moves the requests of segments to the topics. Requests for segment bundles are split by bytes.
+fn attribute_bundles(
     topics: &mut BTreeMap<TopicId, TopicUsage>,
-    tails: &BTreeMap<TopicId, u64>,
     rates: &mut BTreeMap<Account, Traffic>,
 ) {
     let bundled: BTreeMap<_, _> = topics
         .keys()
         .filter_map(|id| Some((*id, rates.remove(&Account::Bundled(*id))?.written_bytes)))
         .collect();
-    let mut per_byte = |account, bytes: f64| {
-        if bytes > 0.0 {
-            rates.remove(&account).unwrap_or_default() * bytes.recip()
-        } else {
-            Traffic::default()
-        }
-    };
-    let bundles = per_byte(Account::SegmentBundles, bundled.values().sum());
-    let points = per_byte(Account::RestorePoints, tails.values().sum::<u64>() as f64);
+    let per_byte = per_byte(rates, Account::SegmentBundles, bundled.values().sum());
     for (id, topic) in topics {
         topic.index_traffic = rates.remove(&Account::Indexes(*id)).unwrap_or_default();
         topic.log_traffic = rates.remove(&Account::Logs(*id)).unwrap_or_default();
-        topic.log_traffic += bundles * bundled.get(id).copied().unwrap_or(0.0);
-        topic.restore_point_traffic = points * tails.get(id).copied().unwrap_or(0) as f64;
+        topic.log_traffic += per_byte * bundled.get(id).copied().unwrap_or(0.0);
     }
+}
+
+/// New records cause the requests for tail bundles, and the bytes that only earlier restore points
+/// have. Returns the bytes that no topic pays for.
+fn attribute_restore_points(
+    topics: Vec<&mut TopicUsage>,
+    earlier_bytes: u64,
+    rates: &mut BTreeMap<Account, Traffic>,
+) -> u64 {
+    let ingest: f64 = topics.iter().map(|topic| topic.ingest).sum();
+    let per_byte = per_byte(rates, Account::RestorePoints, ingest);
+    let mut left = earlier_bytes;
+    for topic in topics.into_iter().filter(|topic| topic.ingest > 0.0) {
+        let bytes = left.min((earlier_bytes as f64 * topic.ingest / ingest) as u64);
+        topic.restore_point_traffic = per_byte * topic.ingest;
+        topic.stored.restore_points += bytes;
+        left -= bytes;
+    }
+    left
+}
+
+/// Takes an account that is to be split, unless there are no bytes to split it by.
+fn per_byte(rates: &mut BTreeMap<Account, Traffic>, account: Account, bytes: f64) -> Traffic {
+    let traffic = (bytes > 0.0).then(|| rates.remove(&account)).flatten();
+    traffic.map_or_else(Traffic::default, |traffic| traffic * bytes.recip())
 }

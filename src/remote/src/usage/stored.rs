@@ -7,7 +7,7 @@ use futures::StreamExt;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::recovery::Pins;
 use strandline_tiering::cost::StoredBytes;
-use strandline_tiering::restore_point::{PointKey, read_point, stored_bytes};
+use strandline_tiering::restore_point::{PointKey, read_point_object, stored_bytes};
 use strandline_types::{
     ObjectKey, ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
     TopicId,
@@ -23,14 +23,14 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub(super) struct Stored {
     pub topics: BTreeMap<TopicId, StoredBytes>,
-    /// The bytes in the newest restore point.
-    pub tails: BTreeMap<TopicId, u64>,
+    /// The bytes in tail bundles that the newest restore point does not name.
+    pub earlier_tail_bytes: u64,
     pub other_bytes: u64,
     pub missing: Vec<String>,
     /// The uploads and positions that are counted, so that a clone pays only for segments that its source no longer has.
     counted: HashSet<(RemoteLogSegmentId, u64)>,
-    /// The bytes of each bundle's segments, by topic and by whether only a restore point keeps them.
-    members: BTreeMap<RemoteLogSegmentId, BTreeMap<(TopicId, bool), u64>>,
+    /// The bytes of each bundle's readable segments, by topic.
+    members: BTreeMap<RemoteLogSegmentId, BTreeMap<TopicId, u64>>,
 }
 
 fn share(bytes: u64, part: u64, whole: u64) -> u64 {
@@ -119,8 +119,10 @@ impl Stored {
             return;
         }
         if let Some(bundle) = entry.bundle() {
-            let members = self.members.entry(bundle).or_default();
-            *members.entry((topic_id, is_pinned)).or_default() += entry.stored_bytes();
+            if entry.is_readable() {
+                let members = self.members.entry(bundle).or_default();
+                *members.entry(topic_id).or_default() += entry.stored_bytes();
+            }
             return;
         }
 
@@ -134,20 +136,26 @@ impl Stored {
         }
     }
 
-    /// The remaining segments of a bundle pay for its dead bytes too.
+    /// The remaining segments of a bundle pay for its dead bytes too. The metadata do not say whose
+    /// segments a bundle had that only restore points keep, so all topics with bundles pay for it.
     fn add_bundles(&mut self, image: &ClusterImage) {
+        let mut unread_bytes = 0;
         for bundle in image.bundles() {
             let members = self.members.remove(&bundle.id).unwrap_or_default();
             let whole = members.values().sum();
-            self.other_bytes += if whole == 0 { bundle.object_bytes } else { 0 };
-            for ((topic_id, is_pinned), part) in members {
-                let topic = self.topics.entry(topic_id).or_default();
-                *(if is_pinned {
-                    &mut topic.restore_points
-                } else {
-                    &mut topic.bundled
-                }) += share(bundle.object_bytes, part, whole);
+            unread_bytes += if whole == 0 { bundle.object_bytes } else { 0 };
+            for (topic_id, part) in members {
+                self.topics.entry(topic_id).or_default().bundled +=
+                    share(bundle.object_bytes, part, whole);
             }
+        }
+        let whole = self.topics.values().map(|topic| topic.bundled).sum();
+        if whole == 0 || image.recovery().newest_finished().is_none() {
+            self.other_bytes += unread_bytes;
+            return;
+        }
+        for topic in self.topics.values_mut() {
+            topic.restore_points += share(unread_bytes, topic.bundled, whole);
         }
     }
 
@@ -159,18 +167,25 @@ impl Stored {
         let Some(newest) = image.recovery().newest_finished() else {
             return Ok(());
         };
-        for (partition, tail) in read_point(&tier.store, PointKey::of(newest)).await?.1.tails {
-            if image.partition(partition).is_some() {
-                *self.tails.entry(partition.topic_id).or_default() += tail.bytes();
-            }
+        let (_, point) = read_point_object(&tier.store, PointKey::of(newest)).await?;
+        let (points, mut bundles) = stored_bytes(&tier.store).await?;
+        let mut take = |bytes: u64| {
+            let taken = bytes.min(bundles);
+            bundles -= taken;
+            taken
+        };
+        let base = point
+            .base()
+            .into_iter()
+            .map(|part| part.length * part.copies.len() as u64);
+        self.other_bytes += points + take(base.sum());
+        for (partition, tail) in &point.tails {
+            self.topics
+                .entry(partition.topic_id)
+                .or_default()
+                .restore_points += take(tail.bytes());
         }
-        let (points, bundles) = stored_bytes(&tier.store).await?;
-        let whole = self.tails.values().sum();
-        self.other_bytes += points + if whole == 0 { bundles } else { 0 };
-        for (topic_id, part) in &self.tails {
-            self.topics.entry(*topic_id).or_default().restore_points +=
-                share(bundles, *part, whole);
-        }
+        self.earlier_tail_bytes = bundles;
         Ok(())
     }
 }

@@ -324,6 +324,12 @@ fn plan_work(
         .ok()?
         .to_clean(partition.cleaned.get(usual), &rules)
         .ok()?;
+    // No round reaches a segment that begins inside an aborted transaction, so its upload must not wait for one.
+    if usual == Reach::BehindCopies && copied_end > 0 {
+        partition
+            .cleaned
+            .set(usual, log.log_start_offset.min(log.last_stable_offset));
+    }
     let remote = image.compaction(partition.id());
     let (requested, removal_limit) = match usual {
         Reach::Whole => (requested, Offset::MAX),

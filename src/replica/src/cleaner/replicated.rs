@@ -1,4 +1,5 @@
-//! Tombstones and markers go only below the offset up to which every assigned replica has cleaned its log (ADR 56).
+//! Tombstones and markers go only below the offset up to which every assigned replica had cleaned its log
+//! `delete.retention.ms` ago (ADR 56).
 //!
 //! No copy of a deleted value is left there. Kafka does not ask (KIP-534): a replica that was away, or that was copied from two
 //! leaders, may keep the value without its tombstone.
@@ -16,11 +17,25 @@ use strandline_wire::{ApiKey, ErrorCode, text};
 
 use super::LogCleaner;
 use super::{CleaningRequest, Due};
-use crate::partition::Reach;
+use crate::partition::{Partition, Reach};
 
 const API: (ApiKey, i16) = (ApiKey::ListOffsets, 8);
 /// Without an answer, the rounds go on and keep all tombstones.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An empty tagged field of a partition, which asks for [`Partition::tombstone_removal_offset`]. Older releases ignore it.
+const REMOVAL_TAG: i32 = 10_001;
+
+impl Partition {
+    /// The response to a ListOffsets request with the timestamp [`FIRST_DIRTY`].
+    pub fn cleaned_offset_for(&self, request: &ListOffsetsPartition) -> Offset {
+        if request.unknown_tagged_fields.contains_key(&REMOVAL_TAG) {
+            self.tombstone_removal_offset()
+        } else {
+            self.first_dirty_offset()
+        }
+    }
+}
 
 /// A partition of a request, and whether its replica should clean further.
 type Asked = (TopicPartition, Option<CleaningRequest>);
@@ -42,7 +57,8 @@ pub(super) async fn set_removal_limits(
     let mut asked = BTreeMap::<BrokerId, Vec<Asked>>::new();
     for one in due.iter_mut() {
         one.plan.removal_limit = match one.reach {
-            Reach::Whole => one.plan.first_dirty_offset.min(one.plan.removal_limit),
+            Reach::Whole => (one.plan.first_dirty_offset.min(one.plan.removal_limit))
+                .min(one.partition.tombstone_removal_offset()),
             // The cold tier may have older values of any key.
             Reach::BehindCopies => 0,
         };
@@ -101,6 +117,9 @@ pub(super) async fn first_dirty_offsets(
         let mut partition = ListOffsetsPartition::default()
             .with_partition_index(name.partition)
             .with_timestamp(FIRST_DIRTY);
+        partition
+            .unknown_tagged_fields
+            .insert(REMOVAL_TAG, bytes::Bytes::new());
         if let Some(request) = request {
             request.add_to(&mut partition);
         }

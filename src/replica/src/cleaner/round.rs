@@ -84,6 +84,10 @@ pub(super) async fn clean(
     if stop.run_until_cancelled(flushing).await != Some(true) {
         return Outcome::NotNow;
     }
+    // The remote segments may still have the values, so `delete.retention.ms` has not begun.
+    if reach == Reach::BehindCopies {
+        cleaner.defer_delete_horizons();
+    }
     let (shared, replica) = (cleaning.clone(), partition.clone());
     let threads = cleaning.threads.handle();
     let working = threads.spawn_blocking(move || {
@@ -177,7 +181,10 @@ async fn note_progress(partition: &Partition, cuts: u64, reach: Reach, end_offse
     let noted = partition.run(move |owned| {
         let is_same = owned.log().cuts() == cuts;
         if is_same {
-            owned.handle.cleaned.set(reach, end_offset);
+            owned
+                .handle
+                .cleaned
+                .note_round(reach, end_offset, Instant::now());
         }
         is_same
     });
@@ -206,7 +213,9 @@ pub(super) fn pace(cleaning: &LogCleaner, stop: &CancellationToken, bytes: u64) 
 /// Has the owner of the log put new segments in place.
 fn replace(partition: &Partition, group: CleanedGroup) -> Result<bool, LogError> {
     let replacing = partition.run(|owned| owned.change_log(|log| log.replace_cleaned(group)));
-    match Handle::current().block_on(replacing) {
+    let replaced = Handle::current().block_on(replacing);
+    partition.cleaned.note_replacement();
+    match replaced {
         Ok(replaced) => replaced,
         // The partition is not here any more.
         Err(PartitionError::Gone | PartitionError::Refused { .. }) => Ok(false),

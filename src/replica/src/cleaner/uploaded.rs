@@ -1,6 +1,8 @@
 //! Local segments with a remote copy are cleaned as far as remote compaction has come (ADR 68), so that
 //! neither tier keeps a deleted value. A tombstone leaves the bucket after every replica has cleaned past it.
 
+use std::time::{Duration, Instant};
+
 use strandline_types::Offset;
 
 use super::replicated::first_dirty_offsets;
@@ -15,10 +17,17 @@ impl Partition {
             .unwrap_or(0)
             .max(self.view().local_log_start_offset)
     }
+
+    /// Below this offset, the replica has served no deleted value for `delete.retention.ms`.
+    pub(super) fn tombstone_removal_offset(&self) -> Offset {
+        let retention = Duration::from_millis(self.config().delete_retention_ms.max(0) as u64);
+        let cleaned = self.cleaned.as_of(retention, Instant::now());
+        cleaned.max(self.view().local_log_start_offset)
+    }
 }
 
 impl LogCleaner {
-    /// The lowest first dirty offset of all assigned replicas; 0 if one does not respond.
+    /// The lowest [`Partition::tombstone_removal_offset`] of all assigned replicas; 0 if one does not respond.
     pub async fn cleaned_by_replicas(&self, partition: &Partition) -> Offset {
         let replicas = || {
             self.node
@@ -34,7 +43,10 @@ impl LogCleaner {
         }) else {
             return 0;
         };
-        let (name, mut lowest) = (&partition.topic_partition, partition.first_dirty_offset());
+        let (name, mut lowest) = (
+            &partition.topic_partition,
+            partition.tombstone_removal_offset(),
+        );
         for broker in &asked.0 {
             if broker.0 != self.node.id() {
                 lowest = lowest.min(

@@ -5,11 +5,15 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use strandline_log::DeleteHorizons;
 use strandline_types::Offset;
 
 use super::handle::Partition;
+
+/// Further rounds are merged, which delays the removal of tombstones a little.
+const MAX_ROUNDS: usize = 32;
 
 /// The part of a log that a round cleans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +32,9 @@ pub struct CleanedOffsets {
     requested: AtomicI64,
     /// Of the whole clean part; `None` until a round or a scan has found them.
     horizons: Mutex<Option<DeleteHorizons>>,
+    /// The recent rounds over the whole log: the end of each, and the first dirty offset before it.
+    rounds: Mutex<Vec<(Instant, Offset)>>,
+    replaced_at: Mutex<Option<Instant>>,
 }
 
 impl Default for CleanedOffsets {
@@ -37,6 +44,8 @@ impl Default for CleanedOffsets {
             behind_copies: AtomicI64::new(-1),
             requested: AtomicI64::new(0),
             horizons: Mutex::default(),
+            rounds: Mutex::default(),
+            replaced_at: Mutex::default(),
         }
     }
 }
@@ -55,6 +64,57 @@ impl CleanedOffsets {
         if reach == Reach::Whole {
             self.whole.store(offset, Ordering::Release);
         }
+    }
+
+    /// As [`Self::set`], for a round that has just ended.
+    pub(crate) fn note_round(&self, reach: Reach, offset: Offset, now: Instant) {
+        let before = self.get(Reach::Whole).unwrap_or(0);
+        let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
+        if reach == Reach::Whole && offset > before {
+            rounds.push((now, before));
+        }
+        let spans = rounds
+            .array_windows()
+            .map(|[first, _, third]| third.0.duration_since(first.0));
+        let closest = spans
+            .zip(1_usize..)
+            .min()
+            .filter(|_| rounds.len() > MAX_ROUNDS);
+        if let Some((_, index)) = closest
+            && let Some([earlier, later]) = rounds.get_mut(index..index + 2)
+        {
+            earlier.0 = later.0;
+            *later = *earlier;
+            rounds.dedup();
+        }
+        self.set(reach, offset);
+    }
+
+    /// The first dirty offset of the whole log as it was `age` ago. Earlier processes count as older.
+    pub(crate) fn as_of(&self, age: Duration, now: Instant) -> Offset {
+        let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
+        rounds.retain(|(ended, _)| now.duration_since(*ended) < age);
+        let present = self.get(Reach::Whole).unwrap_or(0);
+        rounds
+            .iter()
+            .map(|(_, offset)| *offset)
+            .fold(present, Offset::min)
+    }
+
+    pub(crate) fn note_replacement(&self) {
+        *self
+            .replaced_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether a round has replaced segments.
+    pub fn has_replaced_since(&self, time: Instant) -> bool {
+        *self
+            .replaced_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            >= Some(time)
     }
 
     pub fn horizons(&self) -> MutexGuard<'_, Option<DeleteHorizons>> {
@@ -83,5 +143,27 @@ impl Partition {
     /// Whether compaction may have removed records from this log or from another replica's.
     pub fn is_or_was_compacted(&self) -> bool {
         self.config().cleanup_policy.compact || self.cleaned.get(Reach::BehindCopies).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_offset_of_an_earlier_time_is_never_too_high_and_keeps_rising() {
+        let cleaned = CleanedOffsets::default();
+        let start = Instant::now();
+        for second in 1..=5000 {
+            let now = start + Duration::from_secs(second as u64);
+            cleaned.note_round(Reach::Whole, second, now);
+            let exact = (second - 1000).max(0);
+            let found = cleaned.as_of(Duration::from_secs(1000), now);
+            assert!(
+                (exact - 150..=exact).contains(&found),
+                "{found} at {second}"
+            );
+            assert!(cleaned.rounds.lock().unwrap().len() <= MAX_ROUNDS);
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! An image is applied in this order: partitions that are gone are closed and their names become free, the directories that
 //! were found at start are claimed, logs are opened or created, roles are given, and the new table is published.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
@@ -169,32 +169,33 @@ impl PartitionManager {
         let defaults_changed = before.is_none_or(|(_, old)| {
             old.dynamic != broker.dynamic || old.dynamic_default != broker.dynamic_default
         });
-        let old_table = self.table.load_full();
-        let mut table = Table::clone(&old_table);
-        let gone = self.gone(&old_table, old.map(|old| &**old), &image);
+        let empty = ClusterImage::default();
+        let mut changed = image.changed_topics(old.map_or(&empty, |old| old));
+        let mut table = self.table.load_full();
+        let gone = self.gone(&table, &changed, old.map(|old| &**old), &image);
         if !gone.is_empty() {
             for (partition, _) in &gone {
-                table.remove(&partition.topic_partition);
+                Arc::make_mut(&mut table).remove(&partition.topic_partition);
                 // A replica that was added again is created below, whatever `offline_replicas` said of its old log.
                 self.postponed().insert(partition.id());
             }
-            self.table.store(Arc::new(table.clone()));
+            self.table.store(table.clone());
             // A topic of the same name may be opened below: nothing of the old one may have its name by then.
             self.close_all(gone).await;
         }
         self.free_names(&image, &broker).await;
-        let incomplete: HashSet<_> = self.postponed().iter().map(|id| id.topic_id).collect();
+        let topic_of = |id: &TopicIdPartition| Some(&*image.topic_by_id(id.topic_id)?.name);
+        changed.extend(self.postponed().iter().filter_map(topic_of));
+        if brokers_changed || defaults_changed {
+            changed.extend(image.topics().map(|topic| &*topic.name));
+        }
         let mut to_open = Vec::new();
         let mut to_assign = Vec::new();
-        for topic in image.topics() {
+        for topic in changed.into_iter().filter_map(|name| image.topic(name)) {
             let old_topic = old.and_then(|old| old.topic(&topic.name));
             let old_configs = old.map(|old| old.topic_configs(&topic.name));
             let reconfigured =
                 defaults_changed || old_configs != Some(image.topic_configs(&topic.name));
-            let same = old_topic.is_some_and(|old| Arc::ptr_eq(old, topic));
-            if same && !brokers_changed && !reconfigured && !incomplete.contains(&topic.id) {
-                continue;
-            }
             let mut config = None;
             for (number, state) in &topic.partitions {
                 if !state.replicas.contains(&self.node_id) {
@@ -234,7 +235,7 @@ impl PartitionManager {
                 partition.clone(),
                 self.assignment(&image, partition.id(), &state),
             ));
-            table.insert(partition.topic_partition.clone(), partition);
+            Arc::make_mut(&mut table).insert(partition.topic_partition.clone(), partition);
         }
         join_all(
             to_assign
@@ -245,7 +246,7 @@ impl PartitionManager {
                 }),
         )
         .await;
-        self.table.store(Arc::new(table));
+        self.table.store(table);
         self.resume_moves(&new);
         self.applied.send_replace(image.applied_index);
     }
@@ -266,6 +267,7 @@ impl PartitionManager {
     fn gone(
         &self,
         table: &Table,
+        changed: &BTreeSet<&str>,
         old: Option<&ClusterImage>,
         image: &ClusterImage,
     ) -> Vec<(Arc<Partition>, Disposal)> {
@@ -275,12 +277,7 @@ impl PartitionManager {
             let disposal = disposal(self.node_id, before, now, || p.is_or_was_compacted())?;
             Some((p.clone(), disposal))
         };
-        let changed = table.topics().filter(|(name, _)| {
-            let was = old.and_then(|old| old.topic(name));
-            let is = image.topic(name);
-            !was.zip(is).is_some_and(|(was, is)| Arc::ptr_eq(was, is))
-        });
-        let partitions = changed.flat_map(|(_, partitions)| partitions.values());
+        let partitions = changed.iter().flat_map(|name| table.of_topic(name));
         partitions.filter_map(with_disposal).collect()
     }
 

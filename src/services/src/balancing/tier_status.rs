@@ -19,6 +19,8 @@ pub struct ClusterTierStatus {
     /// The log directories that evict segments.
     #[serde(default)]
     pub evictions: Vec<String>,
+    #[serde(default)]
+    pub scrub: Option<strandline_remote::ScrubCoverage>,
 }
 
 impl Balancer {
@@ -69,6 +71,9 @@ impl Balancer {
                     unreported.or_default().push(*partition);
                 }
             }
+        }
+        if let Some(recovery) = &self.recovery {
+            status.scrub = Some(recovery.scrub_coverage().await);
         }
         status.partitions = rows.into_values().collect();
         status

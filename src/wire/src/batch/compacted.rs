@@ -43,6 +43,16 @@ pub fn compacted(
     header: &BatchHeader,
     batch: &[u8],
     horizon: DeleteHorizon,
+    keep: impl FnMut(&RecordView<'_>) -> bool,
+) -> Result<Compacted, RecordError> {
+    compacted_with(header, batch, Some(horizon), keep)
+}
+
+/// As [`compacted`]. With `None`, the batch gets no delete horizon.
+pub fn compacted_with(
+    header: &BatchHeader,
+    batch: &[u8],
+    horizon: Option<DeleteHorizon>,
     mut keep: impl FnMut(&RecordView<'_>) -> bool,
 ) -> Result<Compacted, RecordError> {
     let codec = Compression::from_attributes(header.attributes)?;
@@ -73,10 +83,10 @@ pub fn compacted(
     if count == 0 {
         return Ok(Compacted::Empty);
     }
-    let stamp = match horizon {
-        _ if header.delete_horizon_ms().is_some() => None,
-        DeleteHorizon::OfTombstones(at) => has_tombstone.then_some(at),
-        DeleteHorizon::OfMarker(at) => Some(at),
+    let stamp = match horizon.filter(|_| header.delete_horizon_ms().is_none()) {
+        None => None,
+        Some(DeleteHorizon::OfTombstones(at)) => has_tombstone.then_some(at),
+        Some(DeleteHorizon::OfMarker(at)) => Some(at),
     };
     if count == header.record_count && stamp.is_none() {
         return Ok(Compacted::Unchanged);

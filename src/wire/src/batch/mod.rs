@@ -15,7 +15,7 @@ mod varint;
 mod walk_tests;
 
 pub use builder::{BatchBuilder, RecordToWrite};
-pub use compacted::{Compacted, DeleteHorizon, compacted, emptied, placeholder};
+pub use compacted::{Compacted, DeleteHorizon, compacted, compacted_with, emptied, placeholder};
 pub use faults::{FaultReason, MAX_LISTED_FAULT_BYTES, RecordFault, RecordFaults};
 pub use form::{FormError, check_form};
 pub use header::{

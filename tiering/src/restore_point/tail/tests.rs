@@ -57,6 +57,7 @@ fn a_day_of_slow_partitions_needs_one_bundle_a_minute_and_few_runs() {
 }
 
 #[test]
+#[expect(deprecated, reason = "a release has exported it")]
 fn deleted_records_leave_bundles_that_are_older_than_every_restore_point() {
     let missing = |start, bytes_of_runs: Option<u64>, oldest_point, shared: Option<u64>| {
         let mut plan = plan(start, vec![run(1, 0..10), run(2, 10..20)]);

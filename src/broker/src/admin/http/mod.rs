@@ -284,12 +284,11 @@ async fn delete_orphans(State(pages): State<Arc<Pages>>, RawQuery(query): RawQue
 }
 
 async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
-    let broker = pages.services();
-    let Some((broker, tier)) = broker.and_then(|b| Some((b, b.tier.as_ref()?))) else {
+    let Some(recovery) = pages.services().and_then(|broker| broker.recovery.as_ref()) else {
         let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
         return refused(StatusCode::NOT_FOUND, reason);
     };
-    let (status, reason) = match look_for_orphans(&broker.node, tier, request).await {
+    let (status, reason) = match look_for_orphans(recovery, request).await {
         Ok(report) => return Json(report).into_response(),
         Err(error @ OrphanError::Sweep(SweepError::TooMany { .. })) => {
             let reason = format!("{error} (--force deletes them)");

@@ -6,7 +6,7 @@ use crate::balancing::PlannedMove;
 impl Cluster {
     fn balancing(&mut self, command: BalancingCommand) -> Result<(), String> {
         let result = self.run(Command::Balancing(command));
-        let snapshot = self.image.base_records();
+        let snapshot = self.image.base_records(std::iter::empty());
         let mut restored = ClusterImage::default();
         snapshot.for_each(|record| restored.apply(record));
         assert_eq!(restored.balancing(), self.image.balancing());
