@@ -7,6 +7,9 @@ locals {
   gb_read_cold  = local.gb_in * var.expected_load.share_of_reads_cold
   several_zones = var.number_of_availability_zones > 1 && local.brokers > 1
 
+  # AWS bills 2^30 bytes as a GB.
+  billed = 1e9 / pow(2, 30)
+
   prices = merge(jsondecode(file("${path.module}/prices.json")), { for name, price in var.prices : name => price if price != null })
 
   # A restore point a minute, with bundles of 16 MB. They keep deleted segments for a day, and new records for an hour.
@@ -24,12 +27,12 @@ locals {
       + max(0, var.broker_node_storage_info.iops - 3000) * local.prices.disk_iops_month
       + max(0, var.broker_node_storage_info.throughput - 125) * local.prices.disk_mbps_month
     )
-    bucket         = local.gb_cold * local.prices.bucket_gb_month
+    bucket         = local.gb_cold * local.billed * local.prices.bucket_gb_month
     requests       = local.gb_in * local.puts_per_gb / 1000 * local.prices.put_per_1000 + local.gb_read_cold * local.gets_per_gb / 1000 * local.prices.get_per_1000
-    restore_points = local.restore_point_puts / 1000 * local.prices.put_per_1000 + local.restore_point_gb * local.prices.bucket_gb_month
+    restore_points = local.restore_point_puts / 1000 * local.prices.put_per_1000 + local.restore_point_gb * local.billed * local.prices.bucket_gb_month
     # Every replica but the leader's own crosses zones, and two thirds of what clients write; what consumers read comes
     # from the replica in their zone.
-    cross_zone = local.several_zones ? local.gb_in * (local.replication - 1 + 2 / 3) * 2 * local.prices.cross_zone_gb : 0
+    cross_zone = local.several_zones ? local.gb_in * local.billed * (local.replication - 1 + 2 / 3) * 2 * local.prices.cross_zone_gb : 0
     nat        = var.create_vpc && var.enable_nat_gateway ? local.hours * local.prices.nat_hour : 0
   }
 }

@@ -82,7 +82,7 @@ run "three_brokers_in_three_zones" {
     error_message = "No listener is open, and passwords are references."
   }
   assert {
-    condition     = output.estimated_monthly_cost.total > 0 && output.estimated_monthly_cost.instances == 220.75 && output.estimated_monthly_cost.restore_points == 15.33
+    condition     = output.estimated_monthly_cost.total > 0 && output.estimated_monthly_cost.instances == 220.75 && output.estimated_monthly_cost.restore_points == 14.62
     error_message = "The cost is estimated: three instances at 0.1008 an hour."
   }
   assert {
