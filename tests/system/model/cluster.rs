@@ -61,6 +61,7 @@ strandline.remote.store.create.bucket=true
 strandline.remote.restore.point.retention.ms=500
 strandline.remote.restore.point.key=key
 strandline.remote.bundle.rewrite.delay.ms=1000
+strandline.remote.cache.retention.ms=4000
 strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
 ";
@@ -371,7 +372,7 @@ impl Cluster {
         Ipv4Addr::from_bits(self.network.to_bits() + node as u32)
     }
 
-    fn path(&self, node: NodeId, extension: &str) -> PathBuf {
+    pub fn path(&self, node: NodeId, extension: &str) -> PathBuf {
         self.directory.join(format!("node{node}{extension}"))
     }
 }

@@ -7,6 +7,8 @@ const PLACES: [(TopicId, i32); LOGS] = [(0, 0), (1, 0), (2, 0), (0, 1), (1, 1), 
 pub const TOPICS: usize = 3;
 pub const FIRST_LOGS: usize = 4;
 pub const LOGS: usize = 6;
+/// A topic outside the model, above all clones.
+pub const ERASED: TopicId = 1000 * LOGS;
 
 /// The logs of a clone have the places of their sources, at a multiple of [`LOGS`].
 pub fn topic_of(log: TopicId) -> TopicId {

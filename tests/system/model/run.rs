@@ -240,6 +240,10 @@ impl Run {
         for _ in TOPICS..FIRST_LOGS {
             setup.add_partition()?;
         }
+        let erases = !options.without.iter().any(|name| name == "erase_value");
+        if erases {
+            setup.create_erased_topic()?;
+        }
         if self.has_share_group {
             setup.client.configure_share_group()?;
         }
@@ -263,6 +267,9 @@ impl Run {
         }
         setup.retire_clones(0)?;
         audit(self, rng)?;
+        if erases && !self.has_failed() {
+            setup.audit_erasure()?;
+        }
         if !self.has_failed() {
             setup.corrupt_sealed_byte()?;
         }

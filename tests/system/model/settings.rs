@@ -52,6 +52,7 @@ pub struct TopicSettings {
     /// The topic has no local retention of its own, so the broker must cap its default.
     pub inherits_local_retention: bool,
     pub delete_retention_ms: i64,
+    pub max_compaction_lag_ms: Option<i64>,
     pub segment_bytes: i64,
     pub segment_ms: i64,
     pub codec: &'static str,
@@ -207,6 +208,11 @@ impl TopicSettings {
             ("local.retention.ms", local_limit(local.ms)),
             ("local.retention.bytes", local_limit(local.bytes)),
             ("delete.retention.ms", self.delete_retention_ms.to_string()),
+            (
+                "max.compaction.lag.ms",
+                self.max_compaction_lag_ms
+                    .map_or(INHERITED.to_owned(), |ms| ms.to_string()),
+            ),
             ("segment.bytes", self.segment_bytes.to_string()),
             ("segment.ms", self.segment_ms.to_string()),
             ("compression.type", self.codec.to_owned()),

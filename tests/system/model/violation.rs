@@ -11,6 +11,8 @@ pub enum Rule {
     AbortedRead,
     CommittedHidden,
     DeletedKeyReturned,
+    MissedTombstone,
+    NotErased,
     LogStart,
     EarliestOffset,
     TieringDisabled,

@@ -5,6 +5,7 @@
 
 mod admin;
 mod console;
+mod erasure;
 mod faults;
 mod power;
 mod reads;
@@ -48,10 +49,12 @@ pub enum Role {
     Users,
     Operator,
     Scaler,
+    Eraser,
 }
 
 use Role::{
-    Admin, Faults, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Store, Transactor, Users,
+    Admin, Eraser, Faults, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Store,
+    Transactor, Users,
 };
 
 impl Role {
@@ -68,13 +71,14 @@ impl Role {
         (Users, 1),
         (Operator, 1),
         (Scaler, 1),
+        (Eraser, 2),
     ];
 
     /// The longest pause before an operation.
     fn pause_ms(self) -> u64 {
         match self {
             Producer | Transactor | Reader => 25,
-            SlowReader | Sharer => 100,
+            SlowReader | Sharer | Eraser => 100,
             Admin | Users => 500,
             Faults | Operator => 1_500,
             Store | Scaler => 3_000,
@@ -150,6 +154,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Operator, 3, clone_topic),
     operation!(Operator, 1, scrub),
     operation!(Scaler, 1, add_and_decommission_broker),
+    operation!(Eraser, 1, erase_value),
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),
