@@ -1,9 +1,10 @@
-"""Counts the requests to MinIO by their price class and the downloaded bytes, delays GETs, and looks into the bucket."""
+"""Counts the requests to MinIO by their price class and the bytes, delays GETs, and looks into the bucket."""
 
 import collections
 import contextlib
 import fcntl
 import os
+import re
 import socket
 import threading
 import time
@@ -13,12 +14,15 @@ from cluster import ENDPOINT, Cluster
 from machine import KEY
 
 BLOCK = 1 << 20
+MARKER = re.compile(rb"<marker [^<>]{1,40}>")
 
 
 class Proxy:
     def __init__(self):
         self.counts, self.is_down, self.lock = collections.Counter(), False, threading.Lock()
-        self.downloaded = 0
+        self.downloaded = self.uploaded = 0
+        # The uploads of each marker of `MARKER`.
+        self.markers = collections.Counter()
         # The seconds before the first byte, by the number of the GET.
         self.delay = lambda _number: 0
         self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
@@ -55,12 +59,16 @@ class Proxy:
                 length += int(line.split(b":")[1]) if line.lower().startswith(b"content-length:") else 0
             with self.lock:
                 self.counts[price_class(method, target)] += 1
+                self.uploaded += length
                 delay = self.delay(self.counts["get"]) if price_class(method, target) == "get" else 0
             time.sleep(delay)
             server.sendall(head + line)
             while length and (block := stream.read(min(length, BLOCK))):
                 server.sendall(block)
                 length -= len(block)
+                if "/bundles/" in target:
+                    with self.lock:
+                        self.markers.update(MARKER.findall(block))
 
     def responses(self, server, client):
         # Through a pipe, the kernel moves the bytes without a copy.

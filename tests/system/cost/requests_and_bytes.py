@@ -81,7 +81,7 @@ def bundles(machine, proxy):
     measured(
         f"{proxy.counts['put'] / hours} with merges; {proxy.counts['get'] / hours} GETs; {peak_megabytes(cluster.first):.0f} MB"
     )
-    assert proxy.counts["put"] / hours <= 200
+    assert proxy.counts["put"] / hours <= 200 and proxy.counts["get"] / hours <= 500 and peak_megabytes(cluster.first) <= 400
     expected = [(b"%d" % (number * partitions + partition), value) for partition in range(100) for number in range(hours)]
     assert [(message.key(), message.value()) for message in cluster.read("t", 100)] == expected
 

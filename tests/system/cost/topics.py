@@ -44,5 +44,9 @@ def peak_megabytes(node):
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) * 1024 / 1e6
 
 
+def heap_megabytes(node):
+    return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) * 1024 / 1e6
+
+
 def cpu_seconds(node):
     return sum(map(int, Path(f"/proc/{node.process.pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
