@@ -194,6 +194,7 @@ def prediction(machine, proxy):
         while time.monotonic() < end:
             time.sleep(max(0, began + next(numbers) / 100 - time.monotonic()))
             producer.produce("t", value, partition=0)
+            producer.poll(0)
 
     load(90)
     report = cluster.tier("cost")
