@@ -182,7 +182,8 @@ struct Progress {
 pub struct PartitionMachine {
     ids: SmallRng,
     due: BTreeSet<Step>,
-    running: BTreeMap<Lane, (Step, Progress)>,
+    /// Boxed, because a node of the map has room for eleven, and each partition has a machine.
+    running: BTreeMap<Lane, (Step, Box<Progress>)>,
     uploads: Uploads,
 }
 
@@ -279,7 +280,7 @@ impl PartitionMachine {
                     return;
                 };
                 self.due.remove(&step);
-                self.running.insert(lane, (step, Progress::default()));
+                self.running.insert(lane, (step, Box::default()));
             }
             let Some((step, progress)) = self.running.get_mut(&lane) else {
                 return;

@@ -3,14 +3,15 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use strandline_metadata::controller::Command;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::machine::{Action, Effect, Event, Outcome, PartitionMachine, Step, Task};
 use strandline_tiering::manifest::rebuild_in;
+use strandline_types::RemoteLogSegmentMetadata;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tracing::Instrument;
 
@@ -103,59 +104,56 @@ impl RemoteLogManager {
             slot = self.tier.copy_slots.take().await;
         }
         let span = tracing::info_span!("remote_log", partition = %partition.topic_partition);
-        let result = Box::pin(self.act(partition, action).instrument(span)).await;
+        // A box for each kind: thousands of partitions wait for a bundle, and the largest future has 7 kB.
+        let acting = match action {
+            Action::AddToBundle(requests) => self
+                .add_to_bundle(partition, requests)
+                .map_ok(|()| Outcome::Done)
+                .boxed(),
+            Action::ChangeLog(leader_epoch, change) => self
+                .change_log(partition, leader_epoch, change)
+                .map_ok(|()| Outcome::Done)
+                .boxed(),
+            Action::Commit(command) | Action::Announce(command) => {
+                self.commit(*command).map_ok(|()| Outcome::Done).boxed()
+            }
+            Action::UploadSegment(started) => self.upload_in_span(partition, started).boxed(),
+            Action::UploadPage(mut entry, page) => Box::pin(async move {
+                let uploaded = self.tier.uploader.upload_page(&mut entry, page.encode());
+                uploaded.await?;
+                Ok(Outcome::Uploaded(entry))
+            }),
+            Action::ReadPage(entry) => Box::pin(async move {
+                match self.tier.page(&entry).await {
+                    Ok(page) => Ok(Outcome::Page(page)),
+                    Err(FetchError::Page { .. }) => Ok(Outcome::PageLost),
+                    Err(error) => Err(error.into()),
+                }
+            }),
+            Action::RebuildPage(entry) => Box::pin(async move {
+                let image = self.node.quorum.image();
+                let rebuilt = rebuild_in(&self.tier.store, &image, &entry).await;
+                let page = rebuilt.map_err(|e| RemoteLogError::PageLost(entry.id, e))?;
+                Ok(Outcome::Page(Arc::new(page)))
+            }),
+        };
+        let result = acting.instrument(span).await;
         // The state machine keeps only the text, for the status.
         let result = result.map_err(|error| error.to_string());
         (Event::Done(task, result), slot.filter(|_| is_announcement))
     }
 
-    async fn act(
+    async fn upload_in_span(
         &self,
         partition: &Arc<Partition>,
-        action: Action,
+        started: Box<RemoteLogSegmentMetadata>,
     ) -> Result<Outcome, RemoteLogError> {
-        match action {
-            Action::Commit(command) | Action::Announce(command) => {
-                self.commit(*command).await.map(|()| Outcome::Done)
-            }
-            Action::UploadSegment(started) => {
-                let span = tracing::info_span!("upload", segment = %started.id, base_offset = started.base_offset);
-                let upload = async {
-                    let uploaded = Box::pin(self.upload_segment(partition, &started)).await;
-                    match &uploaded {
-                        Ok(_) => tracing::debug!("the segment is uploaded"),
-                        Err(error) => tracing::debug!(%error, "the upload failed"),
-                    }
-                    uploaded
-                };
-                let finished = upload.instrument(span).await?;
-                Ok(Outcome::Uploaded(Box::new(finished)))
-            }
-            Action::AddToBundle(requests) => {
-                self.add_to_bundle(partition, requests).await?;
-                Ok(Outcome::Done)
-            }
-            Action::UploadPage(mut entry, page) => {
-                let uploaded = self.tier.uploader.upload_page(&mut entry, page.encode());
-                uploaded.await?;
-                Ok(Outcome::Uploaded(entry))
-            }
-            Action::ReadPage(entry) => match self.tier.page(&entry).await {
-                Ok(page) => Ok(Outcome::Page(page)),
-                Err(FetchError::Page { .. }) => Ok(Outcome::PageLost),
-                Err(error) => Err(error.into()),
-            },
-            Action::RebuildPage(entry) => {
-                let image = self.node.quorum.image();
-                let rebuilt = rebuild_in(&self.tier.store, &image, &entry).await;
-                let page = rebuilt.map_err(|e| RemoteLogError::PageLost(entry.id, e))?;
-                Ok(Outcome::Page(Arc::new(page)))
-            }
-            Action::ChangeLog(leader_epoch, change) => {
-                let changed = self.change_log(partition, leader_epoch, change).await;
-                changed.map(|()| Outcome::Done)
-            }
-        }
+        let span =
+            tracing::info_span!("upload", segment = %started.id, base_offset = started.base_offset);
+        let upload = Box::pin(self.upload_segment(partition, &started))
+            .inspect_ok(|_| tracing::debug!("the segment is uploaded"))
+            .inspect_err(|error| tracing::debug!(%error, "the upload failed"));
+        Ok(Outcome::Uploaded(Box::new(upload.instrument(span).await?)))
     }
 
     pub(crate) async fn commit(&self, command: Command) -> Result<(), RemoteLogError> {
