@@ -1,8 +1,9 @@
-//! The steady rates of a broker's counters. Pure.
+//! The steady rates of counters. Pure.
 //!
 //! The history has the last seven windows. Each lasts an eighth of the history's age, from ten seconds
 //! to a day. A counter has a rate only if it has risen in most windows, so a burst has none.
-//! The requests of a burst count once.
+//! The requests of a burst count once. Each broker has a history, and the rates are those of their sum,
+//! because a steady load moves with its leader.
 
 use std::collections::BTreeMap;
 
@@ -99,6 +100,45 @@ impl RateHistory {
             self.closed.push(std::mem::take(&mut self.open));
             self.closed
                 .drain(..self.closed.len().saturating_sub(WINDOWS));
+        }
+    }
+
+    /// The history of a cluster, in the windows of the oldest of `histories`. All end now.
+    pub fn sum(mut histories: Vec<Self>) -> Self {
+        histories.sort_by(|a, b| a.age_seconds.total_cmp(&b.age_seconds));
+        let mut sum = histories.pop().unwrap_or_default();
+        for history in histories {
+            let mut ago = 0.0;
+            for window in history.closed.iter().chain([&history.open]).rev() {
+                sum.spread(ago, window);
+                ago += window.seconds;
+            }
+            let Some(first) = history.closed.first() else {
+                continue;
+            };
+            // A steady load was the same before the first window.
+            let seconds = history.age_seconds - ago;
+            let scale = seconds * first.seconds.recip();
+            let counts = first
+                .counts
+                .iter()
+                .filter(|(of, _)| history.rate(of).is_some());
+            let counts = counts.map(|(of, count)| (*of, count * scale)).collect();
+            sum.spread(ago, &Window { seconds, counts });
+        }
+        sum
+    }
+
+    /// Adds the counts of a window that has ended so many seconds ago to the windows that it overlaps.
+    fn spread(&mut self, ago: f64, other: &Window) {
+        let mut end = 0.0_f64;
+        for window in self.closed.iter_mut().chain([&mut self.open]).rev() {
+            let start = end + window.seconds;
+            let overlap = start.min(ago + other.seconds) - end.max(ago);
+            for (counter, count) in other.counts.iter().filter(|_| overlap > 0.0) {
+                *window.counts.entry(*counter).or_default() += count * overlap / other.seconds;
+            }
+            end = start;
         }
     }
 
@@ -212,6 +252,31 @@ mod tests {
                 (found / expected - 1.0).abs() < 0.1,
                 "{found} for {expected}"
             );
+        }
+    }
+
+    #[test]
+    fn a_load_keeps_its_rate_when_it_moves_between_brokers_of_any_age() {
+        for (end, turn) in [
+            (200, 70),
+            (3600, 3000),
+            (30 * DAY, 2 * DAY),
+            (30 * DAY, 27 * DAY),
+        ] {
+            let starts = [0, end / 50, end / 4];
+            let step = end / 200;
+            let mut histories = vec![RateHistory::default(); 3];
+            for second in (0..end).step_by(step as usize) {
+                let leader = (second / turn % 3) as usize;
+                for (broker, history) in histories.iter_mut().enumerate() {
+                    let rise = if broker == leader { step.into() } else { 0.0 };
+                    if second >= starts[broker] || broker == leader {
+                        history.add(step.into(), [(COUNTER, rise)].into_iter());
+                    }
+                }
+            }
+            let rate = RateHistory::sum(histories).rates()[&COUNTER];
+            assert!((rate - 1.0).abs() < 0.1, "{rate} after {end} s");
         }
     }
 

@@ -9,7 +9,7 @@ use super::tier_status::{aligned, duration};
 use crate::http_get::Pages;
 
 /// Below this period, the report warns of its rates.
-const SHORT_PERIOD_SECONDS: f64 = 86_400.0;
+const SHORT_PERIOD_SECONDS: f64 = 7.0 * 86_400.0;
 
 #[derive(clap::Args)]
 pub struct TierCost {
@@ -72,7 +72,7 @@ fn print_report(report: &CostReport) {
     );
     if report.period_seconds < SHORT_PERIOD_SECONDS {
         println!(
-            "The period is under a day, so requests, traffic and projections may be far from a month's."
+            "The period is under a week, so a nightly job or a daily rhythm may be missing from the rates."
         );
     }
     report

@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 use strandline_metadata::PartitionImage;
 use strandline_node::Node;
 use strandline_replica::partition::PartitionManager;
-use strandline_tiering::cost::{Counter, Traffic};
+use strandline_tiering::cost::{Counter, RateHistory, Traffic};
 use strandline_tiering::meter::Account;
 use strandline_types::{BrokerId, TopicId};
 
@@ -24,9 +24,9 @@ pub struct BrokerUsage {
     pub topics: BTreeMap<TopicId, ReplicaUsage>,
     #[n(3)]
     pub failed_writes: u64,
-    /// The steady rates, and the seconds over which they are measured. An older release has only totals.
+    /// An older release has only totals.
     #[n(4)]
-    pub rates: Option<(BTreeMap<Counter, f64>, f64)>,
+    pub history: Option<RateHistory>,
 }
 
 #[derive(Clone, Default, Encode, Decode)]
@@ -97,7 +97,7 @@ impl BrokerUsage {
             accounts: tier.store.meter.accounts(),
             topics,
             failed_writes: tier.store.meter.failed_writes(),
-            rates: None,
+            history: None,
         }
     }
 

@@ -57,7 +57,7 @@ impl Recovery {
             .map(|(counter, total)| (*counter, total - before.get(counter).unwrap_or(&0.0)));
         let elapsed = std::mem::replace(&mut samples.sampled, Instant::now()).elapsed();
         samples.history.add(elapsed.as_secs_f64(), rises);
-        usage.rates = Some((samples.history.rates(), samples.history.seconds()));
+        usage.history = Some(samples.history.clone());
         usage
     }
 }

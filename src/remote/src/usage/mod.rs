@@ -11,8 +11,8 @@ use std::sync::Arc;
 use futures::future::join_all;
 use strandline_metadata::config::upload_store_url;
 use strandline_tiering::cost::{
-    CheckBudget, ClusterUsage, CostSettings, Counter, MeasuredUsage, PriceSheet, TopicUsage,
-    Traffic,
+    CheckBudget, ClusterUsage, CostSettings, Counter, MeasuredUsage, PriceSheet, RateHistory,
+    TopicUsage, Traffic,
 };
 use strandline_tiering::meter::Account;
 use strandline_tiering::restore_point::is_opted_out;
@@ -57,7 +57,8 @@ pub async fn measure(
             .and_modify(|topic| topic.log_bytes += log.readable_bytes());
     }
 
-    let mut rates = BTreeMap::<_, Traffic>::new();
+    let mut histories = Vec::new();
+    let mut counter_rates = Vec::new();
     let responses = join_all(image.brokers.keys().map(|id| recovery.usage_of(*id))).await;
     for (id, response) in image.brokers.keys().zip(responses) {
         let Ok(broker) = response.map_err(|error| cluster.missing.push(error.to_string())) else {
@@ -74,35 +75,32 @@ pub async fn measure(
                 topic.log_bytes += own.unuploaded_bytes;
             });
         }
-        let (own_rates, seconds) = broker.rates.clone().unwrap_or_else(|| {
-            let totals = broker.totals(&broker.accounts).into_iter();
-            (
-                totals
-                    .map(|(counter, total)| (counter, total / broker.seconds.max(1.0)))
-                    .collect(),
-                broker.seconds,
-            )
-        });
+        let seconds = broker.history.as_ref().map(RateHistory::seconds);
+        let seconds = seconds.unwrap_or(broker.seconds);
         cluster.periods.insert(id.0, seconds.round());
-        for (counter, rate) in own_rates {
-            let total = match counter {
-                Counter::Puts(account) => Some(&mut rates.entry(account).or_default().puts),
-                Counter::Gets(account) => Some(&mut rates.entry(account).or_default().gets),
-                Counter::WrittenBytes(account) => {
-                    Some(&mut rates.entry(account).or_default().written_bytes)
-                }
-                Counter::ReadBytes(account) => {
-                    Some(&mut rates.entry(account).or_default().read_bytes)
-                }
-                Counter::ProducedBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.ingest),
-                Counter::CrossZoneBytes(id) => {
-                    topics.get_mut(&id).map(|topic| &mut topic.cross_zone)
-                }
-                _ => None,
-            };
-            if let Some(total) = total {
-                *total += rate;
+        if let Some(history) = broker.history {
+            histories.push(history);
+        } else {
+            let totals = broker.totals(&broker.accounts).into_iter();
+            counter_rates.extend(totals.map(|(of, total)| (of, total / seconds.max(1.0))));
+        }
+    }
+    counter_rates.extend(RateHistory::sum(histories).rates());
+    let mut rates = BTreeMap::<_, Traffic>::new();
+    for (counter, rate) in counter_rates {
+        let total = match counter {
+            Counter::Puts(account) => Some(&mut rates.entry(account).or_default().puts),
+            Counter::Gets(account) => Some(&mut rates.entry(account).or_default().gets),
+            Counter::WrittenBytes(account) => {
+                Some(&mut rates.entry(account).or_default().written_bytes)
             }
+            Counter::ReadBytes(account) => Some(&mut rates.entry(account).or_default().read_bytes),
+            Counter::ProducedBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.ingest),
+            Counter::CrossZoneBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.cross_zone),
+            _ => None,
+        };
+        if let Some(total) = total {
+            *total += rate;
         }
     }
     attribute_bundles(&mut topics, &mut rates);
