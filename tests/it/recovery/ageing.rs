@@ -2,6 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use strandline_broker::restore::ScrubReport;
+use strandline_tiering::restore_point::TailBundleId;
+
 use super::scrub::scrub;
 use super::*;
 use crate::remote::compaction::{becomes, erased, has, write};
@@ -165,6 +168,69 @@ async fn unknown_restore_points_are_orphans_and_staged_files_go() {
     run(&broker.settings(), |_| {}).await.unwrap();
     broker.resume().await;
     becomes(&broker, "kept", &["k=KEPT"]).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tail_bundle_that_arrives_late_waits_for_its_restore_point() {
+    let mut broker = TestBroker::start_tiered(&[(INTERVAL, "50")]).await;
+    filled(&broker, "t", &[], 0).await;
+    let id = take_point(&broker.http_address()).await;
+    write(&broker, "t", &["k=v"]).await;
+    take_point(&broker.http_address()).await;
+    let folder = listed(&broker, "bundles")[0].with_file_name("");
+    let [garbage, late] = [1, 2].map(|random| {
+        let key = TailBundleId { point: id, random }.object().key;
+        folder.join(key.rsplit('/').next().unwrap())
+    });
+    broker.stop().await;
+    fs::write(&garbage, "garbage").unwrap();
+    broker.resume().await;
+    let is_gone = |path: &Path| (!path.exists()).then_some(());
+    eventually("the garbage is deleted", || async { is_gone(&garbage) }).await;
+    fs::write(&late, "late").unwrap();
+    // Each expiry ends with the staged files.
+    let staged = PathBuf::from(format!("{}#1", garbage.display()));
+    for _ in 0..2 {
+        fs::write(&staged, "staged").unwrap();
+        eventually("an expiry has run", || async { is_gone(&staged) }).await;
+    }
+    assert!(late.exists());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_reads_the_tails_of_a_restore_point_that_expires_between_its_steps() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST, (RETENTION, "0")]).await;
+    filled(&broker, "t", &[], 0).await;
+    produce(&mut broker.client().await, "t", 2400, 50_000).await;
+    take_point(&broker.http_address()).await;
+    let first = listed(&broker, "restore-points").pop().unwrap();
+    let step = async |query: String| {
+        let (_, body) = request(
+            &broker.http_address(),
+            &format!("GET /tier/scrub{query}"),
+            "",
+        )
+        .await;
+        let report: ScrubReport = serde_json::from_value(body).unwrap();
+        (
+            report.next.map(|next| format!("?cursor={next}")),
+            report.faults.len(),
+        )
+    };
+    let (at_points, _) = step(String::new()).await;
+    let (within, faults) = step(at_points.unwrap()).await;
+    assert_eq!(faults, 0);
+    take_point(&broker.http_address()).await;
+    eventually("the first restore point expires", || async {
+        (!first.exists()).then_some(())
+    })
+    .await;
+    for bundle in listed(&broker, "bundles") {
+        fs::write(bundle, "corrupt").unwrap();
+    }
+    assert_ne!(step(within.unwrap()).await.1, 0);
     broker.stop().await;
 }
 

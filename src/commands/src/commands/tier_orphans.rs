@@ -69,7 +69,7 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
         .any(|orphan| orphan.key.contains("restore-points/"))
     {
         println!(
-            "the cluster does not know these restore points, which can still be restored: see `strandline tier restore-points CONFIG`"
+            "the cluster does not know these restore points, which may be the only good copy: see `strandline tier restore-points CONFIG`"
         );
     }
     let places = response["not_owned"].as_array().into_iter().flatten();

@@ -33,6 +33,31 @@ pub struct PointExpiry {
     named: BTreeMap<u64, Option<BTreeSet<TailBundleId>>>,
     /// The last run has found no restore point, and has deleted their bundles.
     is_idle: bool,
+    late: LateBundles,
+}
+
+/// Bundles that have appeared after a later restore point was finished. A copy of the bucket brings
+/// them before the restore points that name them.
+#[derive(Default)]
+struct LateBundles {
+    /// The last listing, and the newest restore point that was finished before it.
+    listed: Vec<TailBundleId>,
+    finished: Option<u64>,
+    seen: BTreeMap<TailBundleId, MonotonicMs>,
+}
+
+impl LateBundles {
+    /// `listed` is sorted. A late bundle is spared for `retention_ms`.
+    fn note(&mut self, listed: Vec<TailBundleId>, finished: Option<u64>, retention_ms: i64) {
+        let now = monotonic();
+        let late = listed.iter().filter(|bundle| {
+            Some(bundle.point) < self.finished && self.listed.binary_search(bundle).is_err()
+        });
+        self.seen.extend(late.map(|bundle| (*bundle, now)));
+        self.seen.retain(|_, at| now.ms_since(*at) < retention_ms);
+        self.listed = listed;
+        self.finished = finished;
+    }
 }
 
 impl Task for PointExpiry {
@@ -69,6 +94,7 @@ impl PointExpiry {
             ended: monotonic(),
             named: BTreeMap::new(),
             is_idle: false,
+            late: LateBundles::default(),
         }
     }
 
@@ -99,6 +125,9 @@ impl PointExpiry {
         self.read_names(store).await?;
         let listed = list_tail_bundles(store).await?;
         let newest = image.recovery().newest_finished();
+        let finished = newest.map(|point| point.id);
+        self.late
+            .note(listed.clone(), finished, self.retention_ms());
         let newest = newest.and_then(|point| self.named.get(&point.id)?.as_ref());
         let mut needed = newest.into_iter().flatten();
         if let Some(bundle) = needed.find(|bundle| listed.binary_search(bundle).is_err())
@@ -108,7 +137,8 @@ impl PointExpiry {
             let request = RecoveryCommand::RequestPoint(PointRequest::Full);
             recovery.commit(request).await?;
         }
-        let unneeded = unneeded_tail_bundles(image.recovery(), &self.named, listed);
+        let mut unneeded = unneeded_tail_bundles(image.recovery(), &self.named, listed);
+        unneeded.retain(|bundle| !self.late.seen.contains_key(bundle));
         if !unneeded.is_empty() {
             recovery.verify_owner().await?;
             let objects: Vec<_> = unneeded.into_iter().map(TailBundleId::object).collect();
@@ -117,7 +147,7 @@ impl PointExpiry {
             }
         }
         remove_staged_points(store, image.recovery()).await?;
-        self.is_idle = image.recovery().points().next().is_none();
+        self.is_idle = image.recovery().points().next().is_none() && self.late.seen.is_empty();
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::cost::{CheckBudget, CheckSchedule};
 use strandline_types::MonotonicMs;
 
-use super::report::Cursor;
+use super::report::{Cursor, Position};
 use super::{ScrubMode, cost};
 use crate::{Recovery, RecoveryError};
 
@@ -80,9 +80,15 @@ impl Task for BackgroundScrub {
                 Some(at) => now_ms().abs_diff(at) as f64 >= self.schedule.pause_seconds * 1000.0,
                 None => monotonic().ms_since(self.started) >= interval.min(FIRST_PASS_MS),
             };
+        let cursor = state.cursor.as_deref().and_then(Cursor::parse);
+        let bytes_per_second = match cursor.unwrap_or_default().position {
+            Position::Segments(_) => self.schedule.bytes_per_second,
+            // The schedule knows only the segments, and a slow walk would outlast the tails.
+            _ => config.number_of(keys::STRANDLINE_REMOTE_SCRUB_BYTES_PER_SECOND) as f64,
+        };
         self.schedule.pass_seconds.is_some()
             && is_pass_due
-            && self.seconds_since_step() * self.schedule.bytes_per_second >= self.last_step.1 as f64
+            && self.seconds_since_step() * bytes_per_second >= self.last_step.1 as f64
             && self.debt_now() < CREDIT_DOLLARS
             && self.recovery.is_driver()
             && self.recovery.tier.store.is_owned()

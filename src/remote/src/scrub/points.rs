@@ -26,9 +26,11 @@ impl Step<'_> {
         mut from: Option<TailBundleId>,
     ) -> Result<Option<Position>, RecoveryError> {
         let points = self.image.recovery().points();
-        let points =
-            points.filter(|point| point.is_finished() && point.id > checked && point.id <= last);
-        let keys: Vec<_> = points.map(PointKey::of).collect();
+        let points = points.filter(|point| point.is_finished() && point.id > checked);
+        let mut keys: Vec<_> = points.map(PointKey::of).collect();
+        // A later restore point names the bundles of those that have expired since the first step.
+        let own = keys.partition_point(|key| key.id <= last);
+        keys.truncate(own + usize::from(from.is_some()));
         for key in keys {
             let read = confirmed(self.store(), || read_point_object(self.store(), key)).await?;
             let (object, point) = match read {
@@ -48,7 +50,7 @@ impl Step<'_> {
                 }
             }
             for (bundle, runs) in point.runs_by_bundle() {
-                if bundle.point <= checked || Some(bundle) < first {
+                if bundle.point <= checked || bundle.point > last || Some(bundle) < first {
                     continue;
                 }
                 if self.is_full() {
