@@ -94,8 +94,10 @@ async fn forward(
     };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
     tokio::select! {
-        _ = copy_bidirectional(&mut client, &mut server) => return,
+        // No byte passes that was sent after the change.
+        biased;
         _ = fate.changed() => {}
+        _ = copy_bidirectional(&mut client, &mut server) => return,
     }
     if *fate.borrow() == Fate::Forgotten && client.peek(&mut [0]).await.is_ok_and(|read| read > 0) {
         swallowed.fetch_add(1, Ordering::SeqCst);

@@ -190,6 +190,12 @@ async fn a_task_succeeds_only_with_work_that_was_due_and_is_complete() {
     };
     let success = "last_success_timestamp_seconds";
     let tasks = "uploads restore-points restore-point-expiry remote-compaction segment-merging garbage-collection checkpoints";
+    // Tasks start after the broker is ready.
+    for task in tasks.split(' ').chain(["scrub"]) {
+        let label = format!("{{task=\"{task}\"}}");
+        let has_label = || async { broker.http_get("/metrics").await.find(&label) };
+        eventually(task, has_label).await;
+    }
     for task in tasks.split(' ') {
         eventually(task, || is_set(success, task)).await;
     }
