@@ -80,7 +80,13 @@ impl Task for LocalRetention {
             partitions.clone(),
             node.config().number_of(keys::STRANDLINE_STRAY_RETENTION_MS),
         );
-        let _ = tokio::task::spawn_blocking(move || manager.remove_strays(age)).await;
+        let journal_key = keys::STRANDLINE_LOG_DIR_JOURNAL_RETENTION_MS;
+        let journal_age = Duration::from_millis(node.config().number_of(journal_key) as u64);
+        let _ = tokio::task::spawn_blocking(move || {
+            manager.remove_strays(age);
+            manager.log_dirs.expire_journals(journal_age);
+        })
+        .await;
         for partition in partitions.all() {
             if partition.is_offline() {
                 continue;

@@ -10,6 +10,8 @@ use strandline_client::Client;
 use strandline_tests::{TestBroker, TestCluster, eventually};
 use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 
+use crate::recovery::values_of;
+use crate::remote::compaction::{has, write};
 use crate::*;
 
 async fn delete_topic(cluster: &TestCluster, topic: &str) {
@@ -125,6 +127,35 @@ async fn metadata_error(broker: &TestBroker, topic: &str) -> i16 {
         .await
         .unwrap();
     response.topics[0].partitions[0].error_code
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_records_leave_the_flush_journal_and_others_survive_its_expiry() {
+    let mut broker = TestBroker::start(&[
+        ("strandline.log.dir.journal.retention.ms", "1000"),
+        ("log.retention.check.interval.ms", "50"),
+        ("log.segment.delete.delay.ms", "0"),
+    ])
+    .await;
+    let mut client = broker.client().await;
+    for topic in ["deleted", "kept"] {
+        client.create_topic(topic, 1, &[]).await.unwrap();
+    }
+    let mut wanted = produce(&mut client, "kept", 100, 200).await;
+    // The second flush of a segment is the first that the journal can take.
+    for _ in 0..2 {
+        write(&broker, "deleted", &["k=SECRET"]).await;
+    }
+    crate::delete_topic(&broker.address(), "deleted").await;
+    eventually("the value leaves the log directory", || async {
+        (!has(&broker.path().join("log"), "SECRET")).then_some(())
+    })
+    .await;
+    wanted.extend(produce(&mut client, "kept", 100, 200).await);
+    broker.kill().await;
+    broker.resume().await;
+    assert!(values_of(&broker, "kept").await == wanted);
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

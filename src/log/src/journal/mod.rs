@@ -57,7 +57,7 @@ const TURN_TIME_EACH: Duration = Duration::from_millis(10);
 const SHARE_OF_DISK: u64 = 64;
 
 /// The journal of one log directory. One thread flushes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FlushJournal(Arc<Mutex<Journal>>);
 
 impl FlushJournal {
@@ -92,6 +92,11 @@ impl FlushJournal {
     /// Makes all segments durable in their own files and removes the journal.
     pub fn clear(&mut self) -> Result<(), LogError> {
         self.lock().clear()
+    }
+
+    /// The age of the oldest bytes that the files may have. A short turn leaves those of a longer one behind it.
+    pub fn age(&self) -> Option<Duration> {
+        self.lock().created.map(|created| created.elapsed())
     }
 
     fn lock(&self) -> MutexGuard<'_, Journal> {
@@ -147,6 +152,8 @@ pub(crate) struct Journal {
     active: Option<JournalFile>,
     /// The file that was written before.
     other: Option<JournalFile>,
+    /// The first write since the files were removed.
+    created: Option<Instant>,
     /// The bytes that are written of the active file.
     position: u64,
     /// When its turn began.
@@ -174,6 +181,7 @@ impl Journal {
             limit: bytes.min(directory.space.total_bytes() / SHARE_OF_DISK) / 2,
             active: None,
             other: None,
+            created: None,
             position: 0,
             began: Instant::now(),
             generation: 1,
@@ -354,6 +362,7 @@ impl Journal {
     /// Writes the frame and flushes it. Returns whether there was room on the disk.
     fn write(&mut self) -> Result<bool, LogError> {
         let [_, name] = self.file_names();
+        self.created.get_or_insert_with(Instant::now);
         let active = &mut self.active;
         let frame = self.frame.bytes();
         let mut writing = || {
@@ -384,6 +393,7 @@ impl Journal {
     fn clear(&mut self) -> Result<(), LogError> {
         self.settled()?;
         self.named.clear();
+        self.created = None;
         if self.active.is_none() && self.other.is_none() {
             return Ok(());
         }

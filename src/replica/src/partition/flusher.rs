@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
@@ -75,6 +75,8 @@ pub struct Flusher {
     /// `None` after [`Flusher::stop`].
     queue: Mutex<Option<FlushQueue>>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    journal: FlushJournal,
+    disk: Disk,
 }
 
 impl Flusher {
@@ -102,10 +104,10 @@ impl Flusher {
             }
         })?;
         let (requests, receiver) = mpsc::unbounded_channel();
-        let shared = pool.clone();
+        let shared = (journal.clone(), disk.clone(), pool.clone());
         let thread = std::thread::Builder::new()
             .name("flusher".into())
-            .spawn(move || run(journal, &disk, receiver, &shared, &has_level_3))
+            .spawn(move || run(shared.0, &shared.1, receiver, &shared.2, &has_level_3))
             .inspect_err(|_| pool.stop())?;
         let queue = FlushQueue {
             journal: requests,
@@ -114,7 +116,17 @@ impl Flusher {
         Ok(Self {
             queue: Mutex::new(Some(queue)),
             thread: Mutex::new(Some(thread)),
+            journal,
+            disk,
         })
+    }
+
+    /// Removes an old journal, which has copies of records that are erased since. Blocks.
+    pub(super) fn expire_journal(&self, retention: Duration) {
+        if self.journal.age().is_some_and(|age| age > retention) {
+            // An error fails the directory.
+            let _ = self.disk.flush(|| self.journal.clone().clear());
+        }
     }
 
     pub(super) fn sender(&self) -> Option<FlushQueue> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use strandline_log::{FlushJournal, LogDir, LogDirError, PartitionDirectories};
 use strandline_metadata::controller::FoundReplica;
@@ -133,6 +134,13 @@ impl LogDirs {
 
     pub(super) fn flusher(&self, index: usize) -> Option<FlushQueue> {
         self.flushers[index].sender()
+    }
+
+    /// Blocks.
+    pub(crate) fn expire_journals(&self, retention: Duration) {
+        for flusher in &self.flushers {
+            flusher.expire_journal(retention);
+        }
     }
 
     /// Whether an I/O error has taken the directory offline.

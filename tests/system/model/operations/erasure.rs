@@ -64,9 +64,9 @@ impl Worker<'_> {
         // The value stays readable for as long as the slowest tier or replica has it.
         while began.elapsed() < DELETE_RETENTION * 2 {
             let asked = Instant::now();
-            if !self
+            if self
                 .read_erased(offset)?
-                .is_some_and(|keys| keys.get(&offset) == Some(&key))
+                .is_none_or(|keys| keys.get(&offset) != Some(&key))
             {
                 break;
             }
