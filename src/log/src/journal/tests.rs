@@ -296,6 +296,8 @@ fn with_open_journal() -> (tempfile::TempDir, PathBuf, FlushJournal) {
     let mut world = World::new(1);
     let mut log = world.partitions.remove(0).log;
     for number in 0..20 {
+        // No turn ends by time, however slow the machine is.
+        world.journal.lock().began = Instant::now();
         append(&mut log, batch(1, number)).unwrap();
         let (segments, end) = log.to_flush();
         world.journal.flush(&segments).unwrap();
