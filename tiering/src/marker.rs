@@ -19,8 +19,8 @@ use crate::restore_point::list_points;
 use crate::store::{RemoteStore, describe, is_transient, one_line};
 use futures::TryStreamExt;
 
-const NAME: &str = "strandline-store.json";
-const GENERATION_NAME: &str = "strandline-generation.json";
+pub(crate) const MARKER_NAME: &str = "strandline-store.json";
+pub(crate) const GENERATION_NAME: &str = "strandline-generation.json";
 const FORMAT: u32 = 1;
 /// A marker is no larger than this.
 const MAX_BYTES: u64 = 64 << 10;
@@ -117,7 +117,7 @@ impl StoreMarker {
 
 /// Reads the marker; `None` where there is none.
 pub async fn read_marker(store: &RemoteStore) -> Result<Option<StoreMarker>, MarkerError> {
-    let key = store.keys.named(NAME);
+    let key = store.keys.named(MARKER_NAME);
     let Some(marker) = read_json::<StoreMarker>(store, &key).await? else {
         return Ok(None);
     };
@@ -151,7 +151,7 @@ async fn read_generation(store: &RemoteStore) -> Result<Generation, MarkerError>
 }
 
 pub async fn write_marker(store: &RemoteStore, marker: &StoreMarker) -> Result<(), MarkerError> {
-    write_json(store, &store.keys.named(NAME), marker).await
+    write_json(store, &store.keys.named(MARKER_NAME), marker).await
 }
 
 /// Overwrites the generation. The quorum must have committed it.

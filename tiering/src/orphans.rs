@@ -3,7 +3,7 @@
 //! An object is an orphan only if all of this holds: its key is one that this cluster makes, the
 //! image names no attempt with its id in any state, and the store's own clock says that it is older
 //! than a grace longer than any upload. Too large a share of orphans stops a removal: then the
-//! image is suspect, not the bucket. The same holds for restore points and their bundles.
+//! image is suspect, not the bucket. So does an unknown restore point, which may be the only good copy.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
@@ -19,7 +19,8 @@ use crate::cache::ChunkCache;
 use crate::collector::delete_all;
 use crate::known::KnownObjects;
 use crate::listed_sizes::ListedSizes;
-use crate::restore_point::{BUNDLES, POINTS, list_unknown};
+use crate::marker::{GENERATION_NAME, MARKER_NAME};
+use crate::restore_point::{BUNDLES, POINTS, PointKey, list_unknown};
 use crate::store::{OpenUpload, RemoteStore, describe};
 
 /// Whether orphans are removed or only reported.
@@ -33,7 +34,7 @@ pub enum SweepMode {
 pub struct SweepRules {
     pub mode: SweepMode,
     pub grace: Duration,
-    /// Above this share of all objects (0 to 1) nothing is removed.
+    /// Above this share of all objects (0 to 1) nothing is removed. Restore points need 1.
     pub max_share: f64,
 }
 
@@ -65,7 +66,7 @@ pub struct SweepReport {
     /// Uploads in parts that nobody will finish.
     #[serde(default)]
     pub open_uploads: u64,
-    /// More orphans than the allowed share: a sweep that deletes would refuse to.
+    /// More orphans than the allowed share, or a restore point: a sweep that deletes would refuse to.
     pub too_many: bool,
     /// The first of the orphans.
     pub named: Vec<Orphan>,
@@ -76,7 +77,7 @@ pub enum SweepError {
     #[error("{}", describe(.0))]
     Store(#[from] object_store::Error),
     #[error(
-        "{orphans} of {objects} objects would be deleted, more than the allowed share; nothing was deleted"
+        "{orphans} of {objects} objects would be deleted, more than the allowed share or a restore point that may be the only good copy; nothing was deleted"
     )]
     TooMany { orphans: u64, objects: u64 },
 }
@@ -141,6 +142,8 @@ pub async fn find_orphans(
             report.young += u64::from(is_unknown && is_young(&object));
             if is_unknown && !is_young(&object) {
                 report.add_orphan(&object, age_of(&object));
+                let key = store.keys.key_of(&object.location).unwrap_or_default();
+                report.too_many |= rules.max_share < 1.0 && PointKey::parse(&key).is_some();
                 orphans
                     .of_points
                     .extend((rules.mode == SweepMode::Delete).then_some(object.location));
@@ -190,7 +193,7 @@ pub async fn find_orphans(
         find_uploads(id, store, rules, now, &mut orphans).await;
     }
     report.open_uploads = orphans.uploads.len() as u64;
-    report.too_many = report.orphans as f64 > report.objects as f64 * rules.max_share;
+    report.too_many |= report.orphans as f64 > report.objects as f64 * rules.max_share;
     if report.too_many && rules.mode == SweepMode::Delete {
         return Err(SweepError::TooMany {
             orphans: report.orphans,
@@ -212,8 +215,8 @@ async fn find_uploads(
     for prefix in [store.keys.all_segments(), store.keys.all_probes()] {
         found.push(store.open_uploads(&prefix).await);
     }
-    for folder in [POINTS, BUNDLES] {
-        found.push(store.staged_files(&store.keys.named(folder)).await);
+    for name in [POINTS, BUNDLES, MARKER_NAME, GENERATION_NAME] {
+        found.push(store.staged_files(&store.keys.named(name)).await);
     }
     for uploads in found.into_iter().flatten() {
         let old = |u: &OpenUpload| {

@@ -194,7 +194,7 @@ enum TierCommand {
         /// Delete the orphans and abort the unfinished uploads that are listed.
         #[arg(long)]
         delete: bool,
-        /// Delete the orphans even if they are more than half of all objects.
+        /// Delete the orphans even if they are more than half of all objects, or include restore points.
         #[arg(long, requires = "delete")]
         force: bool,
         /// Print JSON.

@@ -131,6 +131,10 @@ async fn unknown_restore_points_are_orphans_and_staged_files_go() {
         fs::write(path, bytes).unwrap();
         make_old(path);
     }
+    let folder = copy[0].1.parent().unwrap();
+    let staged = folder.with_file_name("strandline-generation.json#9");
+    fs::write(&staged, "{").unwrap();
+    make_old(&staged);
     broker.resume().await;
     for _ in 0..2 {
         let id = take_point(&broker.http_address()).await;
@@ -151,6 +155,9 @@ async fn unknown_restore_points_are_orphans_and_staged_files_go() {
         named.contains("restore-points/") && named.contains("bundles/"),
         "{report}"
     );
+    assert_eq!(report["open_uploads"], 1);
+    let (status, _) = request(&broker.http_address(), "DELETE /tier/orphans", "").await;
+    assert_eq!(status, 409);
     assert!(has(&broker.path().join("remote"), "SECRET"));
     let (status, report) = request(
         &broker.http_address(),

@@ -2,7 +2,7 @@
 //! them with `--delete`.
 
 use serde_json::Value;
-use strandline_tiering::orphans::SweepReport;
+use strandline_tiering::orphans::{Orphan, SweepReport};
 
 use crate::http_get::Pages;
 
@@ -56,21 +56,17 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
     if report.open_uploads > 0 {
         println!("{} unfinished multipart uploads", report.open_uploads);
     }
-    if report.too_many {
+    let is_point = |orphan: &Orphan| orphan.key.contains("restore-points/");
+    if report.named.iter().any(is_point) {
+        println!(
+            "the cluster does not know these restore points, which may be the only good copy: see `strandline tier restore-points CONFIG`; --delete --force deletes them"
+        );
+    } else if report.too_many {
         println!(
             "more than half of the objects are orphans: they may be the only copy of another cluster's records; --delete --force deletes them"
         );
     } else if report.orphans > 0 || report.open_uploads > 0 {
         println!("nothing was deleted; --delete deletes them");
-    }
-    if report
-        .named
-        .iter()
-        .any(|orphan| orphan.key.contains("restore-points/"))
-    {
-        println!(
-            "the cluster does not know these restore points, which may be the only good copy: see `strandline tier restore-points CONFIG`"
-        );
     }
     let places = response["not_owned"].as_array().into_iter().flatten();
     for place in places.filter_map(Value::as_str) {
