@@ -65,6 +65,7 @@ strandline.remote.cache.retention.ms=4000
 strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
 strandline.log.dir.journal.retention.ms=5000
+strandline.stray.retention.ms=5000
 ";
 
 /// Each seed takes one value of each of these settings.
