@@ -123,6 +123,8 @@ impl CheckBudget {
         Self {
             percent: percent
                 .and_then(|text| text.trim().parse().ok())
+                // `NaN` passes the range of a setting, as in Kafka, and JSON has no such number.
+                .filter(|percent: &f64| !percent.is_nan())
                 .unwrap_or(0.0),
             interval_ms: config.number_of(keys::STRANDLINE_REMOTE_SCRUB_INTERVAL_MS),
             bytes_per_second: config.number_of(keys::STRANDLINE_REMOTE_SCRUB_BYTES_PER_SECOND),
@@ -198,6 +200,40 @@ mod tests {
                     );
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_percentage_that_is_no_number_survives_json() {
+        let mut config = BrokerConfig::default();
+        let key = "strandline.remote.scrub.budget.percent";
+        config.file.insert(key.into(), "NaN".into());
+        let budget = CheckBudget::of(&config);
+        let json = serde_json::to_string(&budget).unwrap();
+        assert_eq!(serde_json::from_str::<CheckBudget>(&json).unwrap(), budget);
+    }
+
+    /// "Background checks" in `docs/COST.md`.
+    #[test]
+    fn the_table_of_the_manual_is_the_schedule() {
+        for (tebibytes, class, expected) in [
+            (1.0, "STANDARD", "$0.24, 1 h, 12 days"),
+            (70.0, "STANDARD", "$16.49, 1 h, 30 days"),
+            (1.0, "GLACIER_IR", "$0.10, 1 h, 29 years"),
+        ] {
+            let (schedule, _) = schedule(tebibytes * 1024.0 * GB, tebibytes * 1024.0, class);
+            let days = schedule.pass_seconds.unwrap() / DAY;
+            let pass = if days < 365.0 {
+                format!("{days:.0} days")
+            } else {
+                format!("{:.0} years", days / 365.0)
+            };
+            let found = format!(
+                "${:.2}, {:.0} h, {pass}",
+                schedule.budget_dollars_per_month,
+                schedule.listing_seconds / 3600.0
+            );
+            assert_eq!(found, expected);
         }
     }
 
