@@ -81,6 +81,13 @@ impl ClusterImage {
     /// Released entries that restore points would keep, although another entry keeps their bundle at
     /// least as long: a readable one, or one that was released no earlier.
     pub fn redundant_entries(&self) -> Vec<&RemoteLogSegmentMetadata> {
+        if self
+            .remote
+            .values()
+            .all(|log| log.released_after.is_empty())
+        {
+            return Vec::new();
+        }
         let logs = self
             .remote_logs()
             .filter(|(id, _)| self.partition(**id).is_some());

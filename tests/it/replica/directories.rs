@@ -142,10 +142,12 @@ async fn deleted_records_leave_the_flush_journal_and_others_survive_its_expiry()
         client.create_topic(topic, 1, &[]).await.unwrap();
     }
     let mut wanted = produce(&mut client, "kept", 100, 200).await;
-    // The second flush of a segment is the first that the journal can take.
-    for _ in 0..2 {
+    let journal = [0, 1].map(|turn| broker.path().join(format!("log/flush-journal-{turn}")));
+    eventually("the journal has the value", || async {
         write(&broker, "deleted", &["k=SECRET"]).await;
-    }
+        journal.iter().find(|file| has(file, "SECRET"))
+    })
+    .await;
     crate::delete_topic(&broker.address(), "deleted").await;
     eventually("the value leaves the log directory", || async {
         (!has(&broker.path().join("log"), "SECRET")).then_some(())

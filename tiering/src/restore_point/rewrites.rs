@@ -135,7 +135,7 @@ impl TailRewrite {
             .extend(self.tail.runs.extract_if(.., |run| moves(run)));
     }
 
-    fn moved_bytes(&self) -> u64 {
+    pub fn moved_bytes(&self) -> u64 {
         self.moved.iter().map(|run| run.length).sum()
     }
 }

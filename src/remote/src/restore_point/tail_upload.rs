@@ -133,7 +133,7 @@ impl TailUpload {
             if let [only] = group.as_slice()
                 && only.is_compacted
             {
-                writer.halve_bundles(only.moved.iter().map(|run| run.length).sum());
+                writer.halve_bundles(only.moved_bytes());
             }
             (
                 writer,

@@ -160,7 +160,8 @@ pub(super) enum Position {
         #[n(2)]
         bundle: Option<TailBundleId>,
     },
-    /// As `Points`, and the segments from this one on follow.
+    /// As `Points`, and the segments from this one on follow. An older release cannot decode this
+    /// variant and begins anew; after `Points` with one more field it would end the pass.
     #[n(2)]
     PointsBefore {
         #[n(0)]

@@ -104,10 +104,14 @@ impl Flusher {
             }
         })?;
         let (requests, receiver) = mpsc::unbounded_channel();
-        let shared = (journal.clone(), disk.clone(), pool.clone());
         let thread = std::thread::Builder::new()
             .name("flusher".into())
-            .spawn(move || run(shared.0, &shared.1, receiver, &shared.2, &has_level_3))
+            .spawn({
+                let journal = journal.clone();
+                let disk = disk.clone();
+                let pool = pool.clone();
+                move || run(journal, &disk, receiver, &pool, &has_level_3)
+            })
             .inspect_err(|_| pool.stop())?;
         let queue = FlushQueue {
             journal: requests,
