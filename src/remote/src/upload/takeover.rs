@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::error::RemoteLogError;
 use crate::read::state::state_at;
-use crate::{TailRestorer, Tier};
+use crate::{TailRestorer, Tier, lock};
 
 /// Between two attempts; doubled up to the second one.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -47,17 +47,22 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
         }
         next = reconciler.partitions.applied_index() + 1;
         while work.try_join_next().is_some() {}
-        for partition in reconciler.partitions.all() {
+        for partition in reconciler.partitions.new_takeovers() {
             let key = partition.key();
-            if !partition.is_taking_over() || !busy.lock().is_ok_and(|mut busy| busy.insert(key)) {
+            if !lock(&busy).insert(key) {
                 continue;
             }
             let reconciler = reconciler.clone();
             let busy = busy.clone();
             work.spawn(async move {
-                take_over(&reconciler, &partition).await;
-                if let Ok(mut busy) = busy.lock() {
-                    busy.remove(&key);
+                loop {
+                    take_over(&reconciler, &partition).await;
+                    // Under the lock, so that either this task or a new one has the next takeover.
+                    let mut busy = lock(&busy);
+                    if !partition.is_taking_over() || partition.is_offline() {
+                        busy.remove(&key);
+                        return;
+                    }
                 }
             });
         }

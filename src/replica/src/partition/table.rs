@@ -48,6 +48,8 @@ pub struct PartitionManager {
     pub(super) failed: Mutex<HashMap<TopicIdPartition, FailedReplica>>,
     /// New replicas that could not be created yet.
     pub(super) postponed: Mutex<HashSet<TopicIdPartition>>,
+    /// The replicas that began a takeover since [`Self::new_takeovers`], by their keys.
+    takeovers: Mutex<HashMap<u64, Arc<Partition>>>,
     pub(super) removals: Removals,
     /// Where replicas that are not here yet were asked to be.
     pub(super) preferred: Mutex<HashMap<TopicPartition, usize>>,
@@ -108,6 +110,7 @@ impl PartitionManager {
             claimed: Mutex::new(claimed),
             failed: Mutex::default(),
             postponed: Mutex::default(),
+            takeovers: Mutex::default(),
             removals,
             preferred: Mutex::default(),
             moves: Semaphore::new(1),
@@ -243,12 +246,28 @@ impl PartitionManager {
                 .map(|(partition, assignment)| async move {
                     // A partition that is gone needs no role.
                     let _ = partition.run(|owned| owned.assign(assignment)).await;
+                    if partition.is_taking_over() {
+                        self.takeovers().insert(partition.key(), partition);
+                    }
                 }),
         )
         .await;
         self.table.store(table);
         self.resume_moves(&new);
         self.applied.send_replace(image.applied_index);
+    }
+
+    /// The replicas that have begun a takeover since the last call.
+    pub fn new_takeovers(&self) -> Vec<Arc<Partition>> {
+        std::mem::take(&mut *self.takeovers())
+            .into_values()
+            .collect()
+    }
+
+    fn takeovers(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Partition>>> {
+        self.takeovers
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Renames directories that the image does not want: those found at start, and those of failed replicas.
