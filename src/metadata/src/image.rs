@@ -493,7 +493,7 @@ impl ClusterImage {
                 self.prefixes.note_upload(segment.id);
                 let newest_point = self.recovery.newest_id();
                 self.remote_mut(segment.partition)
-                    .insert(segment, newest_point);
+                    .insert(&segment, newest_point);
             }
             MetadataRecord::UncleanElection {
                 partition,

@@ -166,7 +166,7 @@ impl RemoteLogImage {
     }
 
     /// Adds a segment, or moves it to its next state.
-    pub(crate) fn insert(&mut self, segment: RemoteLogSegmentMetadata, newest_point: Option<u64>) {
+    pub(crate) fn insert(&mut self, segment: &RemoteLogSegmentMetadata, newest_point: Option<u64>) {
         if let Some(point) = newest_point
             && segment.state == RemoteLogSegmentState::DeleteSegmentStarted
         {
@@ -174,8 +174,9 @@ impl RemoteLogImage {
         }
         self.unclean_election
             .take_if(|elected| segment.is_readable() && segment.leader_epoch >= *elected);
+        // A decoded list has room for four items, and a clone has none to spare.
         self.segments
-            .insert((segment.base_offset, segment.id), Arc::new(segment));
+            .insert((segment.base_offset, segment.id), Arc::new(segment.clone()));
     }
 
     pub(crate) fn remove(&mut self, id: RemoteLogSegmentId) {

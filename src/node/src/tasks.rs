@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use strandline_net::Backoff;
 use strandline_types::LogWindow;
-use tokio::task::JoinHandle;
+use tokio::runtime::Handle;
+use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::Node;
@@ -38,6 +39,8 @@ pub trait Task: Send + 'static {
     const BACKOFF: Option<(Duration, Duration)> = None;
     /// Whether a stop waits for the run in progress. Otherwise the run must be cancel safe.
     const DELAYS_STOP: bool = false;
+    /// For a task that blocks: see [`on_own_thread`].
+    const HAS_OWN_THREAD: bool = false;
     /// So many failures in a row cause no warning. `u32::MAX` for a task that logs its own.
     const QUIET_FAILURES: u32 = 0;
 
@@ -81,8 +84,13 @@ pub struct TaskRunner {
 impl TaskRunner {
     pub fn schedule<T: Task>(&mut self, node: &Arc<Node>, task: T) {
         let node = node.clone();
-        self.spawn(T::NAME, |stop| async move {
-            repeat(task, &node, &stop).await;
+        self.spawn(T::NAME, |stop| {
+            let work = Box::pin(async move { repeat(task, &node, &stop).await });
+            if T::HAS_OWN_THREAD {
+                on_own_thread(work)
+            } else {
+                work
+            }
         });
     }
 
@@ -115,6 +123,32 @@ impl Drop for TaskRunner {
     fn drop(&mut self) {
         self.stop.cancel();
     }
+}
+
+/// Runs `work` on one blocking thread of the current runtime, until the result is dropped.
+///
+/// On a worker, each `block_in_place` moves the other tasks to another thread. glibc has an arena
+/// for each thread, and each arena grows to the peak of those tasks. Each await would also wait for
+/// all other tasks, of which there is one for each partition.
+pub fn on_own_thread(work: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+    Box::pin(async {
+        let dropped = CancellationToken::new();
+        let _guard = dropped.clone().drop_guard();
+        let runtime = Handle::current();
+        let running = tokio::task::spawn_blocking(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    // The timers of a runtime that has ended must not be polled.
+                    biased;
+                    () = dropped.cancelled() => {}
+                    () = work => {}
+                }
+            });
+        });
+        if let Err(Ok(panic)) = running.await.map_err(JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
+        }
+    })
 }
 
 /// Runs a task without a runner, until `stop`.

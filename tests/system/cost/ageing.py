@@ -6,6 +6,7 @@ Usage: ageing.py DIRECTORY SCENARIO
 import itertools
 import os
 import random
+import shutil
 import sys
 import time
 
@@ -55,29 +56,30 @@ def idle_points(machine, proxy):
 
 
 def point_memory(machine, proxy):
-    """Each deleted topic leaves dead bytes in every bundle, so that all other segments move."""
+    """Two equal clusters. Each deleted topic leaves dead bytes in every bundle, so that all other segments move."""
     properties = "log.flush.interval.messages=1000000\nstrandline.remote.bundle.rewrite.delay.ms=0"
-    cluster, heap = proxy.cluster(machine, 1, properties), {}
-    rewrites, rounds, configs = int(os.environ.get("REWRITES", "3")), 245, f"{REMOTE} retention.ms=-1"
-    cluster.create("t", 100, configs)
-    for number in range(2 * rewrites):
-        cluster.create(f"gone{number}", 1, configs)
-    for first in range(0, rounds + 1, 41):
-        add_segments(cluster, {"t": 100, **{f"gone{number}": 1 for number in range(2 * rewrites)}}, range(first, first + 41))
-    numbers = itertools.count()
+    rewrites, configs, heap = int(os.environ.get("REWRITES", "3")), f"{REMOTE} retention.ms=-1", {}
+    topics = {"t": 100, **{f"gone{number}": 1 for number in range(rewrites)}}
     for interval in (-1, 1000):
+        cluster = proxy.cluster(machine, 1, f"{properties}\nstrandline.remote.store.url=s3://bucket/every{interval}")
+        for topic, partitions in topics.items():
+            cluster.create(topic, partitions, configs)
+        for first in range(0, 246, 41):
+            add_segments(cluster, topics, range(first, first + 41))
+        cluster.set_interval(interval)
         cluster.first.stop()
         cluster.first.start()
-        cluster.set_interval(interval)
         time.sleep(10)
         heap[interval] = [heap_megabytes(cluster.first)]
-        for number in itertools.islice(numbers, rewrites):
+        for number in range(rewrites):
             before = metric(cluster.first, MERGED)
             cluster.tool("kafka-topics", f"--delete --topic gone{number}")
-            wait_for("the rewrite", lambda before=before: time.sleep(1) or metric(cluster.first, MERGED) > before + 4e6, 600)
+            wait_for("the rewrite", lambda node=cluster.first, before=before: time.sleep(1) or metric(node, MERGED) > before + 4e6, 600)
             time.sleep(5)
         heap[interval].append(heap_megabytes(cluster.first))
         measured(f"interval {interval}: {heap[interval][0]:.0f} MB when idle, {heap[interval][1]:.0f} MB after {rewrites} rewrites")
+        cluster.kill()
+        shutil.rmtree(cluster.first.directory)
     assert all(with_points <= 1.5 * without for without, with_points in zip(heap[-1], heap[1000], strict=True))
 
 

@@ -49,6 +49,7 @@ impl SegmentMerging {
 
 impl Task for SegmentMerging {
     const NAME: &str = "segment-merging";
+    const HAS_OWN_THREAD: bool = true;
     const QUIET_FAILURES: u32 = u32::MAX;
     type Error = Incomplete;
 

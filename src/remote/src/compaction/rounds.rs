@@ -35,6 +35,7 @@ impl RemoteCompaction {
 
 impl Task for RemoteCompaction {
     const NAME: &str = "remote-compaction";
+    const HAS_OWN_THREAD: bool = true;
     const QUIET_FAILURES: u32 = u32::MAX;
     type Error = Incomplete;
 

@@ -13,7 +13,7 @@ use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::runtime::stop;
-use strandline_node::tasks::Incomplete;
+use strandline_node::tasks::{Incomplete, on_own_thread};
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::{Partition, PartitionManager};
@@ -96,7 +96,9 @@ impl RemoteLogManager {
         // When the set is dropped at the end, it aborts running work.
         let mut work = JoinSet::new();
         let manager = self.clone();
-        work.spawn(async move { manager.upload_bundles().await });
+        work.spawn(on_own_thread(Box::pin(async move {
+            manager.upload_bundles().await;
+        })));
         let manager = self.clone();
         work.spawn(async move { manager.evict_segments().await });
         let mut images = self.node.quorum.subscribe();
