@@ -12,6 +12,7 @@ pub struct Deletes {
     /// One request a key; absent where the store has no other way than this anyway.
     single: Option<Arc<dyn ObjectStore>>,
     one_by_one: AtomicBool,
+    pub(super) are_denied: AtomicBool,
 }
 
 impl Deletes {
@@ -20,6 +21,7 @@ impl Deletes {
             many,
             single,
             one_by_one: AtomicBool::new(false),
+            are_denied: AtomicBool::new(false),
         }
     }
 
@@ -28,6 +30,11 @@ impl Deletes {
             Some(single) if self.one_by_one.load(Ordering::Acquire) => single,
             _ => &self.many,
         }
+    }
+
+    /// Whether the store has denied the deletion of the last probe.
+    pub fn are_denied(&self) -> bool {
+        self.are_denied.load(Ordering::Acquire)
     }
 
     /// Deletes one by one from now on; `false` if that is no other way.

@@ -4,7 +4,6 @@
 mod azure;
 mod bucket;
 mod certificates;
-mod completion;
 mod config;
 mod deletes;
 mod earlier_places;
@@ -18,6 +17,8 @@ mod range_stream;
 mod responses;
 mod s3;
 mod said;
+mod slow_requests;
+mod small_objects;
 mod staging;
 mod timeouts;
 mod transport;

@@ -1,6 +1,7 @@
 //! Looks at a store before anything depends on it: which call does not work, and how copies are proved.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use super::proof::{Proof, Way};
 use super::said::{Service, describe, forbidden, is_forbidden, is_transient};
 use super::{RemoteStore, StoreError};
+use crate::marker::GENERATION_NAME;
 
 /// The bytes of the probe.
 pub(super) const PROBE: Bytes = Bytes::from_static(b"strandline probe");
@@ -96,7 +98,6 @@ impl RemoteStore {
 
     /// Uses every call that the broker needs on a small object; the error names the one that failed. Then finds out how
     /// copies are proved.
-    #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
     pub async fn probe(&self) -> Result<(), StoreError> {
         let key = self.keys.probe();
         let failed = |call: &'static str| move |e: object_store::Error| self.failed(call, &e);
@@ -106,8 +107,7 @@ impl RemoteStore {
             reason: "other bytes came back than were written".into(),
             transient: false,
         };
-        self.reads
-            .put(&key, PROBE.into())
+        self.put_small(&key, PROBE)
             .await
             .map_err(failed("put object"))?;
         let head = self.reads.head(&key).await.map_err(failed("head object"))?;
@@ -130,21 +130,61 @@ impl RemoteStore {
             entry.map_err(failed("list objects"))?;
         }
         let mut keys = ProbeKeys::new(&key);
-        let in_parts = self.next_key(&mut keys);
-        if let Err(error) = self.probe_multipart(&in_parts).await {
-            // The answer may be lost, and the upload there.
-            let _ = self.abort_uploads(&in_parts).await;
-            return Err(error);
+        if self.service() != Some(Service::Google) {
+            self.probe_overwrite(&key).await?;
         }
+        let in_parts = self.next_key(&mut keys);
+        let denied_abort = match self.probe_multipart(&in_parts).await {
+            Ok(denied_abort) => denied_abort,
+            Err(error) => {
+                // The response may be lost, and the upload there.
+                let _ = self.abort_uploads(&in_parts).await;
+                return Err(error);
+            }
+        };
         if !self.copies.is_known() {
             self.find_proof(&mut keys).await;
         }
         self.delete_further(&keys).await;
-        let deleted = self.deletes.client().delete(&key).await;
+        let deleted = self.probe_delete(&key).await;
+        let is_denied = deleted.as_ref().is_err_and(is_forbidden);
+        self.deletes.are_denied.store(is_denied, Ordering::Release);
+        match deleted.map_err(failed("delete object")) {
+            Err(error) if is_denied => {
+                // Cloud Storage treats an overwrite as a deletion.
+                if self.service() == Some(Service::Google) {
+                    self.probe_overwrite(&key).await?;
+                }
+                tracing::warn!(%error, "nothing can be deleted, so the bucket grows and keeps deleted records");
+                Ok(())
+            }
+            deleted => deleted.and(denied_abort.map_or(Ok(()), Err)),
+        }
+    }
+
+    async fn probe_overwrite(&self, key: &Path) -> Result<(), StoreError> {
+        match self.put_small(key, PROBE).await {
+            Err(error) if !is_transient(&error) => Err(StoreError::Call {
+                call: "overwrite object",
+                place: self.place.clone(),
+                reason: format!(
+                    "{}; a bucket that forbids overwriting cannot be used, because each start replaces {GENERATION_NAME}. \
+                     Protect the bucket with versioning instead",
+                    describe(&error)
+                ),
+                transient: false,
+            }),
+            written => written.map_err(|error| self.failed("put object", &error)),
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
+    async fn probe_delete(&self, key: &Path) -> object_store::Result<()> {
+        let deleted = self.deletes.client().delete(key).await;
         let deleted = match deleted {
             Err(error) if is_unknown_call(&error) && self.deletes.go_on_one_by_one() => {
                 tracing::info!(place = %self.place, error = describe(&error), "objects are deleted one by one: the store does not take several in one request");
-                self.deletes.client().delete(&key).await
+                self.deletes.client().delete(key).await
             }
             other => other,
         };
@@ -153,15 +193,16 @@ impl RemoteStore {
             Err(object_store::Error::NotFound { .. }) if self.service() != Some(Service::S3) => {
                 Ok(())
             }
-            other => other.map_err(failed("delete object")),
+            other => other,
         }
     }
 
-    /// An upload in parts that is completed, and one that is aborted.
-    async fn probe_multipart(&self, key: &Path) -> Result<(), StoreError> {
+    /// Completes one multipart upload, and aborts another. Returns a denial of the abort, which
+    /// is acceptable for credentials that delete nothing.
+    async fn probe_multipart(&self, key: &Path) -> Result<Option<StoreError>, StoreError> {
         let failed = |call: &'static str| move |e: object_store::Error| self.failed(call, &e);
         let create = || async {
-            let created = self.reads.put_multipart(key).await;
+            let created = self.small_writes().put_multipart(key).await;
             created.map_err(failed("create multipart upload"))
         };
         let mut upload = create().await?;
@@ -183,7 +224,10 @@ impl RemoteStore {
             Err(error) if is_unknown_call(&error) => {
                 let error = describe(&error);
                 tracing::warn!(place = %self.place, %error, "the store cannot abort uploads: the parts of failed multipart uploads remain");
-                return Ok(());
+                return Ok(None);
+            }
+            Err(error) if is_forbidden(&error) => {
+                return Ok(Some(self.failed("abort multipart upload", &error)));
             }
             other => other.map_err(failed("abort multipart upload"))?,
         }
@@ -200,7 +244,7 @@ impl RemoteStore {
                 tracing::warn!(place = %self.place, %error, "this store cannot list incomplete multipart uploads; set a lifecycle rule that aborts them");
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Finds out how copies are proved, once.

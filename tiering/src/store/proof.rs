@@ -51,6 +51,8 @@ pub struct Copies {
     /// The cheapest first.
     pub(super) ways: Vec<Way>,
     chosen: AtomicUsize,
+    /// The way of all writes to a store that rejects a PUT without a checksum.
+    required: AtomicUsize,
 }
 
 impl Copies {
@@ -61,6 +63,7 @@ impl Copies {
             is_local: true,
             ways: Vec::new(),
             chosen: AtomicUsize::new(NO_WAY),
+            required: AtomicUsize::new(NO_WAY),
         }
     }
 
@@ -72,6 +75,7 @@ impl Copies {
             is_local: false,
             ways,
             chosen: AtomicUsize::new(unknown),
+            required: AtomicUsize::new(NO_WAY),
         }
     }
 
@@ -82,8 +86,17 @@ impl Copies {
         }
         match self.ways.get(self.chosen.load(Ordering::Acquire)) {
             Some(way) => (&way.client, Proof::Verified(way.name)),
-            None => (&self.plain, Proof::ReadBack),
+            None => (self.required().unwrap_or(&self.plain), Proof::ReadBack),
         }
+    }
+
+    pub(super) fn required(&self) -> Option<&Arc<dyn ObjectStore>> {
+        let way = self.ways.get(self.required.load(Ordering::Acquire))?;
+        Some(&way.client)
+    }
+
+    pub(super) fn require(&self, way: usize) {
+        self.required.store(way, Ordering::Release);
     }
 
     /// Whether a probe has found out what the store can do.

@@ -109,6 +109,11 @@ pub(super) async fn connect(
         way("CRC-64/NVME", with_crc)?,
         // Part of the signature, so older stores compare it too; costs a SHA-256.
         way("SHA-256", common.clone().with_unsigned_payload(false))?,
+        // Object Lock needs a checksum header, and an older store may know no other.
+        way(
+            "SHA-256",
+            common.clone().with_checksum_algorithm(Checksum::SHA256),
+        )?,
     ];
     let uploads = build(&common, Timeouts::uploads(), &connector)?;
     let single = common.clone().with_disable_bulk_delete(true);

@@ -140,6 +140,13 @@ pub(super) fn is_forbidden(error: &object_store::Error) -> bool {
         || (matches!(status_in(&text), Some(401 | 403)) && !is_of_token(&text))
 }
 
+/// Whether the store rejected the form of a request, as S3 does for a missing checksum.
+pub(super) fn is_invalid_request(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    let code = error_of_s3(&text).map(|(code, _)| code);
+    status_in(&text) == Some(400) && matches!(code, Some("InvalidRequest" | "MissingContentMD5"))
+}
+
 /// Whether the store responded that a multipart upload does not exist, or no longer does.
 pub(crate) fn is_unknown_upload(error: &object_store::Error) -> bool {
     let text = error.to_string();

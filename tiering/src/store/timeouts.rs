@@ -18,6 +18,10 @@ pub(crate) const COMPLETION: Duration = Duration::from_secs(15 * 60);
 /// A completion is sent again after this long without a byte from the store.
 pub(super) const COMPLETION_SILENCE: Duration = Duration::from_secs(30);
 
+/// The deadline for one page of a listing, or for the deletion of many objects. Azure allows itself
+/// 30 s for a request; S3 and Cloud Storage document no limit.
+pub(super) const MANY_KEYS: Duration = Duration::from_secs(35);
+
 /// Within what a call that carries `bytes` must be over.
 pub(crate) fn limit_of(bytes: u64) -> Duration {
     CALL + Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST_BYTES_PER_SECOND)

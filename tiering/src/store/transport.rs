@@ -10,9 +10,9 @@ use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpResponseB
 use object_store::signer::Method;
 use object_store::{Certificate, ClientOptions, HeaderValue};
 
-use super::completion::Completions;
 use super::pool::{Pool, PoolGeneration};
 use super::responses::CheckedResponses;
+use super::slow_requests::SlowRequests;
 use super::timeouts::Timeouts;
 
 /// The longest response to a request of [`send`]: a page of a listing, or an error.
@@ -51,7 +51,7 @@ impl Connector {
         let unlimited = plain.options(&Timeouts::reads()).with_timeout_disabled();
         let patient = plain.connect(&unlimited)?;
         Ok(plain.with_layer(move |ordinary| {
-            HttpClient::new(Completions {
+            HttpClient::new(SlowRequests {
                 ordinary,
                 patient: patient.clone(),
                 silence,

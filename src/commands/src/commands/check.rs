@@ -31,6 +31,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
     if let Some(error) = security.iter().find(|warning| warning.is_error) {
         return Err(error.text.clone());
     }
+    let mut warnings = properties.warnings.clone();
     match open_stores(&settings).await.map_err(|e| e.to_string())? {
         None if settings
             .file()
@@ -45,16 +46,22 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
                 let checked = store.check_endpoint_variable(cluster_id.as_deref());
                 checked.await.map_err(|e| e.to_string())?;
                 store.prepare().await.map_err(|e| e.to_string())?;
-                println!(
-                    "tiered storage: {} supports put, get, ranged get, list and delete",
-                    store.place()
-                );
+                let place = store.place();
+                if store.deletes.are_denied() {
+                    println!("tiered storage: {place} supports put, get, ranged get and list");
+                    warnings.push(format!(
+                        "{place} denies deletions, so the bucket grows and keeps deleted records"
+                    ));
+                } else {
+                    println!(
+                        "tiered storage: {place} supports put, get, ranged get, list and delete"
+                    );
+                }
                 check_owner(store, &settings).await?;
             }
         }
     }
     // At the end, where they are seen: there are hundreds of values.
-    let mut warnings = properties.warnings.clone();
     warnings.extend(settings.address_warning());
     warnings.extend(security.into_iter().map(|warning| warning.text));
     for warning in &warnings {

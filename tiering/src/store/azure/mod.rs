@@ -24,10 +24,10 @@ use object_store::{HeaderValue, StaticCredentialProvider};
 use url::Url;
 
 use super::bucket::BucketApi;
-use super::completion::is_completion;
 use super::environment::{Environment, is_true};
 use super::lying::lying;
 use super::proof::Way;
+use super::slow_requests::is_completion;
 use super::timeouts::{COMPLETION_SILENCE, Timeouts};
 use super::transport::{Connector, checksum_of, failure, request};
 use super::{Clients, RemoteStoreConfig, StoreError, certificates};

@@ -1,7 +1,7 @@
-//! The request that completes a multipart upload, which can take minutes.
+//! The slow requests: listings, bulk deletes, and the completion of a multipart upload, which can take minutes.
 //!
 //! S3 sends status 200 at once, then white space while it assembles the object, and then a result
-//! or an error. Cloud Storage promises no white space. So this request has a deadline of its own
+//! or an error. Cloud Storage promises no white space. So a completion has a deadline of its own
 //! and a limit on silence, and an error in the body gets the status of an error.
 
 use std::time::Duration;
@@ -16,14 +16,19 @@ use reqwest::StatusCode;
 use tokio::time::timeout;
 
 use super::said::error_of_s3;
-use super::timeouts::COMPLETION;
+use super::timeouts::{COMPLETION, MANY_KEYS};
 
 /// The longest result or error, with each run of white space counted as one byte.
 const MAX_RESULT_BYTES: usize = 1 << 20;
 
-/// Sends completions with a client that has no timeout, and all other requests as usual.
+/// A page has 1 000 keys of up to 1 KiB, or 5 000 on Azure.
+const MAX_PAGE_BYTES: usize = 32 << 20;
+/// A shorter request deletes a few objects.
+const BULK_DELETE_BYTES: usize = 4 << 10;
+
+/// Sends slow requests with a client that has no timeout, and all other requests as usual.
 #[derive(Debug)]
-pub(super) struct Completions {
+pub(super) struct SlowRequests {
     pub ordinary: HttpClient,
     pub patient: HttpClient,
     pub silence: Duration,
@@ -39,9 +44,41 @@ pub(super) fn is_completion(request: &HttpRequest) -> bool {
     }
 }
 
+fn has_many_keys(request: &HttpRequest) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    match request.method().as_str() {
+        "GET" => parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list")),
+        "POST" if request.body().content_length() > BULK_DELETE_BYTES => {
+            parameters.any(|parameter| matches!(parameter, "delete" | "delete="))
+        }
+        _ => false,
+    }
+}
+
+impl SlowRequests {
+    async fn read_page(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, body) = self.patient.execute(request).await?.into_parts();
+        let mut chunks = body.bytes_stream();
+        let mut page = Vec::new();
+        let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
+        while let Some(chunk) = chunks.try_next().await.map_err(interrupted)? {
+            page.extend_from_slice(&chunk);
+            if page.len() > MAX_PAGE_BYTES {
+                let reason = format!("the response is longer than {MAX_PAGE_BYTES} bytes");
+                return Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()));
+            }
+        }
+        Ok(HttpResponse::from_parts(head, page.into()))
+    }
+}
+
 #[async_trait]
-impl HttpService for Completions {
+impl HttpService for SlowRequests {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if has_many_keys(&request) {
+            let page = timeout(MANY_KEYS, self.read_page(request)).await;
+            return page.map_err(|_| silent(MANY_KEYS))?;
+        }
         if !is_completion(&request) {
             return self.ordinary.execute(request).await;
         }
