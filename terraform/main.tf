@@ -71,6 +71,8 @@ module "brokers" {
   package_sha256                  = var.package_sha256
   configuration_server_properties = var.configuration_server_properties
   restore_from_bucket             = var.restore_from_bucket
+  restore_point                   = var.restore_point
+  restore_allow_partial           = var.restore_allow_partial
   allowed_security_group_ids      = var.allowed_security_group_ids
   allowed_cidr_blocks             = var.allowed_cidr_blocks
   monitoring_security_group_ids   = var.monitoring_security_group_ids

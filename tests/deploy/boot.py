@@ -159,6 +159,7 @@ def restore(cleanup, bucket):
     broker.wait()
     data.rename(data.with_name("lost"))
     boot_with("RESTORE_WAIT_FOR=127.0.0.1", "waiting until broker 1")
+    boot_with("RESTORE_BROKERS=1\nRESTORE_POINT=999\nRESTORE_PARTIAL=yes", "has no such restore point")
     boot_with("RESTORE_BROKERS=1")
     identity, before = (data / "meta.properties").read_text(), points()
     boot_with("RESTORE_BROKERS=1")

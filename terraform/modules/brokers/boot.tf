@@ -19,6 +19,8 @@ locals {
       # Broker 1 restores, and the others wait for it.
       RESTORE_BROKERS  = var.restore_from_bucket && id == "1" ? tostring(var.number_of_broker_nodes) : ""
       RESTORE_WAIT_FOR = var.restore_from_bucket && id != "1" ? local.addresses["1"] : ""
+      RESTORE_POINT    = var.restore_from_bucket && id == "1" && var.restore_point != null ? tostring(var.restore_point) : ""
+      RESTORE_PARTIAL  = var.restore_from_bucket && id == "1" && var.restore_allow_partial ? "yes" : ""
     }
   }
 

@@ -224,6 +224,23 @@ variable "restore_from_bucket" {
   default     = false
 }
 
+variable "restore_point" {
+  description = "With restore_from_bucket: the id of the restore point. The default is the newest complete one, unless it lacks records that another has."
+  type        = number
+  default     = null
+
+  validation {
+    condition     = var.restore_point == null || can(regex("^[0-9]+$", tostring(var.restore_point)))
+    error_message = "restore_point must be an id from `strandline tier restore-points`."
+  }
+}
+
+variable "restore_allow_partial" {
+  description = "With restore_from_bucket: accept a restore point with unavailable partitions or lost bundles."
+  type        = bool
+  default     = false
+}
+
 variable "allowed_security_group_ids" {
   description = "Security groups of Kafka clients."
   type        = list(string)

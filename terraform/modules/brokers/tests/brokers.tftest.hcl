@@ -189,11 +189,18 @@ run "one_broker_restores_and_the_others_wait" {
   command = plan
 
   variables {
-    restore_from_bucket = true
+    restore_from_bucket   = true
+    restore_point         = 4294967301
+    restore_allow_partial = true
   }
 
   assert {
     condition     = [for id in ["1", "2", "3"] : local.boot_variables[id].RESTORE_BROKERS] == ["3", "", ""] && local.boot_variables["1"].RESTORE_WAIT_FOR == ""
     error_message = "Only broker 1 may restore."
+  }
+
+  assert {
+    condition     = local.boot_variables["1"].RESTORE_POINT == "4294967301" && local.boot_variables["1"].RESTORE_PARTIAL == "yes"
+    error_message = "Broker 1 must get the choice."
   }
 }
