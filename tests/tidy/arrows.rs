@@ -66,6 +66,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "remote",
         &[
             "net",
+            "client",
             "types",
             "wire",
             "coordinator",

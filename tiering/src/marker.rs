@@ -8,13 +8,17 @@
 //! The marker never changes. `<prefix>/strandline-generation.json` lies beside it at level 3:
 //! `{"format":1,"number":7,"id":"…"}`. [`crate::ownership`] decides when either is written.
 
+use std::collections::BTreeMap;
+
 use object_store::{ObjectStoreExt, path::Path};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strandline_metadata::ClusterImage;
 use strandline_types::{Generation, ObjectKey};
 use thiserror::Error;
 use uuid::Uuid;
 
+use crate::restore::{RestoreHistory, branch_of};
 use crate::restore_point::list_points;
 use crate::store::{RemoteStore, describe, is_transient, one_line};
 use futures::TryStreamExt;
@@ -24,6 +28,8 @@ pub(crate) const GENERATION_NAME: &str = "strandline-generation.json";
 const FORMAT: u32 = 1;
 /// A marker is no larger than this.
 const MAX_BYTES: u64 = 64 << 10;
+const MAX_LISTENERS: usize = 32;
+const MAX_HOST_BYTES: usize = 255;
 /// No cluster reaches a higher generation, and the next one must fit.
 const MAX_GENERATION: u64 = 1 << 62;
 
@@ -103,6 +109,33 @@ struct GenerationObject {
     format: u32,
     number: u64,
     id: Uuid,
+    /// From level 4 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    listeners: Vec<OwnerListener>,
+}
+
+/// An address at which a restore looks for the owner of the prefix.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OwnerListener {
+    pub host: String,
+    pub port: u16,
+    pub security_protocol: String,
+}
+
+impl OwnerListener {
+    /// The listeners of the first brokers.
+    pub fn of(image: &ClusterImage) -> Vec<Self> {
+        let all = image.brokers.values().flat_map(|broker| &broker.listeners);
+        all.filter(|listener| listener.host.len() <= MAX_HOST_BYTES)
+            .take(MAX_LISTENERS)
+            .map(|listener| Self {
+                host: listener.host.clone(),
+                port: listener.port,
+                security_protocol: listener.security_protocol.clone(),
+            })
+            .collect()
+    }
 }
 
 impl StoreMarker {
@@ -154,13 +187,33 @@ pub async fn write_marker(store: &RemoteStore, marker: &StoreMarker) -> Result<(
     write_json(store, &store.keys.named(MARKER_NAME), marker).await
 }
 
+/// The listeners that the owner had at its last generation.
+pub async fn read_owner_listeners(store: &RemoteStore) -> Result<Vec<OwnerListener>, MarkerError> {
+    let object = read_json::<GenerationObject>(store, &store.keys.named(GENERATION_NAME)).await?;
+    let listeners = object.into_iter().flat_map(|object| object.listeners);
+    Ok(listeners.take(MAX_LISTENERS).collect())
+}
+
 /// Overwrites the generation. The quorum must have committed it.
 pub async fn write_generation(
     store: &RemoteStore,
-    Generation { number, id }: Generation,
+    generation: Generation,
 ) -> Result<(), MarkerError> {
-    let format = FORMAT;
-    let object = GenerationObject { format, number, id };
+    write_generation_with(store, generation, Vec::new()).await
+}
+
+/// As [`write_generation`], with the listeners of the owner.
+pub async fn write_generation_with(
+    store: &RemoteStore,
+    Generation { number, id }: Generation,
+    listeners: Vec<OwnerListener>,
+) -> Result<(), MarkerError> {
+    let object = GenerationObject {
+        format: FORMAT,
+        number,
+        id,
+        listeners,
+    };
     write_json(store, &store.keys.named(GENERATION_NAME), &object).await
 }
 
@@ -172,13 +225,26 @@ pub async fn list_prefix(
     let prefix = store.keys.all_segments();
     let mut objects = store.reads.list(Some(&prefix));
     let mut listing = Listing::EMPTY;
+    let mut newest = BTreeMap::new();
+    let mut note = |upload: u64| {
+        let of_branch: &mut u64 = newest.entry(branch_of(upload)).or_default();
+        *of_branch = upload.max(*of_branch);
+    };
     while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
         if let Some(key) = store.keys.parse_upload(&object.location) {
             listing.add(&key, &is_known);
+            note(key.id.upload_number());
         }
     }
-    let newest_point = list_points(store).await?.last().map_or(0, |point| point.id);
-    listing.newest_upload = listing.newest_upload.max(newest_point);
+    for point in list_points(store).await? {
+        note(point.id);
+    }
+    // The uploads of a restore that was undone are no sign of a rollback.
+    if newest.keys().any(|branch| *branch > 0) {
+        let history = RestoreHistory::read(store).await?;
+        newest.retain(|branch, _| !history.is_undone(*branch));
+    }
+    listing.newest_upload = newest.into_values().max().unwrap_or(0);
     Ok(listing)
 }
 
@@ -213,8 +279,8 @@ pub(crate) async fn write_json(
     value: &impl Serialize,
 ) -> Result<(), MarkerError> {
     let text = serde_json::to_vec(value).map_err(|e| damaged(key, e.to_string()))?;
-    let put = store.reads.put(key, text.into()).await;
-    put.map(|_| ()).map_err(|e| failed(key, e))
+    let put = store.put_small(key, text.into()).await;
+    put.map_err(|e| failed(key, e))
 }
 
 pub(crate) fn failed(key: &Path, source: object_store::Error) -> MarkerError {

@@ -182,6 +182,14 @@ async fn append(
             .note(&batch.header, ErrorCode::NotEnoughReplicas);
         return fail(ErrorCode::NotEnoughReplicas, Some(message));
     }
+    if let Some(recovery) = &call.services.recovery
+        && let Err(message) = recovery.before_produce().await
+    {
+        found
+            .refusals
+            .note(&batch.header, ErrorCode::NotEnoughReplicas);
+        return fail(ErrorCode::NotEnoughReplicas, Some(message));
+    }
     if !found.take_room(bytes) {
         let message =
             "the log directory is full: strandline.log.dir.reserved.bytes stay free".to_owned();

@@ -30,10 +30,10 @@ pub mod restore {
     pub use strandline_remote::restore::salvage::{NameSource, SalvageError, UnusableObject};
     pub use strandline_remote::restore::{
         OffsetRange, PointChoice, RestoreError, RestoreOptions, RestoreReport, RestoredPartition,
-        RestoredTopic, list_restore_points, restore,
+        RestoredTopic, UndoReport, list_restore_points, restore, undo,
     };
     pub use strandline_remote::{
-        CloneReport, Fault, FaultKind, ListedPoint, PointList, ScrubReport,
+        Branch, CloneReport, Fault, FaultKind, ListedPoint, PointList, ScrubReport, SupersededPoint,
     };
 }
 

@@ -205,6 +205,8 @@ enum TierCommand {
     },
     /// Rebuilds a lost cluster from the bucket, in the empty directories of one controller.
     Restore(commands::tier_restore::TierRestore),
+    /// Restores the newest restore point into a temporary directory, and reads it. Writes nothing to the bucket.
+    Drill(commands::tier_drill::TierDrill),
     /// Lists the restore points of a running cluster, or those in the bucket of a properties file.
     RestorePoints(commands::tier_restore_points::RestorePoints),
     /// Brings a deleted topic back, from the last restore point that has it.
@@ -256,6 +258,9 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     };
     let levels = match arguments.command {
         Command::Dev { .. } => logging::QUIET_LEVELS,
+        Command::Tier {
+            command: TierCommand::Drill(_),
+        } => logging::ERROR_LEVELS,
         _ => logging::DEFAULT_LEVELS,
     };
     logging::start(arguments.log_json, levels);
@@ -429,6 +434,7 @@ async fn tier(command: TierCommand) -> Result<(), String> {
             run(&pages, action, json).await
         }
         TierCommand::Restore(arguments) => commands::tier_restore::run(arguments).await,
+        TierCommand::Drill(arguments) => commands::tier_drill::run(arguments).await,
         TierCommand::RestorePoints(arguments) => {
             commands::tier_restore_points::run(arguments).await
         }

@@ -14,6 +14,7 @@ use tracing_subscriber::{EnvFilter, fmt, reload};
 // openraft logs every attempt to reach a member that is down as an error; the quorum logs the events that matter.
 // The object store's client logs each attempt; its callers log the calls that fail in the end.
 pub const DEFAULT_LEVELS: &str = "info,openraft=off,object_store=warn";
+pub const ERROR_LEVELS: &str = "error,openraft=off";
 pub const QUIET_LEVELS: &str = "warn,openraft=off";
 
 /// Parts of this program that a level can be given to.

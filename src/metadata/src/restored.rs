@@ -10,6 +10,7 @@ pub struct UnplacedTopics {
     /// The topics are created when so many brokers are active.
     #[n(0)]
     pub brokers: u16,
+    /// Of the topics without one of their own. See also [`Self::fewest_brokers`].
     #[n(1)]
     pub replication_factor: u16,
     /// The first epoch of every partition; above all epochs of the lost cluster.
@@ -17,6 +18,15 @@ pub struct UnplacedTopics {
     pub leader_epoch: LeaderEpoch,
     #[n(3)]
     pub topics: Vec<UnplacedTopic>,
+}
+
+impl UnplacedTopics {
+    /// So many brokers suffice when no further one has come for a while.
+    pub fn fewest_brokers(&self) -> u16 {
+        let factor = |topic: &UnplacedTopic| topic.replication_factor.unwrap_or(self.brokers);
+        let factors = self.topics.iter().map(factor);
+        factors.fold(self.replication_factor, u16::max)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -51,6 +51,9 @@ pub enum CommandExtension {
     /// Requests that are out of date are ignored.
     #[n(66)]
     Evict(#[n(0)] Vec<Eviction>),
+    /// Creates the restored topics on the active brokers, if these suffice. Needs no new record.
+    #[n(67)]
+    PlaceRestored,
 }
 
 impl ClusterRecord {

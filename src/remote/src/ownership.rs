@@ -10,11 +10,11 @@ use std::time::Duration;
 use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::prefix_command;
-use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
+use strandline_metadata::features::{LEVEL_4, PAGES, STRANDLINE_VERSION};
 use strandline_node::config::Settings;
 use strandline_quorum::Quorum;
 use strandline_tiering::marker::{
-    MarkerError, list_prefix, read_marks, write_generation, write_marker,
+    MarkerError, OwnerListener, list_prefix, read_marks, write_generation_with, write_marker,
 };
 use strandline_tiering::ownership::{Effect, Event, OwnershipCheck, Purpose, StoreSettings};
 use strandline_tiering::store::RemoteStore;
@@ -133,7 +133,7 @@ pub(crate) async fn check(
                 Event::Written
             }
             Effect::WriteGeneration(generation) => {
-                match write_generation(store, generation).await {
+                match write_generation_with(store, generation, published_listeners(&image)).await {
                     Err(error) if error.is_transient() && failed_writes < MAX_FAILED_WRITES => {
                         let pause = Duration::from_millis(rand::random_range(WRITE_PAUSE_MS));
                         tokio::time::sleep(pause).await;
@@ -161,6 +161,14 @@ pub(crate) async fn check(
         };
     }
     Err(OwnershipError::Unsettled(place.to_owned()))
+}
+
+/// The listeners that each generation names.
+pub(crate) fn published_listeners(image: &ClusterImage) -> Vec<OwnerListener> {
+    if image.feature_level(STRANDLINE_VERSION) < LEVEL_4 {
+        return Vec::new();
+    }
+    OwnerListener::of(image)
 }
 
 fn check_quorum(image: &ClusterImage, id: Option<&str>) -> Result<(), OwnershipError> {

@@ -64,6 +64,9 @@ pub enum Request {
     /// As `Poll`, for the part of the result at this position. Level 4.
     #[n(9)]
     PollPart(#[n(0)] Attempt, #[n(1)] u64),
+    /// A token, and the oldest restore point that must not expire; `None` ends the pin. Level 4.
+    #[n(10)]
+    Pin(#[n(0)] u64, #[n(1)] Option<u64>),
 }
 
 #[derive(Clone, Encode, Decode)]
@@ -127,6 +130,7 @@ impl Request {
                 }
             }
             Self::ReadLog(id, offset) => return read_replica(node, partitions, id, offset).await,
+            Self::Pin(token, oldest) => recovery()?.pins.set(token, oldest),
             Self::Usage => return Ok(Response::Usage(recovery()?.own_usage())),
             Self::RebuildPage(page) => recovery()?.tier.rebuild_page(page),
         }

@@ -1,5 +1,5 @@
 //! One task for each store: it acquires the prefix at the start, tries again after a failure, and
-//! writes a new generation when retention settings change. An idle cluster sends no request.
+//! writes a new generation when retention settings or listeners change. An idle cluster sends no request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::opening::OpenTierError;
-use crate::ownership::{OwnershipError, check, confirmed_image};
+use crate::ownership::{OwnershipError, check, confirmed_image, published_listeners};
 
 /// The pause between attempts to reach an object store that does not answer at the first start.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
@@ -192,7 +192,9 @@ impl PrefixKeeper {
             let _ = tokio::time::timeout(pause, advanced).await;
             if let Err(error) = self.reopen().await {
                 self.report(&error);
-                let most = if is_refusal(&error) {
+                // An undo may give the prefix back at any time.
+                let is_fenced = self.quorum.image().recovery().state.superseded_by.is_some();
+                let most = if is_refusal(&error) && !is_fenced {
                     MAX_REFUSED_BACKOFF
                 } else {
                     MAX_BACKOFF
@@ -248,7 +250,11 @@ impl PrefixKeeper {
         let number = self.generation(image);
         let has_generations = image.feature_level(STRANDLINE_VERSION) >= LEVEL_3;
         // Number 0: the level has just been raised.
-        if has_generations && (number == 0 || image.remote_retention_differs_from(seen)) {
+        let has_changed = || {
+            image.remote_retention_differs_from(seen)
+                || published_listeners(image) != published_listeners(seen)
+        };
+        if has_generations && (number == 0 || has_changed()) {
             renewal.due_after = Some(number);
         } else if !renewal.has_failed {
             renewal.due_after.take_if(|due_after| number > *due_after);

@@ -17,6 +17,8 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::clone::pins::PointPins;
+use crate::restore::progress::FirstWrite;
 use crate::restore_point::participant::Session;
 use crate::restore_point::stale_runs::Comparisons;
 use crate::scrub::Scrubber;
@@ -38,6 +40,8 @@ pub struct Recovery {
     pub(crate) point_turn: tokio::sync::Mutex<()>,
     pub(crate) session: tokio::sync::Mutex<Option<Session>>,
     pub(crate) comparisons: Arc<Comparisons>,
+    pub(crate) first_write: FirstWrite,
+    pub(crate) pins: PointPins,
     pub(crate) usage_samples: Mutex<UsageSamples>,
     /// When restore points were last seen to be disabled, or the process started.
     pub(crate) enabled_since: Mutex<Instant>,
@@ -61,6 +65,8 @@ impl Recovery {
             point_turn: tokio::sync::Mutex::default(),
             session: tokio::sync::Mutex::default(),
             comparisons: Arc::default(),
+            first_write: FirstWrite::default(),
+            pins: PointPins::default(),
             enabled_since: Mutex::new(Instant::now()),
         })
     }

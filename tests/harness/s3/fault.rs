@@ -204,7 +204,7 @@ fn after_white_space(delay: Duration, body: Body) -> Response {
     Body::from_stream(spaces.chain(body.into_data_stream())).into_response()
 }
 
-fn error(status: u16, code: &str) -> Response {
+pub(super) fn error(status: u16, code: &str) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or_default();
     let body = format!("<Error><Code>{code}</Code><Message>injected</Message></Error>");
     (status, body).into_response()

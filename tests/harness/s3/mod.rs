@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 pub use fault::Fault;
-use fault::{Injected, handle};
+use fault::{Injected, error, handle};
 
 type Upload = (String, BTreeMap<usize, Bytes>);
 
@@ -28,6 +28,9 @@ struct Store {
     faults: Vec<Injected>,
     /// The store knows no checksums, as older ones.
     ignores_checksums: bool,
+    /// Object Lock has a default retention, so each PUT needs a checksum.
+    is_locked: bool,
+    forbids_overwriting: bool,
     /// Objects whose key contains this are said to be deleted, and stay.
     kept: Option<String>,
     locations: HashMap<String, String>,
@@ -103,6 +106,16 @@ impl S3Server {
     /// From now on the store knows no checksums.
     pub fn ignore_checksums(&self) {
         self.lock().ignores_checksums = true;
+    }
+
+    /// From now on a PUT without a checksum is rejected, as under a default retention of Object Lock.
+    pub fn lock_objects(&self) {
+        self.lock().is_locked = true;
+    }
+
+    /// From now on no object is replaced, as under a retention policy of Cloud Storage or Azure.
+    pub fn forbid_overwriting(&self) {
+        self.lock().forbids_overwriting = true;
     }
 
     /// From now on objects whose key contains `part` are said to be deleted, and stay.
@@ -389,6 +402,18 @@ impl Store {
             .then(|| (StatusCode::BAD_REQUEST, page).into_response())
     }
 
+    fn protection(&self, method: &Method, key: &str, headers: &HeaderMap) -> Option<Response> {
+        let mut names = headers.keys().map(header::HeaderName::as_str);
+        let has_checksum = names.any(|name| name.starts_with("x-amz-checksum-"));
+        match *method {
+            Method::PUT if self.is_locked && !has_checksum => Some(error(400, "InvalidRequest")),
+            Method::PUT if self.forbids_overwriting && self.objects.contains_key(key) => {
+                Some(error(403, "RetentionPolicyNotMet"))
+            }
+            _ => None,
+        }
+    }
+
     fn object(
         &mut self,
         method: &Method,
@@ -399,6 +424,9 @@ impl Store {
     ) -> Response {
         let etag = [(header::ETAG, "\"x\"")];
         if let Some(refused) = self.bad_digest(headers, &body) {
+            return refused;
+        }
+        if let Some(refused) = self.protection(method, key, headers) {
             return refused;
         }
         match (method, query.get("uploadId"), query.get("partNumber")) {

@@ -41,18 +41,7 @@ async fn each_of_source_and_clones_outlives_the_others_and_the_last_takes_the_ob
     })
     .await;
     for names in ["t&to=a", "t&to=b", "b&to=c"] {
-        // With this retention, the restore point may expire before the clone is committed.
-        let (status, clone) = eventually(
-            "a clone precedes the expiry of its restore point",
-            || async {
-                let line = format!("POST /tier/clone?topic={names}");
-                let (status, body) = request(&broker.http_address(), &line, "").await;
-                let has_expired = status == 409 && body.to_string().contains("has expired");
-                (!has_expired).then_some((status, body))
-            },
-        )
-        .await;
-        assert_eq!(status, 200, "{names}: {clone}");
+        let clone = post(&broker, &format!("/tier/clone?topic={names}")).await;
         assert_eq!(clone["shared_segments"], 199);
     }
     assert_eq!(objects(&broker, "log").len(), 199);
@@ -200,5 +189,25 @@ async fn a_lost_bundle_is_uploaded_again_and_a_lost_segment_is_named() {
         report["warnings"].to_string().contains(".log is missing"),
         "{report}"
     );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_clone_keeps_its_restore_point_from_expiring() {
+    let s3 = S3Server::start().await;
+    let properties = [(INTERVAL, "50"), (RETENTION, "0")];
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &properties).await;
+    let values = filled(&broker, "t", &[], 10).await;
+    let slow = strandline_tests::Fault::SlowFirstByte(std::time::Duration::from_secs(3));
+    s3.inject("GET", "/bundles/0", 1, slow);
+    let id = post(&broker, "/tier/clone?topic=t&to=u").await["restore_point"]["id"]
+        .as_u64()
+        .unwrap();
+    assert_eq!(values_of(&broker, "u").await, values);
+    eventually("the pin has ended", || async {
+        let name = format!("restore-points/{id:020}");
+        (!s3.keys().iter().any(|key| key.contains(&name))).then_some(())
+    })
+    .await;
     broker.stop().await;
 }

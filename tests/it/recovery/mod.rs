@@ -2,10 +2,14 @@
 
 mod ageing;
 mod bad_input;
+mod buckets;
+mod choices;
 mod clones;
+mod placement;
 mod restore_points;
 mod routes;
 pub mod scrub;
+mod undo;
 
 use std::fs;
 use std::path::PathBuf;
@@ -121,6 +125,16 @@ pub async fn filled(
     let mut client = broker.client().await;
     client.create_topic(topic, 1, configs).await.unwrap();
     produce(&mut client, topic, count, 200).await
+}
+
+/// A node with other directories and addresses, and the stores of `broker`.
+pub fn beside(broker: &TestBroker, properties: &[(&str, &str)]) -> TestBroker {
+    let file = broker.settings().file().file;
+    let is_of_store =
+        |key: &str| key.starts_with("strandline.remote.store") || key.starts_with("remote.");
+    let store = file.iter().filter(|(key, _)| is_of_store(key));
+    let store = store.map(|(key, value)| (&**key, &**value));
+    TestBroker::prepare(&store.chain(properties.iter().copied()).collect::<Vec<_>>())
 }
 
 pub async fn lose(broker: &mut TestBroker) {

@@ -276,14 +276,7 @@ async fn a_drill_writes_nothing_and_a_restore_fences_the_old_cluster() {
     offloaded(&mut old.client().await, "t").await;
     take_point(&old.http_address()).await;
     old.stop().await;
-    let file = old.settings().file().file;
-    let store: Vec<_> = file
-        .iter()
-        .filter(|(key, _)| key.starts_with("strandline.remote.store") || key.starts_with("remote."))
-        .map(|(key, value)| (&**key, &**value))
-        .collect();
-    let mut new = TestBroker::prepare(&store);
-    new.set_property(INTERVAL, "50");
+    let mut new = beside(&old, &[(INTERVAL, "50")]);
     let writes = || ["PUT", "POST", "DELETE"].map(|method| s3.count(method, ""));
     let before = writes();
     run(&new.settings(), |options| options.is_read_only = true)
@@ -310,7 +303,9 @@ async fn a_drill_writes_nothing_and_a_restore_fences_the_old_cluster() {
 
     old.set_property(INTERVAL, "50");
     serve(&mut old, "t").await;
-    run(&new.settings(), |_| {}).await.unwrap();
+    run(&new.settings(), |options| options.is_forced = true)
+        .await
+        .unwrap();
     eventually("the old cluster is fenced", || async {
         old.client()
             .await

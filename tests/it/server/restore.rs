@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strandline_broker::restore::{RestoreError, RestoreOptions, RestoreReport, restore};
+use strandline_broker::restore::{RestoreError, RestoreOptions, RestoreReport, restore, undo};
 use strandline_broker::settings::Settings;
 use strandline_tests::{Fault, SharedTier, TestCluster, numbered};
 
@@ -312,10 +312,29 @@ async fn one_cluster_owns_the_prefix_after_any_number_of_restores() {
             .contains("strandline.cluster.id")
     );
 
+    eventually("the bucket names the old cluster's listener", || async {
+        let report = run(&prepare().settings(), |options| options.is_dry_run = true).await;
+        report
+            .unwrap()
+            .warnings
+            .pop()
+            .filter(|warning| warning.contains("seems to be alive"))
+    })
+    .await;
+    assert!(
+        error_of(&prepare().settings())
+            .await
+            .contains(&old.address())
+    );
+
+    old.stop().await;
     let (one, two) = (prepare(), prepare());
     let (one, two) = (one.settings(), two.settings());
     let (one, two) = tokio::join!(run(&one, |_| {}), run(&two, |_| {}));
     assert!(one.is_err() || two.is_err());
+    let any = prepare().settings();
+    while undo(&any, &RestoreOptions::default()).await.is_ok() {}
+    serve(&mut old, "t").await;
     let (mut replaced, mut new) = (prepare(), prepare());
     run(&replaced.settings(), |options| options.is_forced = true)
         .await

@@ -53,7 +53,10 @@ pub struct PrefixRefusal {
 impl fmt::Display for PrefixRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = match self.conflict {
-            Conflict::OtherCluster { .. } | Conflict::OtherQuorum | Conflict::UnknownSegments => {
+            Conflict::OtherCluster { .. } => {
+                "If a restore has taken the prefix by mistake, `strandline tier restore CONFIG --undo` gives it back. If that cluster is lost, `strandline tier restore` recovers its topics. Configure another prefix for a new cluster"
+            }
+            Conflict::OtherQuorum | Conflict::UnknownSegments => {
                 "If that cluster is lost, `strandline tier restore` recovers its topics. Configure another prefix for a new cluster"
             }
             Conflict::OtherStore { .. } | Conflict::NoMarker { .. } => {

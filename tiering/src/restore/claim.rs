@@ -4,17 +4,14 @@
 //! the other and stops, so no conditional PUT is needed. Claims are never deleted. They count the
 //! restores, and keep the markers that were replaced.
 
-use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use strandline_types::Generation;
 use uuid::Uuid;
 
-use crate::marker::{
-    MarkerError, Marks, StoreMarker, failed, read_json, write_generation, write_json, write_marker,
-};
+use super::{RestoreEntry, RestoreHistory};
+use crate::marker::{MarkerError, Marks, StoreMarker, write_generation, write_marker};
 use crate::store::RemoteStore;
 
-const CLAIMS: &str = "restores";
 /// The new cluster takes any generation that the old one may still write for a delayed write.
 const GENERATION_SKIP: u64 = 1 << 32;
 
@@ -50,6 +47,14 @@ impl StoreHandover {
         }
     }
 
+    /// Whether the restore has replaced any of the marks, and nobody has replaced them since.
+    pub(super) fn holds(&self, marks: &Marks) -> bool {
+        let marker = marks.marker.as_ref();
+        marker.is_some_and(|marker| marker.store_id == self.store_id)
+            || marks.marker == self.previous_marker
+                && marks.generation.number >= self.generation().number
+    }
+
     /// The first generation of the new cluster.
     pub fn generation(&self) -> Generation {
         Generation {
@@ -67,12 +72,7 @@ impl RestoreClaim {
     }
 
     pub async fn write(&self, store: &RemoteStore) -> Result<(), MarkerError> {
-        write_json(
-            store,
-            &store.keys.named(CLAIMS).join(format!("{}.json", self.id)),
-            self,
-        )
-        .await
+        RestoreEntry::from(self.clone()).write(store).await
     }
 
     /// Gives the prefixes to the new cluster. The generation comes first, because a cluster repairs
@@ -97,16 +97,6 @@ impl RestoreClaim {
 }
 
 pub async fn read_claims(store: &RemoteStore) -> Result<Vec<RestoreClaim>, MarkerError> {
-    let (prefix, mut claims) = (store.keys.named(CLAIMS), Vec::new());
-    let mut objects = store.reads.list(Some(&prefix));
-    while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
-        let id = object
-            .location
-            .filename()
-            .and_then(|name| name.strip_suffix(".json"));
-        if id.is_some_and(|id| Uuid::try_parse(id).is_ok()) {
-            claims.extend(read_json(store, &object.location).await?);
-        }
-    }
-    Ok(claims)
+    let history = RestoreHistory::read(store).await?;
+    Ok(history.entries.into_iter().map(|one| one.claim).collect())
 }

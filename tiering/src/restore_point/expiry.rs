@@ -109,8 +109,14 @@ pub fn unneeded_tail_bundles(
     let unknown = ids
         .filter(|id| named.get(id).is_none_or(Option::is_none))
         .max();
+    // Until the restore is finished, the old cluster may get the prefix back.
+    let unfinished = recovery
+        .state
+        .restore
+        .filter(|restore| !restore.is_finished);
+    let first_own = unfinished.map_or(0, |restore| restore.first_point);
     listed.retain(|bundle| {
-        bundle.point <= recovery.state.last_id
+        (first_own..=recovery.state.last_id).contains(&bundle.point)
             && Some(bundle.point) > unknown
             && !named
                 .values()

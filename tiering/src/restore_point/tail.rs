@@ -94,6 +94,19 @@ impl Tail {
             .collect()
     }
 
+    /// The end of the records that two tails of a partition have in common. Logs agree up to an
+    /// offset at which they have the same leader epoch.
+    pub fn shared_end_offset(&self, other: &Self) -> Offset {
+        let end = self.end_offset.min(other.end_offset);
+        let starts = self.epochs.iter().chain(&other.epochs);
+        let differs = |offset: &Offset| {
+            let epoch = |tail: &Self| EpochStart::epoch_at(&tail.epochs, *offset);
+            epoch(self).zip(epoch(other)).is_some_and(|(a, b)| a != b)
+        };
+        let offsets = starts.map(|start| start.start_offset);
+        offsets.filter(differs).fold(end, Offset::min)
+    }
+
     /// Ends the tail in front of a run that is lost.
     pub fn truncate(&mut self, lost: &Run) {
         self.end_offset = self.end_offset.min(lost.base_offset).max(self.start_offset);

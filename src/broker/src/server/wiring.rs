@@ -38,8 +38,8 @@ use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::{
     BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
-    RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, SegmentMerging,
-    TailRestorer, Tier, UsageHistory, take_over_partitions,
+    RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, RestoreProgress,
+    SegmentMerging, TailRestorer, Tier, UsageHistory, take_over_partitions,
 };
 use strandline_services::balancing::{BalanceDriver, Balancer};
 use strandline_services::cluster::cordon::CordonReport;
@@ -291,6 +291,7 @@ impl Components {
             tasks.spawn(RemoteLogManager::TASK, |stop| manager.clone().run(stop));
             tasks.spawn("restore-fence", |stop| recovery.clone().run(stop));
             tasks.schedule(node, RestorePoints::new(recovery.clone()));
+            tasks.schedule(node, RestoreProgress::new(recovery.clone()));
             tasks.schedule(node, RemoteCompaction::new(manager.clone()));
             tasks.schedule(node, SegmentMerging::new(manager.clone()));
             tasks.schedule(node, GarbageCollection::new(manager));

@@ -8,6 +8,7 @@ mod cluster;
 mod container;
 mod debug_bundle;
 mod dev;
+mod drill;
 mod dump_log;
 mod founder;
 mod guide;

@@ -13,6 +13,7 @@ mod restore_report;
 pub mod server;
 pub mod tier_clone;
 pub mod tier_cost;
+pub mod tier_drill;
 pub mod tier_measure;
 pub mod tier_orphans;
 pub mod tier_restore;

@@ -29,6 +29,12 @@ pub fn print_report(report: &RestoreReport) {
             "\nThe topics are created once {} broker(s) are up.",
             report.brokers
         );
+        if report.fewest_brokers < report.brokers {
+            println!(
+                "{} suffice if no further one comes for 30 s.",
+                report.fewest_brokers
+            );
+        }
     } else {
         println!(
             "\nRestored topics have no retention limit and are not compacted. Set their retention.*, local.retention.* and cleanup.policy."

@@ -1,14 +1,19 @@
 //! `strandline tier restore CONFIG`: prepares a controller's empty directories from the bucket, and
 //! says what was recovered and what was not.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
-use strandline_broker::restore::{PointChoice, RestoreOptions, restore};
+use strandline_broker::restore::{
+    PointChoice, PointList, RestoreOptions, SupersededPoint, UndoReport, restore, undo,
+};
 use strandline_broker::settings::Properties;
 
 use super::restore_report::print_report;
 use crate::http_get::Pages;
+
+const NAMED_POINTS: usize = 10;
 
 #[derive(clap::Args)]
 pub struct TierRestore {
@@ -36,14 +41,17 @@ pub struct TierRestore {
     /// For a drill: neither this command nor the restored cluster writes to the bucket.
     #[arg(long)]
     read_only: bool,
-    /// Resume retention in the restored cluster, which must be running.
-    #[arg(long, conflicts_with_all = ["source", "dry_run", "read_only"])]
+    /// Resume retention in the restored cluster, which must be running, and delete the restore points that it has left behind.
+    #[arg(long, conflicts_with_all = ["source", "read_only"])]
     finish: bool,
+    /// Give the prefix back to the cluster that had it before the last restore, and fence the restored cluster.
+    #[arg(long, conflicts_with_all = ["source", "read_only", "finish", "allow_partial", "without_secrets", "names", "brokers", "replication_factor", "add_scram"])]
+    undo: bool,
     /// For a salvage: the name of the topic with this id. Default: the name in the bucket, or else the id.
     #[arg(long = "name", value_name = "ID=NAME", allow_hyphen_values = true)]
     names: Vec<String>,
-    /// Create the topics when so many brokers are up. Default: the number of voters if this node is a broker too, and at
-    /// least the replication factor.
+    /// Create the topics when so many brokers are up. Default: those of the restore point, as far as
+    /// this configuration allows.
     #[arg(long, value_name = "COUNT")]
     brokers: Option<u16>,
     /// The replication factor of all restored topics. Default: each topic's own; in a salvage, default.replication.factor.
@@ -52,10 +60,11 @@ pub struct TierRestore {
     /// A first user of the new cluster, written as for kafka-storage format.
     #[arg(long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Show what would be restored, and write nothing.
+    /// Show what would happen, and write nothing.
     #[arg(long)]
     dry_run: bool,
     /// Take the prefix even if another cluster or another restore may still use it, or remote segments are missing.
+    /// With --undo: accept the loss of the restored cluster's records. With --finish: do not ask.
     #[arg(long)]
     force: bool,
     /// Print JSON.
@@ -92,6 +101,10 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
     (options.brokers, options.replication_factor) =
         (arguments.brokers, arguments.replication_factor);
     (options.is_dry_run, options.is_forced) = (arguments.dry_run, arguments.force);
+    if arguments.undo {
+        let report = undo(&settings, &options).await.map_err(|e| e.to_string())?;
+        return super::print(&report, arguments.json, print_undo);
+    }
 
     let bar = ProgressBar::new(0);
     let progress = |done: usize, all: usize| {
@@ -116,17 +129,88 @@ async fn finish(mut arguments: TierRestore) -> Result<(), String> {
             .map_err(|e| e.to_string())?;
         arguments.pages.default_to_node(&properties)?;
     }
-    let response: serde_json::Value = arguments
+    let is_asked = std::io::stdin().is_terminal() && !arguments.json && !arguments.force;
+    if arguments.dry_run || is_asked {
+        let list: PointList = arguments
+            .pages
+            .call("GET", "/tier/restore-points", &[])
+            .await?;
+        if arguments.dry_run {
+            let report = serde_json::json!({"deleted_restore_points": list.superseded});
+            return super::print(&report, arguments.json, |_| {
+                println!("--finish would delete {}.", describe(&list.superseded));
+            });
+        }
+        if !list.superseded.is_empty() {
+            confirm(&format!(
+                "This deletes {}. Continue?",
+                describe(&list.superseded)
+            ))?;
+        }
+    }
+    let response: Finished = arguments
         .pages
         .call("POST", "/tier/restore/finish", &[])
         .await?;
     super::print(&response, arguments.json, |response| {
-        if response.get("was_paused") == Some(&true.into()) {
-            println!("The restore is finished, and retention resumes.");
+        if response.was_paused {
+            println!(
+                "The restore is finished, and retention resumes. The cluster deletes {}.",
+                describe(&response.deleted_restore_points)
+            );
         } else {
             println!("No restore is in progress, and retention is not paused.");
         }
     })
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Finished {
+    was_paused: bool,
+    #[serde(default)]
+    deleted_restore_points: Vec<SupersededPoint>,
+}
+
+fn describe(superseded: &[SupersededPoint]) -> String {
+    let name = |point: &SupersededPoint| format!("{} ({})", point.id, super::time(point.time_ms));
+    let points = match superseded {
+        [] => return "no restore point ahead of its retention".to_owned(),
+        [first, .., last] if superseded.len() > NAMED_POINTS => {
+            format!("from {} to {}", name(first), name(last))
+        }
+        all => all.iter().map(name).collect::<Vec<_>>().join(", "),
+    };
+    format!(
+        "{} restore point(s) that the restore has left behind, and the records that only they have: {points}",
+        superseded.len()
+    )
+}
+
+fn confirm(question: &str) -> Result<(), String> {
+    eprint!("{question} [y/N] ");
+    let mut line = String::new();
+    std::io::stdin()
+        .read_line(&mut line)
+        .map_err(|e| e.to_string())?;
+    let is_accepted = ["y", "yes"].contains(&line.trim().to_lowercase().as_str());
+    is_accepted
+        .then_some(())
+        .ok_or_else(|| "nothing was changed".to_owned())
+}
+
+fn print_undo(report: &UndoReport) {
+    for loss in &report.losses {
+        println!("warning: {loss}");
+    }
+    let (old, new) = (&report.cluster_id, &report.fenced_cluster_id);
+    if report.undone {
+        println!(
+            "Cluster {old} has the prefix again. Start its nodes; those that run resume by themselves.\n\
+             Cluster {new} is fenced. Stop it; `strandline tier orphans` lists its objects."
+        );
+    } else {
+        println!("Dry run: cluster {old} would get the prefix back from cluster {new}.");
+    }
 }
 
 fn parse_time(text: &str) -> Result<i64, String> {

@@ -47,17 +47,36 @@ pub async fn run(arguments: RestorePoints) -> Result<(), String> {
         list.restore_points = vec![point];
     }
     super::print(&list, arguments.json, |list| {
-        println!("{:<14} {:<25} STATE", "ID", "TIME");
+        println!("{:<14} {:<25} {:<9} BRANCH", "ID", "TIME", "STATE");
         for point in &list.restore_points {
             println!(
-                "{:<14} {:<25} {}",
+                "{:<14} {:<25} {:<9} {}",
                 point.id,
                 super::time(point.time_ms),
                 if point.complete {
                     "complete"
                 } else {
                     "partial"
-                }
+                },
+                point.branch
+            );
+        }
+        for branch in &list.branches {
+            let source = branch
+                .restored_from
+                .map(|id| format!(" from restore point {id}"));
+            println!(
+                "Branch {} is cluster {}, restored{}{}",
+                branch.branch,
+                branch.cluster_id,
+                source.unwrap_or_default(),
+                if branch.undone { ", and undone" } else { "" }
+            );
+        }
+        if !list.superseded.is_empty() {
+            println!(
+                "{} further restore point(s) stay until `strandline tier restore --finish`",
+                list.superseded.len()
             );
         }
         list.warnings

@@ -1,7 +1,8 @@
 //! Decides about the commands of every level (ADR 72).
 
 use super::partitions::check_broker_epoch;
-use super::{Answer, ControllerContext, Refusal, decide};
+use super::restore::place_on_fewer;
+use super::{Answer, ControllerContext, Decision, Refusal, decide};
 use crate::features::check_level;
 use crate::{ClusterImage, ClusterRecord, CommandExtension, ControllerCommand, RecordExtension};
 
@@ -13,6 +14,15 @@ pub struct ControllerDecision {
     pub answer: Answer,
 }
 
+impl From<Decision> for ControllerDecision {
+    fn from(decision: Decision) -> Self {
+        Self {
+            records: decision.records.into_iter().map(Into::into).collect(),
+            answer: decision.answer,
+        }
+    }
+}
+
 /// No record is newer than the finalised level.
 pub fn decide_command(
     image: &ClusterImage,
@@ -20,12 +30,11 @@ pub fn decide_command(
     command: ControllerCommand,
 ) -> Result<ControllerDecision, Refusal> {
     let records = match command {
-        ControllerCommand::Base(command) => {
-            let decision = decide(image, context, command)?;
-            return Ok(ControllerDecision {
-                records: decision.records.into_iter().map(Into::into).collect(),
-                answer: decision.answer,
-            });
+        ControllerCommand::Base(command) => return decide(image, context, command).map(Into::into),
+        ControllerCommand::Extension(CommandExtension::PlaceRestored) => {
+            let records = place_on_fewer(image);
+            let answer = Answer::Done;
+            return Ok(Decision { records, answer }.into());
         }
         ControllerCommand::Extension(CommandExtension::Cordon(id, epoch)) => {
             vec![RecordExtension::Cordoned(

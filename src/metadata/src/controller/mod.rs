@@ -51,7 +51,7 @@ pub use internal_topics::InternalTopic;
 pub use partitions::{ElectionKind, IsrChange, imbalanced_partitions};
 pub use quotas::QuotaChange;
 pub use reassignment::Reassignment;
-pub use recovery::RecoveryCommand;
+pub use recovery::{RecoveryCommand, check_restored};
 pub use registration::{FoundReplica, Registration};
 pub use remote::RemoteLogCut;
 pub use remote_pages::{NewPage, TakenFromPage};

@@ -63,6 +63,8 @@ pub(super) struct PartitionChange<'a> {
     /// Replicas that lost everything and have not been in sync since.
     emptied: &'a [BrokerId],
     prefers_first: bool,
+    /// The records are in a restore point, from which any replica can download them.
+    is_restoring: bool,
 }
 
 /// The loss of a replica.
@@ -89,6 +91,21 @@ impl<'a> PartitionChange<'a> {
             lost: None,
             emptied,
             prefers_first: false,
+            is_restoring: false,
+        }
+    }
+
+    /// The change of a partition of the image.
+    pub fn of(
+        image: &'a ClusterImage,
+        id: TopicIdPartition,
+        before: &'a PartitionImage,
+        rules: TopicRules,
+        is_active: &'a dyn Fn(BrokerId) -> bool,
+    ) -> Self {
+        Self {
+            is_restoring: image.pending_tail(id).is_some(),
+            ..Self::new(before, rules, is_active, image.lost_replicas(id))
         }
     }
 
@@ -224,6 +241,10 @@ impl<'a> PartitionChange<'a> {
             self.state.leader = Some(leader);
         } else if let Some(leader) = first(&self.state.eligible_leader_replicas) {
             self.lead_alone(leader);
+        } else if let Some(leader) = self.any_of(&order).filter(|_| self.is_restoring) {
+            self.lead_alone(leader);
+            // An earlier leader may lack a part of the tail.
+            self.state.eligible_leader_replicas.clear();
         } else if let Some(leader) = self
             .last_known()
             .or_else(|| self.any_of(&order).filter(|_| self.rules.unclean_election))
@@ -391,8 +412,7 @@ fn alter_one(
     }
     let is_active = |id| image.is_active(id);
     let rules = TopicRules::of(image, context, topic);
-    let lost = image.lost_replicas(tp);
-    let mut next = PartitionChange::new(partition, rules, &is_active, lost);
+    let mut next = PartitionChange::of(image, tp, partition, rules, &is_active);
     next.state.isr = isr;
     if change.recovered {
         next.state.leader_recovering = false;
@@ -413,11 +433,11 @@ pub(super) fn change_partitions(
         let mut rules = None;
         for (number, partition) in topic.partitions.iter().filter(|(_, p)| concerns(p)) {
             let rules = *rules.get_or_insert_with(|| TopicRules::of(image, context, topic));
-            let lost = image.lost_replicas(TopicIdPartition {
+            let id = TopicIdPartition {
                 topic_id: topic.id,
                 partition: *number,
-            });
-            let mut next = PartitionChange::new(partition, rules, is_active, lost);
+            };
+            let mut next = PartitionChange::of(image, id, partition, rules, is_active);
             change(&rules, &mut next);
             records.extend(next.finish_as_record(topic, *number));
         }
@@ -486,12 +506,12 @@ fn elect_one(
 ) -> Result<MetadataRecord, Refusal> {
     let (topic, partition) = find(image, tp)?;
     let is_active = |id| image.is_active(id);
-    let lost = image.lost_replicas(TopicIdPartition {
+    let id = TopicIdPartition {
         topic_id: topic.id,
         partition: tp.partition,
-    });
+    };
     let rules = TopicRules::of(image, context, topic);
-    let change = PartitionChange::new(partition, rules, &is_active, lost);
+    let change = PartitionChange::of(image, id, partition, rules, &is_active);
     let change = match kind {
         ElectionKind::Preferred => {
             let preferred = partition.replicas.first().copied();

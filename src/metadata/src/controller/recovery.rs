@@ -192,7 +192,8 @@ fn needed_points(image: &ClusterImage) -> BTreeSet<u64> {
         .collect()
 }
 
-fn check_restored(image: &ClusterImage) -> Result<(), Refusal> {
+/// Fails while a restore cannot be finished.
+pub fn check_restored(image: &ClusterImage) -> Result<(), Refusal> {
     let pending = image
         .pending_tails()
         .filter(|(_, tail)| tail.committed_producers.is_none())

@@ -179,7 +179,7 @@ fn begin_again(
             let has_records = found.get(&tp).copied();
             let fate = fate(directories, has_records.is_some(), relies_on(partition, id));
             let lost = image.lost_replicas(tp);
-            let mut change = PartitionChange::new(partition, rules, &is_active, lost);
+            let mut change = PartitionChange::of(image, tp, partition, rules, &is_active);
             change.state.offline_replicas.retain(|r| *r != id);
             match fate {
                 Fate::Lost => change.forget(id, Loss::Everything),

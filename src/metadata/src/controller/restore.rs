@@ -3,6 +3,7 @@
 use super::Refusal;
 use super::placement::Placer;
 use super::topics::new_partition;
+use crate::UnplacedTopics;
 use crate::image::ClusterImage;
 use crate::record::MetadataRecord;
 
@@ -18,8 +19,23 @@ pub(super) fn place_restored(
     unfencing
         .iter()
         .for_each(|record| image.apply(record.clone()));
+    place_on(image, unplaced, unplaced.brokers)
+}
+
+/// Stops waiting for further brokers.
+pub(super) fn place_on_fewer(image: &ClusterImage) -> Vec<MetadataRecord> {
+    image.unplaced_topics().map_or_else(Vec::new, |unplaced| {
+        place_on(image.clone(), unplaced, unplaced.fewest_brokers())
+    })
+}
+
+fn place_on(
+    mut image: ClusterImage,
+    unplaced: &UnplacedTopics,
+    brokers: u16,
+) -> Vec<MetadataRecord> {
     image.brokers.retain(|_, broker| broker.is_active());
-    if image.brokers.len() < unplaced.brokers.into() {
+    if image.brokers.len() < brokers.into() {
         return Vec::new();
     }
     let (mut placer, mut records) = (

@@ -40,8 +40,7 @@ pub(super) fn replicas_are(
             continue;
         }
         let rules = TopicRules::of(image, context, topic);
-        let lost = image.lost_replicas(*tp);
-        let mut change = PartitionChange::new(partition, rules, &is_active, lost);
+        let mut change = PartitionChange::of(image, *tp, partition, rules, &is_active);
         if standing == Standing::Usable {
             change.state.offline_replicas.retain(|r| *r != id);
         } else {

@@ -62,14 +62,46 @@ impl CloneRequest {
 }
 
 impl Recovery {
-    pub async fn clone_topic(&self, request: &CloneRequest) -> Result<CloneReport, RecoveryError> {
-        let topic = &request.topic;
+    pub async fn clone_topic(
+        self: &Arc<Self>,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
         let image = self.check_names(request).await?;
-        if let Some(id) = request.point {
-            return self.clone_from(&image, id, request).await;
-        }
+        let next = image.recovery().state.last_id.saturating_add(1);
+        let cloning = async {
+            match request.point {
+                Some(id) => self.clone_at(&image, id, request).await,
+                None => self.clone_fresh(&image, request).await,
+            }
+        };
+        let report = self.pinning(request.point.unwrap_or(next), cloning).await?;
+        self.wait_for_tails(report).await
+    }
+
+    /// Clones the last deleted topic of this name, from the newest restore point that has all of it.
+    pub async fn undelete_topic(
+        self: &Arc<Self>,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
+        let image = self.check_names(request).await?;
+        let cloning = async {
+            match request.point {
+                Some(id) => self.clone_at(&image, id, request).await,
+                None => self.clone_deleted(&image, request).await,
+            }
+        };
+        let report = self.pinning(request.point.unwrap_or(0), cloning).await?;
+        self.wait_for_tails(report).await
+    }
+
+    async fn clone_fresh(
+        &self,
+        image: &ClusterImage,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
+        let topic = &request.topic;
         ensure(image.topic(topic).is_some(), RecoveryError::no_topic(topic))?;
-        if is_opted_out(&image, topic) {
+        if is_opted_out(image, topic) {
             let reason = format!("topic {topic} has {POINT_TOPIC_KEY}=false");
             return Err(RecoveryError::Invalid(reason));
         }
@@ -89,16 +121,12 @@ impl Recovery {
         Err(RecoveryError::Unavailable(reason))
     }
 
-    /// Clones the last deleted topic of this name, from the newest restore point that has all of it.
-    pub async fn undelete_topic(
+    async fn clone_deleted(
         &self,
+        image: &ClusterImage,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
         let topic = &request.topic;
-        let image = self.check_names(request).await?;
-        if let Some(id) = request.point {
-            return self.clone_from(&image, id, request).await;
-        }
         let mut warnings = Vec::new();
         let mut is_needed = false;
         let mut found = None;
@@ -140,7 +168,7 @@ impl Recovery {
         self.create_clone(&source, request, warnings).await
     }
 
-    async fn clone_from(
+    async fn clone_at(
         &self,
         image: &ClusterImage,
         id: u64,
@@ -231,11 +259,16 @@ impl Recovery {
         };
         self.commit(RecoveryCommand::CreateClone(clone)).await?;
         tracing::info!(topic = name, source = %topic.name, restore_point = point.key.id, "created a topic from a restore point");
+        Ok(report)
+    }
+
+    /// The pending tails keep the restore point.
+    async fn wait_for_tails(&self, report: CloneReport) -> Result<CloneReport, RecoveryError> {
         let limit =
             Duration::from_secs(DOWNLOAD_SECONDS.saturating_add(report.downloaded_bytes >> 20));
         let is_done = |image: &ClusterImage| {
             let mut pending = image.pending_tails();
-            pending.all(|(partition, _)| partition.topic_id != id)
+            pending.all(|(partition, _)| base64_id(partition.topic_id.0) != report.kafka_id)
         };
         let subject = "the leaders of the new topic, which keep downloading; see their logs";
         self.wait_for(subject, limit, is_done).await?;

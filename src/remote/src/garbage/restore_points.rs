@@ -109,7 +109,9 @@ impl PointExpiry {
         let store = &recovery.tier.store;
         let interval_ms = recovery.interval_ms();
         let image = recovery.image();
-        let expired = expired_points(image.recovery(), interval_ms, self.retention_ms(), now_ms());
+        let mut expired =
+            expired_points(image.recovery(), interval_ms, self.retention_ms(), now_ms());
+        expired.retain(|id| !recovery.pins.holds(*id));
         let image = recovery.commit(RecoveryCommand::ExpirePoints(expired));
         for step in expiry_steps(image.await?.recovery()) {
             match step {

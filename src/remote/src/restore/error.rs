@@ -8,6 +8,7 @@ use strandline_metadata::recovery::POINT_KEY;
 use strandline_node::config::SettingsError;
 use strandline_quorum::QuorumError;
 use strandline_tiering::marker::MarkerError;
+use strandline_tiering::restore::UndoError;
 use strandline_tiering::restore_point::ObjectError;
 use strandline_tiering::store::StoreError;
 use thiserror::Error;
@@ -47,7 +48,7 @@ pub enum RestoreError {
     )]
     Rival { node_id: i32 },
     #[error(
-        "the interrupted restore cannot resume: the stores, their owner or strandline.cluster.id have changed. Empty this node's directories to begin anew"
+        "the interrupted restore cannot resume: it was undone, or the stores, their owner or strandline.cluster.id have changed. Empty this node's directories to begin anew"
     )]
     CannotResume,
     #[error("the prefix has used up all leader epochs")]
@@ -60,6 +61,14 @@ pub enum RestoreError {
         "{0}. Choose another restore point with --point, or pass --allow-partial to end each partition before its lost records"
     )]
     LostBundle(ObjectError),
+    #[error("nothing was changed, because {reason}. Choose one:\n  {}", choices.join("\n  "))]
+    #[non_exhaustive]
+    Choices {
+        reason: String,
+        choices: Vec<String>,
+    },
+    #[error(transparent)]
+    Undo(#[from] UndoError),
     #[error("--name: a restore point has the names of its topics; only --salvage needs them")]
     NamesWithPoint,
     #[error(

@@ -13,7 +13,7 @@ use strandline_metadata::{
 };
 use strandline_node::config::secret;
 use strandline_security::sealed::unseal;
-use strandline_tiering::restore::RestoreClaim;
+use strandline_tiering::restore::{RestoreClaim, RestoreEntry, branch_of};
 use strandline_tiering::restore_point::{
     PointKey, PointObject, RestorePoint, inherited_points, list_points, read_point,
     restored_records,
@@ -23,8 +23,11 @@ use strandline_types::{Offset, TopicIdPartition};
 use super::directories::Directories;
 use super::error::RestoreError;
 use super::identity::{first_leader_epoch, number_above};
+use super::owner::PointsSeen;
 use super::report::RestoreReport;
+use super::salvage::UnusableObject;
 use super::{PointChoice, Restore};
+use crate::restore_point::requests::superseded_points;
 
 /// A restore point that has been read and checked.
 pub(super) struct Chosen {
@@ -34,6 +37,8 @@ pub(super) struct Chosen {
     pub has_secrets: bool,
     /// The offsets of bundles that are lost.
     pub lost: BTreeMap<TopicIdPartition, Range<Offset>>,
+    /// Newer restore points that are lost.
+    pub unusable: Vec<UnusableObject>,
     pub warnings: Vec<String>,
 }
 
@@ -55,18 +60,29 @@ impl Restore<'_> {
         let first = earlier.map(|restore| restore.first_leader_epoch);
         number_above(&mut claim, epochs.chain(first).max().unwrap_or_default());
         let mut unplaced = self.place(&chosen.image, &claim)?;
+        self.check_owner_of(&claim, &mut chosen, &listed).await?;
         if self.options.is_dry_run {
             return Ok(RestoreReport::of_point(&chosen, &unplaced));
         }
-        let _locks = self.take_over(&claim, directories).await?;
+        let mut entry = RestoreEntry::from(claim.clone());
+        entry.restore_point = Some(chosen.point.key.id);
+        entry.has_milestones = true;
+        let _locks = self.take_over(&entry, directories).await?;
         // Until now, a running cluster could expire the restore point, or take a newer one.
         let before = std::mem::replace(&mut listed, list_points(&self.stores).await?);
         if listed != before && !self.options.is_read_only || !listed.contains(&chosen.point.key) {
+            let mut warnings = std::mem::take(&mut chosen.warnings);
             chosen = self.choose(&listed).await?;
             unplaced = self.place(&chosen.image, &claim)?;
+            warnings.retain(|warning| !chosen.warnings.contains(warning));
+            chosen.warnings.extend(warnings);
             chosen.warnings.push(
                 "the old cluster is still running, and its further records are not restored".into(),
             );
+            entry.restore_point = Some(chosen.point.key.id);
+            if !self.options.is_read_only {
+                entry.write(&self.stores).await?;
+            }
         }
         let mut report = RestoreReport::of_point(&chosen, &unplaced);
         let mut image = ClusterImage::default();
@@ -78,16 +94,50 @@ impl Restore<'_> {
         Ok(report)
     }
 
+    /// The newest restore point tells most about the owner, whichever one is restored.
+    async fn check_owner_of(
+        &self,
+        claim: &RestoreClaim,
+        chosen: &mut Chosen,
+        listed: &[PointKey],
+    ) -> Result<(), RestoreError> {
+        let key = chosen.point.key;
+        let other = self.newest_metadata(listed, Some(key)).await;
+        let newest = other
+            .as_ref()
+            .map_or((key, &chosen.image), |(key, image)| (*key, image));
+        let seen = PointsSeen { listed, newest };
+        self.check_owner(claim, Some(seen), &mut chosen.warnings)
+            .await
+    }
+
+    /// `None` if the newest restore point is `known` already, or cannot be read.
+    pub(super) async fn newest_metadata(
+        &self,
+        listed: &[PointKey],
+        known: Option<PointKey>,
+    ) -> Option<(PointKey, ClusterImage)> {
+        let newest = listed
+            .iter()
+            .rfind(|key| !self.history.is_undone(branch_of(key.id)));
+        let newest = *newest.filter(|newest| Some(**newest) != known)?;
+        let (_, point) = read_point(&self.stores, newest).await.ok()?;
+        Some((newest, decode_image(&point.image).ok()?))
+    }
+
     /// The newest restore point that the options admit, and whose object is whole.
     async fn choose(&self, listed: &[PointKey]) -> Result<Chosen, RestoreError> {
-        let admitted = listed.iter().rev().filter(|key| match self.options.point {
+        let mut admitted = listed.to_vec();
+        admitted.retain(|key| match self.options.point {
             PointChoice::Id(id) => key.id == id,
+            _ if self.history.is_undone(branch_of(key.id)) => false,
             PointChoice::Time(time_ms) => key.time_ms <= time_ms,
             _ => true,
         });
         let mut skipped = Vec::new();
+        let mut unusable = Vec::new();
         let mut partial = None;
-        for key in admitted {
+        for key in admitted.iter().rev() {
             if !key.is_complete && !self.options.allows_partial {
                 let id = key.id;
                 partial.get_or_insert_with(|| {
@@ -98,6 +148,10 @@ impl Restore<'_> {
             let (object, point) = match read_point(&self.stores, *key).await {
                 Err(error) if error.is_loss() => {
                     skipped.push(format!("{error}, and is skipped"));
+                    unusable.push(UnusableObject {
+                        object: key.object().to_string(),
+                        reason: error.to_string(),
+                    });
                     continue;
                 }
                 read => read?,
@@ -108,13 +162,15 @@ impl Restore<'_> {
                 point,
                 has_secrets: false,
                 lost: BTreeMap::new(),
+                unusable,
                 warnings: skipped,
             };
             if let Some(reason) = mismatch(&chosen.image, &supported()) {
                 return Err(RestoreError::Unsupported(reason));
             }
             chosen.has_secrets = self.add_secrets(&object, &mut chosen.image)?;
-            self.verify(&mut chosen).await?;
+            self.check_choice(&mut chosen, &admitted).await?;
+            self.verify(&mut chosen, listed).await?;
             if !self.options.is_read_only {
                 let expiring = self.expiry_warnings(&chosen, listed);
                 chosen.warnings.extend(expiring);
@@ -143,10 +199,15 @@ impl Restore<'_> {
                  they take no restore points, and all old ones expire"
                 )
             });
-        let newer = listed.iter().filter(|key| **key > chosen.point.key).count();
-        let newer = (newer > 0).then(|| {
+        let inherited = inherited_points(chosen.image.recovery(), listed);
+        let mut image = ClusterImage::default();
+        inherited.for_each(|record| image.apply(record));
+        let superseded = superseded_points(&image);
+        let newer = superseded.last().map(|newest| {
             format!(
-                "{newer} newer restore point(s) can be restored until --finish, which deletes them"
+                "{} newer or abandoned restore point(s), up to {}, can be restored until --finish, which deletes them",
+                superseded.len(),
+                newest.id
             )
         });
         disabled.into_iter().chain(newer).collect()
@@ -200,6 +261,27 @@ impl Restore<'_> {
         Some(acls.chain(users).collect())
     }
 
+    /// The number of brokers to wait for, and the fewest that will do. `needed` is the highest
+    /// replication factor.
+    fn brokers_for(&self, image: &ClusterImage, needed: u16) -> Result<(u16, u16), RestoreError> {
+        let count = |number: usize| u16::try_from(number).unwrap_or(u16::MAX);
+        let given = self.options.replication_factor;
+        let (configured, _) = self.placement()?;
+        if self.options.brokers.is_some() {
+            return Ok((configured, configured));
+        }
+        let settings = self.settings;
+        let old = count(image.brokers.len());
+        let needed = given.unwrap_or(needed);
+        let is_dynamic = settings.voters.is_empty() && !settings.controller_contacts.is_empty();
+        if is_dynamic || !settings.roles.broker {
+            return Ok((old.max(needed), needed));
+        }
+        // Static voters that are brokers too may be the whole cluster.
+        let more = if settings.voters.len() > 1 { old } else { 0 };
+        Ok((configured.max(more), configured))
+    }
+
     /// Each topic keeps its replication factor, as far as the brokers allow.
     fn place(
         &self,
@@ -208,18 +290,18 @@ impl Restore<'_> {
     ) -> Result<UnplacedTopics, RestoreError> {
         let factor =
             |topic: &Arc<TopicImage>| u16::try_from(topic.replication_factor()).unwrap_or(u16::MAX);
-        let (brokers, replication_factor) =
-            self.placement(image.topics().map(factor).max().unwrap_or(1))?;
+        let needed = image.topics().map(factor).max().unwrap_or(1);
+        let (brokers, fewest) = self.brokers_for(image, needed)?;
         let given = self.options.replication_factor;
         let topics = image.topics().map(|topic| UnplacedTopic {
             id: topic.id,
             name: topic.name.to_string(),
             partitions: topic.partitions.len() as i32,
-            replication_factor: Some(given.unwrap_or(factor(topic).min(brokers))),
+            replication_factor: Some(given.unwrap_or(factor(topic).min(fewest))),
         });
         Ok(UnplacedTopics {
             brokers,
-            replication_factor,
+            replication_factor: fewest,
             leader_epoch: first_leader_epoch(claim)?,
             topics: topics.collect(),
         })

@@ -6,14 +6,13 @@
 use strandline_metadata::controller::remote_store_key;
 use strandline_metadata::recovery::RestoreState;
 use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord};
-use strandline_tiering::restore::RestoreClaim;
+use strandline_tiering::restore::{RestoreClaim, UPLOADS_PER_BRANCH};
 use strandline_types::{LeaderEpoch, PrefixHistory};
 
 use super::RestoreError;
 
 const EPOCHS_PER_RESTORE: u32 = 1 << 20;
 const PRODUCER_IDS_PER_RESTORE: i64 = 1 << 40;
-const UPLOADS_PER_RESTORE: u64 = 1 << 32;
 
 /// Numbers the claim above the restore whose range has this epoch. The claims may be missing in a
 /// copy of the bucket.
@@ -41,10 +40,10 @@ pub fn add_identity(
     let points = image.recovery().points().map(|point| point.id);
     let newest = points.fold(image.newest_upload(), u64::max);
     // Each range begins at a multiple, so it lies above those of earlier restores that the bucket no longer shows.
-    let range = (newest / UPLOADS_PER_RESTORE)
+    let range = (newest / UPLOADS_PER_BRANCH)
         .saturating_add(1)
         .max(claim.number.into());
-    let first_point = range.saturating_mul(UPLOADS_PER_RESTORE);
+    let first_point = range.saturating_mul(UPLOADS_PER_BRANCH);
     image.apply(MetadataRecord::ClusterId(claim.cluster_id.clone()));
     image.apply(MetadataRecord::NextProducerId(first_producer_id));
     image.apply(MetadataRecord::NewestUpload(first_point));

@@ -12,15 +12,19 @@
 //! | quorum files | a node that still refuses to start | replaces the files |
 //! | removal of the local claim | a node that can start | finds directories that are not empty |
 
+mod choices;
 mod directories;
 mod error;
 mod from_point;
 mod identity;
 mod objections;
+mod owner;
+pub(crate) mod progress;
 mod report;
 pub mod salvage;
 mod salvaging;
 pub(crate) mod tails;
+mod undo;
 mod verification;
 
 use std::fs::File;
@@ -31,8 +35,10 @@ use strandline_metadata::recovery::{POINT_INTERVAL, RecoveryRecord, RecoveryStat
 use strandline_metadata::{ClusterImage, MetadataRecord};
 use strandline_node::config::{Settings, open_stores};
 use strandline_tiering::marker::read_marks;
-use strandline_tiering::restore::{RestoreClaim, StoreHandover, read_claims};
-use strandline_tiering::restore_point::list_points;
+use strandline_tiering::restore::{
+    RestoreClaim, RestoreEntry, RestoreHistory, StoreHandover, branch_of,
+};
+use strandline_tiering::restore_point::{PointKey, list_points};
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{TimestampMs, base64_id};
 use uuid::Uuid;
@@ -45,6 +51,7 @@ use crate::PointList;
 pub use self::directories::check_no_restore;
 pub use self::error::RestoreError;
 pub use self::report::{OffsetRange, RestoreReport, RestoredPartition, RestoredTopic};
+pub use self::undo::{UndoReport, undo};
 
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -95,7 +102,9 @@ pub fn restore<'a>(
             settings,
             options,
             progress,
+            history: RestoreHistory::read(&stores).await?,
             stores,
+            is_resumed: false,
         }
         .run()
         .await
@@ -110,9 +119,12 @@ pub async fn list_restore_points(settings: &Settings) -> Result<PointList, Resto
     let warning = keys
         .is_empty()
         .then(|| format!("{place} has no restore point; check the prefix, and {POINT_INTERVAL}"));
+    let entries = RestoreHistory::read(&stores).await?.entries;
     Ok(PointList {
         restore_points: keys.into_iter().map(Into::into).collect(),
+        branches: entries.iter().map(Into::into).collect(),
         warnings: warning.into_iter().collect(),
+        ..PointList::default()
     })
 }
 
@@ -130,22 +142,26 @@ struct Restore<'a> {
     options: &'a RestoreOptions,
     progress: &'a dyn Fn(usize, usize),
     stores: RemoteStore,
+    history: RestoreHistory,
+    /// The operator has accepted the objections in an earlier run.
+    is_resumed: bool,
 }
 
 impl Restore<'_> {
-    async fn run(self) -> Result<RestoreReport, RestoreError> {
+    async fn run(mut self) -> Result<RestoreReport, RestoreError> {
         let options = self.options;
         let directories = Directories::of(self.settings);
-        self.placement(1)?;
+        self.placement()?;
         let (interrupted, mut warnings) = match directories.check() {
             Err(error) if options.is_dry_run => (None, vec![error.to_string()]),
             checked => (checked?, Vec::new()),
         };
+        let points = list_points(&self.stores).await?;
+        self.is_resumed = interrupted.is_some();
         let claim = match interrupted {
             Some(claim) => self.resumed(claim).await?,
-            None => self.new_claim(&mut warnings).await?,
+            None => self.new_claim(&points, &mut warnings).await?,
         };
-        let points = list_points(&self.stores).await?;
         let mut report = if options.point == PointChoice::Salvage
             || options.point == PointChoice::Newest && points.is_empty()
         {
@@ -158,8 +174,8 @@ impl Restore<'_> {
         Ok(report)
     }
 
-    /// The number of brokers, and the default replication factor. `needed` is the highest known one.
-    fn placement(&self, needed: u16) -> Result<(u16, u16), RestoreError> {
+    /// The number of brokers and the default replication factor, by the options and the settings alone.
+    fn placement(&self) -> Result<(u16, u16), RestoreError> {
         let options = self.options;
         let config = self.settings.file();
         let configured = config.number_of(keys::DEFAULT_REPLICATION_FACTOR);
@@ -169,7 +185,7 @@ impl Restore<'_> {
         let expected = if self.settings.roles.broker {
             self.settings.voters.len().try_into().unwrap_or(0)
         } else {
-            options.replication_factor.unwrap_or(needed)
+            1
         };
         let brokers = options.brokers.unwrap_or(replication_factor.max(expected));
         if !(1..=brokers).contains(&replication_factor) {
@@ -184,9 +200,10 @@ impl Restore<'_> {
     /// Locks the directories and takes the prefixes, unless the restore is read-only.
     async fn take_over(
         &self,
-        claim: &RestoreClaim,
+        entry: &RestoreEntry,
         directories: &Directories<'_>,
     ) -> Result<Vec<File>, RestoreError> {
+        let claim = &entry.claim;
         if self.options.is_read_only {
             return directories.begin(claim);
         }
@@ -196,7 +213,7 @@ impl Restore<'_> {
         }
         let locks = directories.begin(claim)?;
         self.check_rivals(claim, directories).await?;
-        claim.write(&self.stores).await?;
+        entry.write(&self.stores).await?;
         self.check_rivals(claim, directories).await?;
         claim.take_prefixes(&self.stores).await?;
         Ok(locks)
@@ -255,14 +272,19 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn new_claim(&self, warnings: &mut Vec<String>) -> Result<RestoreClaim, RestoreError> {
-        let claims = read_claims(&self.stores).await?;
-        let last = claims.into_iter().max_by_key(|claim| claim.number);
+    async fn new_claim(
+        &self,
+        points: &[PointKey],
+        warnings: &mut Vec<String>,
+    ) -> Result<RestoreClaim, RestoreError> {
+        let last = self.history.entries.last();
         let mut stores = Vec::new();
         for (id, store) in self.stores.all() {
             stores.push(StoreHandover::new(id, read_marks(store).await?));
         }
-        let last_number = last.as_ref().map_or(0, |last| last.number);
+        // The number names the branch, also in a copy of the bucket that lacks claims.
+        let last_branch = points.last().map_or(0, |point| branch_of(point.id));
+        let last_number = last.map_or(0, |last| last.claim.number).max(last_branch);
         let cluster_id = self.settings.cluster_id.clone();
         let claim = RestoreClaim {
             id: Uuid::new_v4(),
@@ -271,8 +293,8 @@ impl Restore<'_> {
             node_id: self.settings.node_id,
             stores,
         };
-        let last = last.filter(|_| !self.options.is_read_only);
-        let objections = objections(self.settings, &claim, last.as_ref()).await;
+        let last = last.filter(|last| !self.options.is_read_only && !last.is_undone);
+        let objections = objections(self.settings, &claim, last.map(|last| &last.claim)).await;
         self.overrule(objections, warnings)?;
         Ok(claim)
     }
@@ -282,7 +304,8 @@ impl Restore<'_> {
         let claimed = claim.stores.iter().map(|one| one.store.as_deref());
         let cluster_id = self.settings.cluster_id.as_ref();
         let mut fits = self.stores.all().map(|(id, _)| id).eq(claimed)
-            && cluster_id.is_none_or(|id| *id == claim.cluster_id);
+            && cluster_id.is_none_or(|id| *id == claim.cluster_id)
+            && !self.history.is_undone(claim.number);
         for ((_, store), handover) in self.stores.all().zip(&claim.stores) {
             let marker = read_marks(store).await?.marker;
             fits &= marker == handover.previous_marker

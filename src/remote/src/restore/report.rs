@@ -40,6 +40,8 @@ pub struct RestoreReport {
     /// Until `tier restore --finish`.
     pub retention_paused: bool,
     pub brokers: u16,
+    /// So many brokers suffice when no further one has come for a while.
+    pub fewest_brokers: u16,
     pub replication_factor: u16,
     /// By name.
     pub topics: Vec<RestoredTopic>,
@@ -76,6 +78,8 @@ pub struct RestoredPartition {
     pub bytes: u64,
     /// The records above the remote segments.
     pub tail_bytes: u64,
+    /// The first of these records.
+    pub tail_start_offset: Offset,
     /// The partition was unavailable at the restore point, and has an earlier state.
     pub was_unavailable: bool,
     pub max_timestamp_ms: Option<TimestampMs>,
@@ -132,9 +136,10 @@ impl RestoreReport {
             read_only: false,
             retention_paused: true,
             brokers: unplaced.brokers,
+            fewest_brokers: unplaced.fewest_brokers(),
             replication_factor: factors.max().unwrap_or(unplaced.replication_factor),
             topics,
-            unusable_objects: Vec::new(),
+            unusable_objects: chosen.unusable.clone(),
             not_recovered: NOT_IN_POINT.into_iter().chain(no_secrets).collect(),
             warnings,
         }
@@ -153,6 +158,7 @@ impl RestoreReport {
             read_only: false,
             retention_paused: false,
             brokers: unplaced.brokers,
+            fewest_brokers: unplaced.brokers,
             replication_factor: unplaced.replication_factor,
             topics,
             unusable_objects: salvage.unusable.clone(),
@@ -188,6 +194,7 @@ fn partition(partition: PartitionId, log: &SalvagedLog) -> RestoredPartition {
         end_offset: log.offsets.end,
         segments: segments().count(),
         tail_bytes: 0,
+        tail_start_offset: log.offsets.end,
         was_unavailable: false,
         bytes: segments().map(RemoteLogSegmentMetadata::log_bytes).sum(),
         max_timestamp_ms: newest_ms.filter(|newest| *newest >= 0),
@@ -220,6 +227,7 @@ fn partition_of_point(
             .sum::<u64>() as usize,
         bytes: remote.readable_bytes(),
         tail_bytes: tail.bytes(),
+        tail_start_offset: tail.start_offset,
         was_unavailable: chosen.point.unavailable.contains(&id),
         max_timestamp_ms: None,
         lost: lost.map(range).collect(),

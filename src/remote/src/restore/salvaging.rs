@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use strandline_metadata::UnplacedTopics;
 use strandline_metadata::recovery::RecoveryImage;
-use strandline_tiering::restore::{Inventory, RestoreClaim, list_uploads};
+use strandline_tiering::restore::{Inventory, RestoreClaim, RestoreEntry, list_uploads};
 use strandline_tiering::restore_point::{PointKey, inherited_points};
 use strandline_tiering::throttle::Throttle;
 
@@ -12,6 +12,7 @@ use super::Restore;
 use super::directories::Directories;
 use super::error::RestoreError;
 use super::identity::{first_leader_epoch, number_above};
+use super::owner::PointsSeen;
 use super::report::RestoreReport;
 use crate::restore::salvage::{self, Salvage};
 use crate::uploader;
@@ -24,7 +25,7 @@ impl Restore<'_> {
         points: &[PointKey],
         directories: &Directories<'_>,
     ) -> Result<RestoreReport, RestoreError> {
-        let (brokers, replication_factor) = self.placement(1)?;
+        let (brokers, replication_factor) = self.placement()?;
         let uploads = list_uploads(&self.stores).await?;
         let mut found = self.scan(&uploads).await?;
         number_above(&mut claim, found.highest_leader_epoch);
@@ -35,11 +36,21 @@ impl Restore<'_> {
             leader_epoch,
             topics: Vec::new(),
         };
-        if self.options.is_dry_run {
-            return Ok(RestoreReport::of_salvage(&found, &unplaced));
-        }
-        let _locks = self.take_over(&claim, directories).await?;
         let mut warnings = Vec::new();
+        let newest = self.newest_metadata(points, None).await;
+        let seen = newest.as_ref().map(|(key, image)| PointsSeen {
+            listed: points,
+            newest: (*key, image),
+        });
+        self.check_owner(&claim, seen, &mut warnings).await?;
+        if self.options.is_dry_run {
+            let report = RestoreReport::of_salvage(&found, &unplaced);
+            return Ok(RestoreReport { warnings, ..report });
+        }
+        let mut entry = RestoreEntry::from(claim.clone());
+        // Without restore points, a salvage is finished at once.
+        entry.has_milestones = !points.is_empty();
+        let _locks = self.take_over(&entry, directories).await?;
         if self.options.is_read_only {
             let warning =
                 "a read-only salvage cannot serve segments whose side objects are unusable";

@@ -2,7 +2,7 @@
 //! time of a restore does not grow with the history.
 
 use futures::StreamExt;
-use strandline_tiering::restore_point::{BundleCheck, lost_runs, newest_objects, probe};
+use strandline_tiering::restore_point::{BundleCheck, PointKey, lost_runs, newest_objects, probe};
 
 use super::Restore;
 use super::error::RestoreError;
@@ -16,7 +16,11 @@ const MAX_PROBES: usize = 2000;
 const PROBES_AT_ONCE: usize = 32;
 
 impl Restore<'_> {
-    pub(super) async fn verify(&self, chosen: &mut Chosen) -> Result<(), RestoreError> {
+    pub(super) async fn verify(
+        &self,
+        chosen: &mut Chosen,
+        listed: &[PointKey],
+    ) -> Result<(), RestoreError> {
         let bundles = chosen.point.runs_by_bundle();
         let mut objects = newest_objects(&chosen.image, None, MAX_PROBES + 1);
         let mut entries = chosen
@@ -47,7 +51,9 @@ impl Restore<'_> {
             advance();
             let Some(lost) = lost? else { continue };
             if !self.options.allows_partial {
-                return Err(RestoreError::LostBundle(lost.cause));
+                return Err(self
+                    .lost_bundle(chosen.point.key, listed, lost.cause)
+                    .await?);
             }
             for (partition, run) in lost.runs {
                 let Some(tail) = chosen.point.tails.get_mut(&partition) else {

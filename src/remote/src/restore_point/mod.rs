@@ -13,6 +13,7 @@
 
 pub(crate) mod participant;
 pub(crate) mod parts;
+mod persistence;
 pub(crate) mod requests;
 pub(crate) mod schedule;
 pub(crate) mod stale_runs;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::controller::RecoveryCommand;
-use strandline_metadata::recovery::PointRequest;
+use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_metadata::{ClusterImage, decode_image};
+use strandline_tiering::restore::{RestoreEntry, branch_of};
 use strandline_tiering::restore_point::{PointKey, read_point};
 use strandline_types::TimestampMs;
 
@@ -21,6 +22,12 @@ const POINT_TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct PointList {
     /// Oldest first.
     pub restore_points: Vec<ListedPoint>,
+    /// The restores of the prefix. Only a listing of the bucket has them.
+    #[serde(default)]
+    pub branches: Vec<Branch>,
+    /// The restore points that `tier restore --finish` deletes. Only a running cluster lists them.
+    #[serde(default)]
+    pub superseded: Vec<SupersededPoint>,
     pub warnings: Vec<String>,
 }
 
@@ -30,6 +37,30 @@ pub struct ListedPoint {
     pub id: u64,
     pub time_ms: TimestampMs,
     pub complete: bool,
+    #[serde(default)]
+    pub branch: u32,
+}
+
+/// The history that a restore has begun.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Branch {
+    pub branch: u32,
+    pub cluster_id: String,
+    /// `None` for a salvage, and for the restore of an earlier release.
+    pub restored_from: Option<u64>,
+    pub undone: bool,
+}
+
+impl From<&RestoreEntry> for Branch {
+    fn from(entry: &RestoreEntry) -> Self {
+        Self {
+            branch: entry.claim.number,
+            cluster_id: entry.claim.cluster_id.clone(),
+            restored_from: entry.restore_point,
+            undone: entry.is_undone,
+        }
+    }
 }
 
 impl From<PointKey> for ListedPoint {
@@ -38,8 +69,26 @@ impl From<PointKey> for ListedPoint {
             id: key.id,
             time_ms: key.time_ms,
             complete: key.is_complete,
+            branch: branch_of(key.id),
         }
     }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SupersededPoint {
+    pub id: u64,
+    pub time_ms: TimestampMs,
+}
+
+pub(crate) fn superseded_points(image: &ClusterImage) -> Vec<SupersededPoint> {
+    let all = image.recovery().points();
+    all.filter(|point| point.state == PointState::Superseded)
+        .map(|point| SupersededPoint {
+            id: point.id,
+            time_ms: point.time_ms,
+        })
+        .collect()
 }
 
 pub(crate) fn finished_point(image: &ClusterImage, id: u64) -> Result<PointKey, RecoveryError> {
@@ -94,6 +143,8 @@ impl Recovery {
         };
         PointList {
             restore_points: finished.map(|point| PointKey::of(point).into()).collect(),
+            branches: Vec::new(),
+            superseded: superseded_points(&image),
             warnings: obstacle
                 .into_iter()
                 .chain(recovery_warning(&image))
@@ -126,15 +177,5 @@ impl Recovery {
         fresh(&image).ok_or_else(|| {
             RecoveryError::Unavailable(format!("no restore point was taken: {error}"))
         })
-    }
-
-    /// Resumes retention. Returns whether it was paused.
-    pub async fn finish_restore(&self) -> Result<bool, RecoveryError> {
-        let was_paused = self.current_image().await?.recovery().pauses_retention();
-        if was_paused {
-            self.commit(RecoveryCommand::FinishRestore).await?;
-            tracing::info!("the restore is finished, and retention resumes");
-        }
-        Ok(was_paused)
     }
 }

@@ -10,7 +10,7 @@ use strandline_metadata::recovery::PointState;
 use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::tasks::{Scope, Task};
-use strandline_tiering::restore::{StoreHandover, read_claims};
+use strandline_tiering::restore::RestoreHistory;
 use strandline_types::LogWindow;
 use thiserror::Error;
 
@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(250);
 /// The first pause after an attempt without a complete restore point. The pause doubles up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 
-const FENCE_CHECK: Duration = Duration::from_secs(10);
+const FENCE_CHECK: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The state of the cluster that an operator must end.
@@ -30,7 +30,7 @@ pub fn recovery_warning(image: &ClusterImage) -> Option<String> {
     let recovery = image.recovery();
     if let Some(cluster) = &recovery.state.superseded_by {
         return Some(format!(
-            "this cluster accepts no records, because it was restored as cluster {cluster}; move the clients there, and stop this one"
+            "this cluster accepts no records, because cluster {cluster} has its bucket prefix. Move the clients there, and stop this one; `strandline tier restore CONFIG --undo` reverses a mistaken restore"
         ));
     }
     if recovery.is_read_only() {
@@ -170,21 +170,15 @@ impl Recovery {
         }
     }
 
-    /// Fences the cluster if a restore has taken its prefix, and ends the fence once the prefix is back.
+    /// Fences the cluster if a restore or an undo has taken its prefix, and ends the fence once the prefix is back.
     async fn update_fence(&self, image: &ClusterImage) -> Result<(), RecoveryError> {
         let own = image.prefix_view(None).store_id;
         let mut successor = None;
-        if image.recovery().state.superseded_by.is_none() {
-            let took_prefix = |handover: &StoreHandover| {
-                let marker = handover.previous_marker.as_ref();
-                marker.is_some_and(|marker| Some(marker.store_id) == own)
-            };
-            let claims = read_claims(&self.tier.store).await?.into_iter();
-            successor = claims
-                .filter(|claim| claim.stores.iter().any(took_prefix))
-                .max_by_key(|claim| claim.number);
+        if let Some(own) = own.filter(|_| image.recovery().state.superseded_by.is_none()) {
+            let history = RestoreHistory::read(&self.tier.store).await?;
+            successor = history.successor_of(own).map(str::to_owned);
         }
-        let command = RecoveryCommand::Supersede(successor.map(|claim| claim.cluster_id));
+        let command = RecoveryCommand::Supersede(successor);
         self.commit(command).await.map(drop)
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Instant;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
@@ -53,6 +54,7 @@ pub(super) async fn read_front(
 
 pub(super) struct TailBundleWriter<'a> {
     tier: &'a Tier,
+    began: Instant,
     new_id: fn(u64, u64) -> TailBundleId,
     id: TailBundleId,
     bytes: Vec<u8>,
@@ -62,9 +64,15 @@ pub(super) struct TailBundleWriter<'a> {
 }
 
 impl<'a> TailBundleWriter<'a> {
-    pub fn new(tier: &'a Tier, point: u64, new_id: fn(u64, u64) -> TailBundleId) -> Self {
+    pub fn new(
+        tier: &'a Tier,
+        point: u64,
+        began: Instant,
+        new_id: fn(u64, u64) -> TailBundleId,
+    ) -> Self {
         Self {
             tier,
+            began,
             new_id,
             id: new_id(point, rand::random()),
             bytes: Vec::new(),
@@ -144,7 +152,10 @@ impl<'a> TailBundleWriter<'a> {
         if !self.bytes.is_empty() {
             let object = self.id.object();
             let bytes = std::mem::take(&mut self.bytes).into();
-            let (length, _) = self.tier.uploader.upload_object(&object, bytes).await?;
+            let length = self
+                .tier
+                .upload_for_point(&object, bytes, self.began)
+                .await?;
             self.bundles.insert(self.id, length);
             self.halved_bytes = self.halved_bytes.map(|bytes| bytes.saturating_sub(length));
             self.id = (self.new_id)(self.id.point, rand::random());

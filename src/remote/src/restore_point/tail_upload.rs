@@ -94,7 +94,7 @@ impl TailUpload {
     }
 
     fn writer(&self, new_id: fn(u64, u64) -> TailBundleId) -> TailBundleWriter<'_> {
-        TailBundleWriter::new(&self.tier, self.point, new_id)
+        TailBundleWriter::new(&self.tier, self.point, self.began, new_id)
     }
 
     async fn plan_moves(

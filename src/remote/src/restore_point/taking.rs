@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use strandline_metadata::config::topic_value;
@@ -66,6 +66,7 @@ impl Recovery {
         let before = self.verify_owner().await?;
         let id = before.newest_upload().saturating_add(1);
         let time_ms = now_ms();
+        let began = Instant::now();
         let start = RecoveryCommand::StartPoint { id, time_ms };
         let started = self.commit(start).await?;
         self.load_previous(&started, before.recovery().state.request, previous)
@@ -82,7 +83,7 @@ impl Recovery {
             }
         }
         let image = draft.image.clone();
-        let base = self.upload_base(id, &image, previous).await?;
+        let base = self.upload_base(id, began, &image, previous).await?;
         // The key derivation takes seconds on these low-priority threads if the CPUs are busy, and
         // a stop must not wait for it.
         let encoding = tokio::task::spawn_blocking(move || {
@@ -101,7 +102,7 @@ impl Recovery {
             return Err(RecoveryError::Abandoned);
         }
         let object = point.key.object();
-        self.tier.uploader.upload_object(&object, encoded).await?;
+        self.tier.upload_for_point(&object, encoded, began).await?;
         let error =
             (!point.key.is_complete).then(|| describe_partial(&point, &image, errors.first()));
         self.commit(RecoveryCommand::FinishPoint {
@@ -176,6 +177,7 @@ impl Recovery {
     async fn upload_base(
         &self,
         point: u64,
+        began: Instant,
         image: &Arc<ClusterImage>,
         previous: &Predecessor,
     ) -> Result<MetadataBase, RecoveryError> {
@@ -192,8 +194,7 @@ impl Recovery {
         let (base, objects) = advancing.await?;
         for (id, bytes) in objects {
             self.tier
-                .uploader
-                .upload_object(&id.object(), bytes)
+                .upload_for_point(&id.object(), bytes, began)
                 .await?;
         }
         Ok(base)

@@ -58,7 +58,9 @@ impl AppendGate {
             // Clients retry this error, so their records can still reach the restored cluster.
             return Err(PartitionError::Refused {
                 code: ErrorCode::NotEnoughReplicas,
-                message: format!("this cluster is fenced: it was restored as cluster {cluster}"),
+                message: format!(
+                    "this cluster is fenced: cluster {cluster} has its bucket prefix; `strandline tier restore CONFIG --undo` reverses a mistaken restore"
+                ),
             });
         }
         let lost = lost_producers(recovery.restore);

@@ -75,7 +75,11 @@ async fn create(State(pages): State<Arc<Pages>>) -> Response {
 
 async fn finish(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
-        Ok(json!({"was_paused": recovery.finish_restore().await?}))
+        let deleted = recovery.finish_restore().await?;
+        Ok(json!({
+            "was_paused": deleted.is_some(),
+            "deleted_restore_points": deleted.unwrap_or_default(),
+        }))
     })
     .await
 }

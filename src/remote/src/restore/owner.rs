@@ -1,0 +1,162 @@
+//! Looks for signs that the owner of the prefix is alive: a broker at one of its addresses, or a new
+//! restore point.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use futures::future::join_all;
+use strandline_client::{ClientOptions, Cluster};
+use strandline_metadata::config::keys;
+use strandline_metadata::{ClusterImage, ConfigResource};
+use strandline_node::runtime::clock::now_ms;
+use strandline_tiering::marker::{OwnerListener, read_owner_listeners};
+use strandline_tiering::restore::RestoreClaim;
+use strandline_tiering::restore_point::{PointKey, list_points};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Restore, RestoreError};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A proxy without a broker behind it closes the connection within this time.
+const STAYS_OPEN: Duration = Duration::from_millis(500);
+
+/// A restore point may be late by one interval, within these limits.
+const LATE_MS: (i64, i64) = (2000, 15_000);
+/// The longest wait for the next restore point. Refused connections are good evidence already.
+const WAIT: Duration = Duration::from_secs(150);
+const WAIT_AFTER_REFUSALS: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(500);
+
+const ADVICE: &str =
+    "A restore would stop that cluster. `strandline tier drill` and --read-only leave it alone";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sighting {
+    Owner,
+    /// The host responds, and the owner does not listen there.
+    Absent,
+    Unreachable,
+}
+
+/// The restore points at the start of the command.
+pub(super) struct PointsSeen<'a> {
+    pub listed: &'a [PointKey],
+    /// The newest one that can be read, with its metadata.
+    pub newest: (PointKey, &'a ClusterImage),
+}
+
+impl Restore<'_> {
+    /// Objects if the owner is alive.
+    pub(super) async fn check_owner(
+        &self,
+        claim: &RestoreClaim,
+        points: Option<PointsSeen<'_>>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), RestoreError> {
+        let marker = claim
+            .stores
+            .first()
+            .and_then(|one| one.previous_marker.as_ref());
+        if self.options.is_read_only || self.is_resumed {
+            return Ok(());
+        }
+        let mut listeners = BTreeSet::from_iter(read_owner_listeners(&self.stores).await?);
+        listeners.extend(
+            points
+                .iter()
+                .flat_map(|seen| OwnerListener::of(seen.newest.1)),
+        );
+        let of_point = || points.as_ref()?.newest.1.cluster_id.as_deref();
+        let Some(owner) = marker
+            .map(|marker| marker.cluster_id.as_str())
+            .or_else(of_point)
+        else {
+            return Ok(());
+        };
+        // A copy of a bucket has the marker too, and its restore harms nobody. Only the operator knows.
+        let sightings = join_all(listeners.iter().map(|one| look_at(one, owner))).await;
+        let mut found = listeners.iter().zip(&sightings);
+        if let Some((listener, _)) = found.find(|(_, sighting)| **sighting == Sighting::Owner) {
+            let objection = format!(
+                "cluster {owner} owns the prefix, and seems to be alive at {}:{}. {ADVICE}",
+                listener.host, listener.port
+            );
+            return self.overrule(vec![objection], warnings);
+        }
+        let is_absent = !sightings.is_empty() && sightings.iter().all(|s| *s == Sighting::Absent);
+        let Some(seen) = points.filter(|_| !self.options.is_forced) else {
+            return Ok(());
+        };
+        let mut due_in = self.next_point_in(&seen);
+        if due_in > if is_absent { WAIT_AFTER_REFUSALS } else { WAIT } {
+            warnings.extend((!is_absent).then(|| format!(
+                "cluster {owner} cannot be reached, and its next restore point is not due yet. Make sure that it has stopped"
+            )));
+            due_in = Duration::ZERO;
+        }
+        if due_in > WAIT_AFTER_REFUSALS {
+            tracing::warn!(
+                seconds = due_in.as_secs(),
+                "waiting whether the old cluster takes another restore point; --force does not wait"
+            );
+        }
+        let deadline = Instant::now() + due_in;
+        loop {
+            let listed = list_points(&self.stores).await?;
+            if let Some(new) = listed.iter().find(|key| !seen.listed.contains(key)) {
+                let objection = format!(
+                    "cluster {owner} owns the prefix, and is alive: restore point {} has just appeared. {ADVICE}",
+                    new.id
+                );
+                return self.overrule(vec![objection], warnings);
+            }
+            if Instant::now() >= deadline {
+                return Ok(());
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// The time until a live owner has certainly taken another restore point.
+    fn next_point_in(&self, seen: &PointsSeen<'_>) -> Duration {
+        let (newest, image) = seen.newest;
+        let mut config = self.settings.file();
+        config.dynamic_default = image.configs(&ConfigResource::Broker(None)).clone();
+        let configured = config.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS);
+        let before = seen.listed.iter().rfind(|key| key.id < newest.id);
+        let observed = before.map(|before| newest.time_ms.saturating_sub(before.time_ms));
+        let interval_ms = Some(configured).filter(|ms| *ms > 0).or(observed);
+        let interval_ms = interval_ms.unwrap_or(0).max(0);
+        let age_ms = now_ms().saturating_sub(newest.time_ms).max(0);
+        let left_ms = interval_ms
+            .saturating_add(interval_ms.clamp(LATE_MS.0, LATE_MS.1))
+            .saturating_sub(age_ms);
+        Duration::from_millis(left_ms.try_into().unwrap_or(0))
+    }
+}
+
+/// Only a listener without security tells its cluster id. Any other counts as the owner's.
+async fn look_at(listener: &OwnerListener, owner: &str) -> Sighting {
+    let connecting = TcpStream::connect((listener.host.as_str(), listener.port));
+    let stream = match timeout(CONNECT_TIMEOUT, connecting).await {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return Sighting::Absent,
+        _ => return Sighting::Unreachable,
+    };
+    if timeout(STAYS_OPEN, stream.peek(&mut [0])).await.is_ok() {
+        return Sighting::Absent;
+    }
+    if let Ok(address) = stream.peer_addr()
+        && listener.security_protocol == "PLAINTEXT"
+    {
+        let cluster = Cluster::new(&address.to_string(), ClientOptions::default());
+        if let Ok(Ok(metadata)) = timeout(CONNECT_TIMEOUT, cluster.metadata(Some(&[]))).await
+            && metadata.cluster_id.as_deref().is_some_and(|id| id != owner)
+        {
+            return Sighting::Absent;
+        }
+    }
+    Sighting::Owner
+}

@@ -1,0 +1,37 @@
+//! `strandline tier restore --undo`. The steps are in `strandline_tiering::restore`.
+
+use serde::Serialize;
+use strandline_node::config::Settings;
+use strandline_tiering::restore::{UndoMode, undo_restore};
+
+use super::{RestoreError, RestoreOptions, open};
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct UndoReport {
+    /// `false` after a dry run.
+    pub undone: bool,
+    /// The cluster that gets the prefix back.
+    pub cluster_id: String,
+    pub fenced_cluster_id: String,
+    pub losses: Vec<String>,
+}
+
+/// Uses the stores of the settings, and only `is_dry_run` and `is_forced` of the options.
+pub async fn undo(
+    settings: &Settings,
+    options: &RestoreOptions,
+) -> Result<UndoReport, RestoreError> {
+    let mode = match (options.is_dry_run, options.is_forced) {
+        (true, _) => UndoMode::DryRun,
+        (false, true) => UndoMode::AcceptLoss,
+        (false, false) => UndoMode::Safe,
+    };
+    let (entry, losses) = undo_restore(&open(settings).await?, mode).await?;
+    Ok(UndoReport {
+        undone: !options.is_dry_run,
+        cluster_id: entry.previous_cluster().unwrap_or_default().to_owned(),
+        fenced_cluster_id: entry.claim.cluster_id,
+        losses: losses.iter().map(ToString::to_string).collect(),
+    })
+}

@@ -1,0 +1,230 @@
+//! A restore beside a cluster that is alive: the objection, and the way back.
+
+use strandline_broker::restore::{RestoreError, RestoreOptions, UndoReport, undo};
+
+use super::*;
+
+const OFTEN: (&str, &str) = (INTERVAL, "100");
+
+async fn undo_with(
+    broker: &TestBroker,
+    choose: fn(&mut RestoreOptions),
+) -> Result<UndoReport, RestoreError> {
+    let mut options = RestoreOptions::default();
+    choose(&mut options);
+    undo(&broker.settings(), &options).await
+}
+
+async fn try_produce(broker: &TestBroker) -> Result<i64, String> {
+    let mut client = broker.client().await;
+    let produced = client
+        .produce("t", 0, Compression::None, &[record("late")])
+        .await;
+    produced.map_err(|error| error.to_string())
+}
+
+/// Produces nothing, because a record would be accepted until then.
+async fn is_fenced(broker: &TestBroker) {
+    eventually("the cluster is fenced", || async {
+        broker
+            .http_get("/readyz")
+            .await
+            .contains("--undo")
+            .then_some(())
+    })
+    .await;
+}
+
+async fn force(new: &mut TestBroker) {
+    run(&new.settings(), |options| options.is_forced = true)
+        .await
+        .unwrap();
+    serve(new, "t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_live_owner_is_seen_at_its_address_or_in_the_bucket() {
+    let unreachable = ("advertised.listeners", "PLAINTEXT://127.0.0.1:1");
+    for (properties, sign) in [
+        (&[ON_REQUEST][..], "seems to be alive at"),
+        (&[OFTEN, unreachable], "has just appeared"),
+    ] {
+        let mut old = TestBroker::start_tiered(properties).await;
+        eventually("a restore point", || async {
+            listed(&old, "restore-points").pop()
+        })
+        .await;
+        let new = beside(&old, &[OFTEN]);
+        let error = error_of(&new.settings()).await;
+        assert!(error.contains(sign) && error.contains("--force"), "{error}");
+        let report = run(&new.settings(), |options| options.is_dry_run = true)
+            .await
+            .unwrap();
+        assert!(report.warnings.iter().any(|warning| warning.contains(sign)));
+        assert!(listed(&old, "restores").is_empty());
+        old.kill().await;
+        run(&new.settings(), |_| {}).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_cluster_at_the_old_address_is_no_objection() {
+    let mut old = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    take_point(&old.http_address()).await;
+    let listener = format!("PLAINTEXT://{}", old.address());
+    lose(&mut old).await;
+    let mut other = TestBroker::start(&[("listeners", &listener)]).await;
+    run(&beside(&old, &[]).settings(), |_| {}).await.unwrap();
+    other.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_fences_the_restored_cluster_and_the_old_one_resumes_with_all_records() {
+    let mut old = TestBroker::start_tiered(&[OFTEN]).await;
+    let values = filled(&old, "t", &TIERED, 1000).await;
+    offloaded(&mut old.client().await, "t").await;
+    take_point(&old.http_address()).await;
+    let mut new = beside(&old, &[OFTEN, (RETENTION, "0")]);
+    assert!(
+        undo_with(&new, |_| {})
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("nothing to undo")
+    );
+    force(&mut new).await;
+    is_fenced(&old).await;
+    delete_topic(&new.address(), "t").await;
+    filled(&new, "t", &[], 0).await;
+    for _ in 0..15 {
+        take_point(&new.http_address()).await;
+    }
+
+    assert!(
+        !undo_with(&new, |options| options.is_dry_run = true)
+            .await
+            .unwrap()
+            .undone
+    );
+    assert!(undo_with(&new, |_| {}).await.unwrap().losses.is_empty());
+    assert!(try_produce(&new).await.unwrap_err().contains("--undo"));
+    assert_ne!(
+        request(&new.http_address(), "POST /tier/restore/finish", "")
+            .await
+            .0,
+        200
+    );
+    is_fenced(&new).await;
+    new.stop().await;
+    assert!(
+        new.try_resume()
+            .await
+            .unwrap_err()
+            .contains("belongs to cluster")
+    );
+
+    assert_eq!(
+        eventually("the old cluster resumes", || async {
+            try_produce(&old).await.ok()
+        })
+        .await,
+        1000
+    );
+    let values = [values, vec!["late".into()]].concat();
+    old.stop().await;
+    old.resume().await;
+    assert!(values_of(&old, "t").await == values);
+    // The restore points of the undone branch have higher ids.
+    take_point(&old.http_address()).await;
+    lose(&mut old).await;
+    run(&old.settings(), |_| {}).await.unwrap();
+    old.resume().await;
+    assert!(values_of(&old, "t").await == values);
+    old.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_needs_consent_after_a_record_or_the_end_of_the_restore() {
+    for loss in ["has accepted records", "is finished"] {
+        let mut old = TestBroker::start_tiered(&[ON_REQUEST]).await;
+        let values = filled(&old, "t", &[], 10).await;
+        take_point(&old.http_address()).await;
+        old.stop().await;
+        let mut new = beside(&old, &[]);
+        force(&mut new).await;
+        if loss == "is finished" {
+            finish(&new).await;
+        } else {
+            try_produce(&new).await.unwrap();
+        }
+        new.kill().await;
+        assert!(old.try_resume().await.unwrap_err().contains("--undo"));
+        let error = undo_with(&old, |_| {}).await.unwrap_err().to_string();
+        assert!(error.contains(loss) && error.contains("--force"), "{error}");
+        serve(&mut new, "t").await;
+        try_produce(&new).await.unwrap();
+        new.stop().await;
+        assert!(
+            undo_with(&old, |options| options.is_forced = true)
+                .await
+                .unwrap()
+                .losses
+                .concat()
+                .contains(loss)
+        );
+        old.resume().await;
+        assert_eq!(values_of(&old, "t").await, values);
+        old.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_undo_continues_and_only_the_first_record_needs_the_store() {
+    let s3 = S3Server::start().await;
+    let mut old = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let values = filled(&old, "t", &[], 10).await;
+    take_point(&old.http_address()).await;
+    old.stop().await;
+    let mut new = beside(&old, &[]);
+    force(&mut new).await;
+    let deny = |method, part| {
+        s3.heal();
+        s3.inject(method, part, u32::MAX, strandline_tests::Fault::Forbidden);
+    };
+    deny("PUT", ".written");
+    assert!(
+        try_produce(&new)
+            .await
+            .unwrap_err()
+            .contains("accepts no records yet")
+    );
+    s3.heal();
+    eventually("the store is back", || async {
+        try_produce(&new).await.ok()
+    })
+    .await;
+    new.stop().await;
+    deny("*", "");
+    serve(&mut new, "t").await;
+    try_produce(&new).await.unwrap();
+    new.stop().await;
+
+    for object in [
+        "restores/",
+        "strandline-store.json",
+        "strandline-generation.json",
+    ] {
+        deny("PUT", object);
+        let error = undo_with(&new, |options| options.is_forced = true)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(object), "{error}");
+    }
+    s3.heal();
+    undo_with(&new, |options| options.is_forced = true)
+        .await
+        .unwrap();
+    old.resume().await;
+    assert_eq!(values_of(&old, "t").await, values);
+    old.stop().await;
+}

@@ -1,0 +1,39 @@
+//! The branches of a prefix's history. Each restore begins one, with its own range of upload numbers
+//! and restore point ids. Pure.
+
+use std::collections::BTreeMap;
+
+use strandline_metadata::recovery::{PointState, RecoveryImage};
+
+use super::RestoreHistory;
+use crate::restore_point::PointKey;
+
+pub const UPLOADS_PER_BRANCH: u64 = 1 << 32;
+
+/// The branch of an upload number or a restore point id. The first cluster has branch 0.
+pub fn branch_of(number: u64) -> u32 {
+    u32::try_from(number / UPLOADS_PER_BRANCH).unwrap_or(u32::MAX)
+}
+
+/// The newest restore point of each earlier branch, if `head` does not descend from it and no
+/// operator has given it up. `known` is of the metadata of `head`; `listed` is sorted.
+pub fn abandoned_tips(
+    head: PointKey,
+    known: &RecoveryImage,
+    listed: &[PointKey],
+    history: &RestoreHistory,
+) -> Vec<PointKey> {
+    let mut tips = BTreeMap::new();
+    for key in listed {
+        let branch = branch_of(key.id);
+        if branch < branch_of(head.id) && !history.is_undone(branch) {
+            tips.insert(branch, *key);
+        }
+    }
+    let is_abandoned = |tip: &PointKey| match known.point(tip.id) {
+        Some(entry) => entry.state == PointState::Superseded,
+        // The old cluster took it after the restore.
+        None => known.pauses_retention(),
+    };
+    tips.into_values().filter(is_abandoned).collect()
+}
