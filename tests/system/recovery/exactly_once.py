@@ -6,6 +6,7 @@ Usage: exactly_once.py DIRECTORY SEED
 import contextlib
 import json
 import random
+import re
 import subprocess
 import sys
 import time
@@ -80,13 +81,16 @@ def check_acknowledged(cluster, acknowledged, time_ms, ends):
 
 def restore_with_kills(cluster):
     """Returns the restore point."""
-    began = time.monotonic()
-    report = json.loads(subprocess.check_output(cluster.restore_command("--dry-run")))
+    # A node that has just been down leaves a partial restore point. The first choice is the newest complete one.
+    refusal = subprocess.run(cluster.restore_command("--dry-run"), capture_output=True, text=True, check=False).stderr
+    choice = re.findall(r"^  (--point) (\d+):", refusal, re.MULTILINE)
+    options, began = choice[0] if choice else (), time.monotonic()
+    report = json.loads(subprocess.check_output(cluster.restore_command("--dry-run", *options)))
     seconds, logs = time.monotonic() - began, cluster.first.directory / "logs"
     while not (logs / "__cluster_metadata").exists() or (logs / ".restore-claim").exists():
         seconds *= random.uniform(1, 1.3)
         with contextlib.suppress(subprocess.TimeoutExpired):
-            subprocess.check_output(cluster.restore_command(), timeout=seconds)
+            subprocess.check_output(cluster.restore_command(*options), timeout=seconds)
     for node in cluster.nodes:
         node.launch()
     time.sleep(random.uniform(0, 1))
