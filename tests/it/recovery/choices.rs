@@ -14,7 +14,7 @@ async fn a_look_at_an_old_restore_point_does_not_replace_the_newest() {
     let good = take_point(&broker.http_address()).await;
     lose(&mut broker).await;
     run(&broker.settings(), |options| {
-        options.point = PointChoice::Id(old)
+        options.point = PointChoice::Id(old);
     })
     .await
     .unwrap();
@@ -41,13 +41,13 @@ async fn a_look_at_an_old_restore_point_does_not_replace_the_newest() {
     assert!(choice(stale).contains("lacks 990 offsets in t"), "{error}");
     assert!(choice(good).contains("lacks 20 offsets in t"), "{error}");
     let by_time = run(&broker.settings(), |options| {
-        options.point = PointChoice::Time(i64::MAX)
+        options.point = PointChoice::Time(i64::MAX);
     })
     .await;
     assert!(by_time.is_err());
 
     run(&broker.settings(), |options| {
-        options.point = PointChoice::Id(good)
+        options.point = PointChoice::Id(good);
     })
     .await
     .unwrap();
@@ -111,7 +111,7 @@ async fn newer_records_in_a_partial_restore_point_need_a_choice() {
         assert!(error.contains(part), "{error}");
     }
     let report = run(&cluster.settings(1), |options| {
-        options.allows_partial = true
+        options.allows_partial = true;
     })
     .await
     .unwrap();
@@ -141,7 +141,7 @@ async fn a_copy_that_lacks_the_newest_bundles_names_the_newest_usable_restore_po
         "{error}"
     );
     run(&broker.settings(), |options| {
-        options.point = PointChoice::Id(usable)
+        options.point = PointChoice::Id(usable);
     })
     .await
     .unwrap();

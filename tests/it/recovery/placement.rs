@@ -105,7 +105,7 @@ async fn another_replica_takes_over_from_a_leader_that_stops_during_its_download
     let store: Vec<_> = store.map(|(key, value)| (&**key, &**value)).collect();
     let mut cluster = TestCluster::prepare(3, &store);
     run(&cluster.settings(1), |options| {
-        options.replication_factor = Some(3)
+        options.replication_factor = Some(3);
     })
     .await
     .unwrap();
