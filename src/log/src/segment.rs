@@ -176,6 +176,8 @@ impl Segment {
     #[cfg(test)]
     pub(crate) fn with_file(self, log: File) -> Self {
         let log = PooledFile::new(&self.log_path, log).unwrap();
+        // Otherwise the pool may close the handle and open the file again for reading and writing.
+        log.keep_open().unwrap();
         Self { log, ..self }
     }
 
