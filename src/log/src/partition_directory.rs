@@ -8,7 +8,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use strandline_types::{TimestampMs, TopicId, TopicPartition, base64_id, parse_base64_id};
+use strandline_types::{
+    TimestampMs, TopicId, TopicIdPartition, TopicPartition, base64_id, parse_base64_id,
+};
 use uuid::Uuid;
 
 use crate::epoch_checkpoint::EPOCH_FILE;
@@ -27,6 +29,7 @@ const DELETED_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 /// A replica on its way from another log directory.
 const FUTURE_SUFFIX: &str = "-future";
+const MAX_NAME_BYTES: usize = 255;
 
 /// A partition's directory as found at start.
 #[derive(Clone, Debug)]
@@ -153,17 +156,43 @@ impl LogDir {
     /// Removes directories that were set aside at or before `until_ms`; returns their paths.
     pub fn remove_strays(&self, until_ms: TimestampMs) -> io::Result<Vec<PathBuf>> {
         let mut removed = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            let path = entry?.path();
-            let name = path.file_name().and_then(|n| n.to_str());
-            let aside = name.and_then(|n| n.strip_suffix(STRAY_SUFFIX));
-            let since = aside.and_then(|n| n.rsplit_once('.')?.1.parse::<TimestampMs>().ok());
-            if since.is_some_and(|since| since <= until_ms) && !is_foreign(&path) {
+        for (since_ms, path) in self.stray_paths()? {
+            if since_ms <= until_ms && !is_foreign(&path) {
                 fs::remove_dir_all(&path)?;
                 removed.push(path);
             }
         }
         Ok(removed)
+    }
+
+    /// The logs that were set aside, each with the time of that; oldest first.
+    pub fn stray_logs(&self) -> io::Result<Vec<(TimestampMs, TopicIdPartition, PathBuf)>> {
+        let logs = self
+            .stray_paths()?
+            .into_iter()
+            .filter_map(|(since_ms, path)| {
+                let name = path.file_name()?.to_str()?.rsplitn(3, '.').nth(2)?;
+                let (name, _) = parse_name(name).filter(|(_, is_future)| !is_future)?;
+                let id = TopicIdPartition {
+                    topic_id: read_topic_id(&path).ok()?,
+                    partition: name.partition,
+                };
+                Some((since_ms, id, path))
+            });
+        Ok(logs.collect())
+    }
+
+    fn stray_paths(&self) -> io::Result<Vec<(TimestampMs, PathBuf)>> {
+        let mut strays = Vec::new();
+        for entry in fs::read_dir(&self.path)? {
+            let path = entry?.path();
+            let name = path.file_name().and_then(|n| n.to_str());
+            let aside = name.and_then(|n| n.strip_suffix(STRAY_SUFFIX));
+            let since = aside.and_then(|n| n.rsplit_once('.')?.1.parse::<TimestampMs>().ok());
+            strays.extend(since.map(|since| (since, path)));
+        }
+        strays.sort();
+        Ok(strays)
     }
 }
 
@@ -232,10 +261,12 @@ fn is_foreign(path: &Path) -> bool {
     entries.peek().is_some() && !entries.any(|entry| entry.file_name().to_str().is_some_and(is_own))
 }
 
+/// Shortens the topic's name if the result would be too long for a file system.
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{}{suffix}", Uuid::new_v4().simple()));
-    PathBuf::from(name)
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let name = format!("{name}.{}{suffix}", Uuid::new_v4().simple());
+    let excess = name.len().saturating_sub(MAX_NAME_BYTES);
+    path.with_file_name(name.get(excess..).unwrap_or(&name))
 }
 
 #[cfg(test)]

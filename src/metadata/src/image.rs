@@ -523,6 +523,7 @@ impl ClusterImage {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
+        self.before_deletion(id);
         let Some(name) = self.topic_names.remove(&id) else {
             return;
         };

@@ -1,13 +1,16 @@
 //! The records and commands of all levels: the frozen types of level 3, and all later ones (ADR 72).
 
+use std::sync::Arc;
+
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
-use strandline_types::{BrokerEpoch, BrokerId};
+use strandline_types::{BrokerEpoch, BrokerId, TopicId, TopicIdPartition};
 
 use crate::ClusterImage;
 use crate::Eviction;
 use crate::controller::Command;
 use crate::features::LEVEL_4;
 use crate::record::MetadataRecord;
+use crate::recovery::{Activity, IdleMark, UnsavedTopic};
 
 /// The frozen types have lower variant numbers.
 const FIRST_EXTENSION: u32 = 64;
@@ -30,6 +33,13 @@ pub enum RecordExtension {
     Uncordoned(#[n(0)] BrokerId),
     #[n(66)]
     Eviction(#[n(0)] Eviction),
+    #[n(67)]
+    Activity(#[n(0)] Activity),
+    /// Only snapshots have this record.
+    #[n(68)]
+    UnsavedTopic(#[n(0)] UnsavedTopic),
+    #[n(69)]
+    ForgetUnsavedTopic(#[n(0)] TopicId),
     // Number 255 is taken by restore points, for the reference to their base.
 }
 
@@ -54,6 +64,14 @@ pub enum CommandExtension {
     /// Creates the restored topics on the active brokers, if these suffice. Needs no new record.
     #[n(67)]
     PlaceRestored,
+    /// A leader's marks during a restore point. Those that are out of date are ignored.
+    #[n(68)]
+    MarkIdle(#[n(0)] BrokerId, #[n(1)] u64, #[n(2)] Vec<IdleMark>),
+    #[n(69)]
+    MarkActive(#[n(0)] Vec<TopicIdPartition>),
+    /// Lets the replicas delete the logs.
+    #[n(70)]
+    ForgetUnsavedTopics(#[n(0)] Vec<TopicId>),
 }
 
 impl ClusterRecord {
@@ -64,19 +82,25 @@ impl ClusterRecord {
             Self::Extension(
                 RecordExtension::Cordoned(_)
                 | RecordExtension::Uncordoned(_)
-                | RecordExtension::Eviction(_),
+                | RecordExtension::Eviction(_)
+                | RecordExtension::Activity(_)
+                | RecordExtension::UnsavedTopic(_)
+                | RecordExtension::ForgetUnsavedTopic(_),
             ) => LEVEL_4,
         }
     }
 
-    /// The record as a restore point has it; `None` if it describes only the machines.
+    /// The record as a restored cluster gets it; `None` if it describes only the machines.
     pub fn into_restorable(self) -> Option<MetadataRecord> {
         match self {
             Self::Base(record) => Some(record),
             Self::Extension(
                 RecordExtension::Cordoned(_)
                 | RecordExtension::Uncordoned(_)
-                | RecordExtension::Eviction(_),
+                | RecordExtension::Eviction(_)
+                | RecordExtension::Activity(_)
+                | RecordExtension::UnsavedTopic(_)
+                | RecordExtension::ForgetUnsavedTopic(_),
             ) => None,
         }
     }
@@ -94,6 +118,17 @@ impl ClusterImage {
             }
             ClusterRecord::Extension(RecordExtension::Eviction(eviction)) => {
                 self.remote_mut(eviction.partition).eviction = Some(eviction);
+            }
+            ClusterRecord::Extension(RecordExtension::Activity(activity)) => {
+                let recovery = Arc::make_mut(&mut self.recovery);
+                recovery.activity.insert(activity.partition, activity);
+            }
+            ClusterRecord::Extension(RecordExtension::UnsavedTopic(topic)) => {
+                let recovery = Arc::make_mut(&mut self.recovery);
+                recovery.unsaved.insert(topic.id, Arc::new(topic));
+            }
+            ClusterRecord::Extension(RecordExtension::ForgetUnsavedTopic(id)) => {
+                Arc::make_mut(&mut self.recovery).unsaved.remove(&id);
             }
         }
     }
@@ -118,9 +153,18 @@ impl ClusterImage {
             .values()
             .filter_map(|log| log.eviction)
             .map(RecordExtension::Eviction);
+        let activity = self.recovery.activity.values().copied();
+        let extensions = cordoned
+            .chain(evictions)
+            .chain(activity.map(RecordExtension::Activity))
+            .chain(
+                self.unsaved_topics()
+                    .cloned()
+                    .map(RecordExtension::UnsavedTopic),
+            );
         self.base_records(segments)
             .map(ClusterRecord::Base)
-            .chain(cordoned.chain(evictions).map(ClusterRecord::Extension))
+            .chain(extensions.map(ClusterRecord::Extension))
     }
 
     #[deprecated = "omits the records from level 4 on; use `all_records`"]

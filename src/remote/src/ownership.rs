@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
-use strandline_metadata::controller::prefix_command;
+use strandline_metadata::controller::{Command, prefix_command};
 use strandline_metadata::features::{LEVEL_4, PAGES, STRANDLINE_VERSION};
 use strandline_node::config::Settings;
 use strandline_quorum::Quorum;
@@ -49,6 +49,23 @@ pub enum OwnershipError {
     LevelTooLow,
     #[error("{0}: the store does not return the marker or the generation that was written")]
     Unsettled(String),
+}
+
+/// The quorum as a check uses it. The simulation has its own.
+pub(crate) trait PrefixQuorum {
+    fn image(&self) -> Arc<ClusterImage>;
+    async fn commit(&self, command: Command) -> Result<(), String>;
+}
+
+impl PrefixQuorum for Quorum {
+    fn image(&self) -> Arc<ClusterImage> {
+        Self::image(self)
+    }
+
+    async fn commit(&self, command: Command) -> Result<(), String> {
+        let submitted = self.submit(command).await;
+        submitted.map(drop).map_err(|error| error.to_string())
+    }
 }
 
 /// The cluster that a process belongs to, as its properties or its log directories say.
@@ -100,7 +117,7 @@ pub async fn recheck(
 pub(crate) async fn check(
     store: &RemoteStore,
     id: Option<&str>,
-    quorum: &Quorum,
+    quorum: &impl PrefixQuorum,
     purpose: Purpose,
     adopt: &str,
 ) -> Result<Arc<ClusterImage>, OwnershipError> {
@@ -185,7 +202,7 @@ fn check_quorum(image: &ClusterImage, id: Option<&str>) -> Result<(), OwnershipE
 async fn list(
     store: &RemoteStore,
     id: Option<&str>,
-    quorum: &Quorum,
+    quorum: &impl PrefixQuorum,
     check: &OwnershipCheck<'_>,
 ) -> Result<Event, MarkerError> {
     let is_known = |key: &ObjectKey| {
@@ -206,11 +223,10 @@ async fn list(
 }
 
 async fn submit(
-    quorum: &Quorum,
+    quorum: &impl PrefixQuorum,
     id: Option<&str>,
     change: PrefixChange,
 ) -> Result<(), OwnershipError> {
-    let submitted = quorum.submit(prefix_command(id, change)).await;
-    submitted.map_err(|error| OwnershipError::Quorum(error.to_string()))?;
-    Ok(())
+    let committed = quorum.commit(prefix_command(id, change)).await;
+    committed.map_err(OwnershipError::Quorum)
 }

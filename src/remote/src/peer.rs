@@ -1,6 +1,6 @@
 //! The requests between brokers for restore points, repairs and usage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ pub enum Request {
     RebuildPage(#[n(0)] RemoteLogSegmentId),
     #[n(7)]
     Usage,
-    /// A part of the tails and rewrites of an `Upload`. Level 4.
+    /// A part of the tails and rewrites of an `Upload`, and of the deleted topics among them. Level 4.
     #[n(8)]
     UploadPart(#[n(0)] Attempt, #[n(1)] MessagePart),
     /// As `Poll`, for the part of the result at this position. Level 4.
@@ -115,7 +115,9 @@ impl Request {
                 return recovery()?.resume(attempt).await.map(Response::Resumed);
             }
             Self::Upload(attempt, tails, rewrites) => {
-                recovery()?.begin_upload(attempt, tails, rewrites).await?;
+                recovery()?
+                    .begin_upload(attempt, (tails, rewrites, BTreeSet::new()))
+                    .await?;
             }
             Self::UploadPart(attempt, part) => recovery()?.receive_part(attempt, part).await?,
             Self::Poll(attempt) => {

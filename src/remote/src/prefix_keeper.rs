@@ -173,7 +173,13 @@ impl PrefixKeeper {
 
     async fn check(&self) -> Result<(), OwnershipError> {
         let id = self.id.as_deref();
-        let checking = check(&self.store, id, &self.quorum, Purpose::Acquire, &self.adopt);
+        let checking = check(
+            &self.store,
+            id,
+            &*self.quorum,
+            Purpose::Acquire,
+            &self.adopt,
+        );
         checking.await.map(drop)
     }
 

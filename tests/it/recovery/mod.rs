@@ -5,10 +5,12 @@ mod bad_input;
 mod buckets;
 mod choices;
 mod clones;
+mod idle;
 mod placement;
 mod restore_points;
 mod routes;
 pub mod scrub;
+mod undelete;
 mod undo;
 
 use std::fs;
@@ -60,6 +62,16 @@ pub async fn take_point(address: &str) -> u64 {
     eventually("a restore point is complete", || async {
         let (_, point) = request(address, "POST /tier/restore-points", "").await;
         point["id"].as_u64().filter(|_| point["complete"] == true)
+    })
+    .await
+}
+
+/// Complete or not.
+pub async fn next_point(cluster: &strandline_tests::TestCluster) -> Value {
+    eventually("a restore point is taken", || async {
+        let address = cluster.http_address(cluster.any());
+        let (status, point) = request(&address, "POST /tier/restore-points", "").await;
+        (status == 200).then_some(point)
     })
     .await
 }

@@ -50,10 +50,7 @@ async fn a_live_owner_is_seen_at_its_address_or_in_the_bucket() {
         (&[OFTEN, unreachable], "has just appeared"),
     ] {
         let mut old = TestBroker::start_tiered(properties).await;
-        eventually("a restore point", || async {
-            listed(&old, "restore-points").pop()
-        })
-        .await;
+        take_point(&old.http_address()).await;
         let new = beside(&old, &[OFTEN]);
         let error = error_of(&new.settings()).await;
         assert!(error.contains(sign) && error.contains("--force"), "{error}");

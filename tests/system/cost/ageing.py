@@ -13,7 +13,7 @@ import time
 from cluster import INTERVAL, main, measured, metric
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from machine import wait_for
+from machine import STRANDLINE, sh, wait_for
 from proxy import Proxy
 from topics import REMOTE, cpu_seconds, heap_megabytes, offload, peak_megabytes, producer_of, send, write
 
@@ -179,6 +179,30 @@ def commits(machine, proxy):
         costs.append(sorted(rounds)[2])
         measured(f"{10 * topics.stop} partitions: {costs[-1] * 1e6:.0f} µs for a commit")
     measured(f"ten times the partitions: {costs[1] / costs[0]:.2f} of the CPU time")
+    assert costs[1] <= 1.3 * costs[0]
+
+
+def deletions(machine, proxy):
+    """The deletion of a topic with N and 10 N partitions uploads only its new records, and a drill downloads each tail about once."""
+    cluster = proxy.cluster(machine, 3, f"{INTERVAL}=3600000")
+    for partitions in (100, 1000):
+        topic, stored = f"t{partitions}", 50 * partitions * 1000
+        cluster.create(topic, partitions)
+        write(cluster, topic, ((number % partitions, None, os.urandom(1000)) for number in range(50 * partitions)))
+        wait_for("a restore point", lambda: cluster.tier("restore-points --create")["complete"])
+        before = proxy.downloaded
+        sh(f"{STRANDLINE} tier drill {cluster.first.config}")
+        drilled = (proxy.downloaded - before) / stored
+        write(cluster, topic, ((number % partitions, None, os.urandom(1000)) for number in range(5 * partitions)))
+        uploaded, puts = proxy.uploaded, proxy.counts["put"]
+        cluster.tool("kafka-topics", f"--delete --topic {topic}")
+        cluster.tier("restore-points --create")
+        uploaded, puts = (proxy.uploaded - uploaded) / (stored / 10), proxy.counts["put"] - puts
+        measured(f"{partitions} partitions: a drill downloads {drilled:.2f} of the tails; a deletion uploads {uploaded:.2f} of the new records in {puts} PUTs")
+        assert drilled <= 2.5 and uploaded <= 1.5 and puts <= 12
+        assert cluster.tier(f"undelete --topic {topic}")["end_offsets"] == [55] * partitions
+        assert len(cluster.read(topic, partitions)) == 55 * partitions
+        cluster.tool("kafka-topics", f"--delete --topic {topic}")
 
 
 def prediction(machine, proxy):
@@ -215,5 +239,5 @@ def prediction(machine, proxy):
     assert abs(cluster.tier("cost")["dollars_per_month"] / report["dollars_per_month"] - 1) <= 0.1
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (idle_points, point_memory, uploads, rounds, merges, commits, prediction)}
+SCENARIOS = {scenario.__name__: scenario for scenario in (idle_points, point_memory, uploads, rounds, merges, commits, deletions, prediction)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))

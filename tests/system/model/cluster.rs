@@ -223,16 +223,18 @@ impl Cluster {
             self.empty_disks(id)?;
         }
         let factor = format!("--replication-factor={}", self.nodes().len());
-        let words = [&["tier", "restore", &factor], options].concat();
+        self.tier_command(node, &[&["restore", &factor], options].concat())
+    }
+
+    /// Runs a `tier` command with the node's file. The command must succeed.
+    pub fn tier_command(&self, node: NodeId, words: &[&str]) -> Result<()> {
         let status = self
-            .spawn(node, &words)?
+            .spawn(node, &[&["tier"], words].concat())?
             .wait(Duration::MAX)
             .map_err(anyhow::Error::msg)?;
         if !status.success() {
-            bail!(
-                Rule::BrokerFailure
-                    .broken(format!("the restore on node {node} ended with {status}"))
-            );
+            let fault = format!("tier {words:?} on node {node} ended with {status}");
+            bail!(Rule::BrokerFailure.broken(fault));
         }
         Ok(())
     }

@@ -28,8 +28,15 @@ impl Worker<'_> {
         self.client.take_restore_point()?;
         self.event("destroy all disks, and restore the restore point");
         run.cluster.kill(&nodes)?;
-        run.cluster
-            .restore_on_empty_disks(pick(&mut self.rng, &nodes), &[])?;
+        let node = pick(&mut self.rng, &nodes);
+        if self.rng.random_bool(0.5) {
+            self.event("drill, restore, and undo the restore");
+            run.cluster.tier_command(node, &["drill"])?;
+            run.cluster.restore_on_empty_disks(node, &[])?;
+            run.cluster.tier_command(node, &["restore", "--undo"])?;
+            run.count("(restores undone)");
+        }
+        run.cluster.restore_on_empty_disks(node, &[])?;
         run.model().note_restore();
         self.start_nodes(&nodes)?;
         let operations = self.client.retry("the operations", |client| {
@@ -64,7 +71,6 @@ impl Worker<'_> {
     }
 
     fn delete_and_undelete(&mut self, topic: TopicId) -> Result<()> {
-        self.client.take_restore_point()?;
         self.event(format!("delete and undelete t{topic}"));
         self.client.delete_topic(topic)?;
         self.client

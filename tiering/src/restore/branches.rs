@@ -30,10 +30,10 @@ pub fn abandoned_tips(
             tips.insert(branch, *key);
         }
     }
-    let is_abandoned = |tip: &PointKey| match known.point(tip.id) {
-        Some(entry) => entry.state == PointState::Superseded,
-        // The old cluster took it after the restore.
-        None => known.pauses_retention(),
+    // An unknown one may be of an old cluster that outlived the restore.
+    let is_abandoned = |tip: &PointKey| {
+        let entry = known.point(tip.id);
+        entry.is_none_or(|entry| entry.state == PointState::Superseded)
     };
     tips.into_values().filter(is_abandoned).collect()
 }

@@ -21,4 +21,4 @@ pub use claim::{RestoreClaim, StoreHandover, read_claims};
 pub use inventory::{Inventory, ListedUpload, list_uploads};
 pub use restore_history::{Milestone, RestoreEntry, RestoreHistory};
 pub use segment_history::{SalvagedLog, SegmentCondition, SegmentHistory};
-pub use undo::{UndoError, UndoLoss, UndoMode, undo_restore};
+pub use undo::{Undo, UndoError, UndoLoss, UndoMode, undo_restore};

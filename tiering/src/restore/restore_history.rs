@@ -1,8 +1,8 @@
 //! The restores of a prefix: the objects below `restores/` (`docs/FORMATS.md`).
 //!
-//! Only commands write a claim, and only the restored cluster writes its milestones. The cluster
-//! writes a milestone and then reads the claim; an undo writes the claim and then lists the
-//! milestones. So at least one of the two sees the other.
+//! Each object has one writer: the restore its claim, the restored cluster its milestones, and an undo
+//! its state. The cluster writes a milestone and then reads that state; an undo writes its state and
+//! then lists the milestones. So at least one of the two sees the other.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,23 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::RestoreClaim;
+use super::{RestoreClaim, branch_of};
 use crate::marker::{MarkerError, failed, read_json, write_json};
 use crate::store::RemoteStore;
 
 const FOLDER: &str = "restores";
+const UNDO: &str = "undo";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum UndoState {
+    /// Also without any undo.
+    #[default]
+    Withdrawn,
+    /// A milestone may still prevent the undo.
+    Announced,
+    Decided,
+}
 
 /// A step of the restored cluster after which an undo loses something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +50,7 @@ impl Milestone {
     }
 }
 
-/// A claim, with the fields that releases up to 0.1.3 ignore.
+/// A claim, with the fields that releases up to 0.1.2 ignore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestoreEntry {
@@ -50,8 +62,8 @@ pub struct RestoreEntry {
     /// Whether the absence of a milestone proves anything.
     #[serde(default)]
     pub has_milestones: bool,
-    #[serde(default)]
-    pub is_undone: bool,
+    #[serde(skip)]
+    pub(super) undo: UndoState,
     #[serde(skip)]
     pub milestones: BTreeSet<Milestone>,
 }
@@ -62,7 +74,7 @@ impl From<RestoreClaim> for RestoreEntry {
             claim,
             restore_point: None,
             has_milestones: false,
-            is_undone: false,
+            undo: UndoState::default(),
             milestones: BTreeSet::new(),
         }
     }
@@ -77,6 +89,25 @@ impl RestoreEntry {
     pub fn previous_cluster(&self) -> Option<&str> {
         let marker = self.claim.stores.first()?.previous_marker.as_ref()?;
         Some(&marker.cluster_id)
+    }
+
+    pub fn is_undone(&self) -> bool {
+        self.undo == UndoState::Decided
+    }
+
+    fn may_act(&self) -> bool {
+        self.undo == UndoState::Withdrawn
+    }
+
+    pub(super) async fn set_undo(
+        &mut self,
+        store: &RemoteStore,
+        state: UndoState,
+    ) -> Result<(), MarkerError> {
+        if std::mem::replace(&mut self.undo, state) != state {
+            write_json(store, &self.key(store, UNDO), &state).await?;
+        }
+        Ok(())
     }
 
     fn key(&self, store: &RemoteStore, extension: &str) -> Path {
@@ -110,15 +141,30 @@ impl RestoreHistory {
         for entry in &mut entries {
             let is_listed = |one: &Milestone| keys.contains(&entry.key(store, one.extension()));
             entry.milestones = Milestone::ALL.into_iter().filter(is_listed).collect();
+            if let Some(key) = keys.get(&entry.key(store, UNDO)) {
+                entry.undo = read_json(store, key).await?.unwrap_or_default();
+            }
         }
         entries.sort_by_key(|entry| entry.claim.number);
         Ok(Self { entries })
     }
 
-    /// Whether an operator has undone the restore that began this branch.
+    /// Whether an operator has undone the restore that began this branch. Rivals share a number, and
+    /// the undo of one must not hide the records of the other.
     pub fn is_undone(&self, branch: u32) -> bool {
-        let mut entries = self.entries.iter();
-        entries.any(|entry| entry.claim.number == branch && entry.is_undone)
+        let mut rivals = self
+            .entries
+            .iter()
+            .filter(|entry| entry.claim.number == branch);
+        rivals.clone().any(RestoreEntry::is_undone)
+            && rivals.all(|entry| entry.is_undone() || entry.milestones.is_empty())
+    }
+
+    /// Whether a restore takes this restore point only by its id.
+    pub fn is_given_up(&self, point: u64) -> bool {
+        let continues =
+            |entry: &RestoreEntry| entry.restore_point == Some(point) && !entry.is_undone();
+        self.is_undone(branch_of(point)) && !self.entries.iter().any(continues)
     }
 
     /// The restore that has made the cluster with this store id.
@@ -131,13 +177,13 @@ impl RestoreHistory {
 
     /// The cluster that a restore or an undo has put in the place of the one with this store id.
     pub fn successor_of(&self, store_id: Uuid) -> Option<&str> {
-        if let Some(undone) = self.origin_of(store_id).filter(|entry| entry.is_undone) {
+        if let Some(undone) = self.origin_of(store_id).filter(|entry| entry.is_undone()) {
             return undone.previous_cluster();
         }
         let successor = self.entries.iter().rfind(|entry| {
             let stores = entry.claim.stores.iter();
             let mut replaced = stores.filter_map(|handover| handover.previous_marker.as_ref());
-            !entry.is_undone && replaced.any(|marker| marker.store_id == store_id)
+            !entry.is_undone() && replaced.any(|marker| marker.store_id == store_id)
         });
         successor.map(|entry| entry.claim.cluster_id.as_str())
     }
@@ -151,7 +197,7 @@ impl RestoreHistory {
     ) -> Result<bool, MarkerError> {
         let mut history = Self::read(store).await?;
         if let Some(entry) = history.origin_of(store_id)
-            && !entry.is_undone
+            && entry.may_act()
             && !entry.milestones.contains(&milestone)
         {
             let key = entry.key(store, milestone.extension());
@@ -159,6 +205,6 @@ impl RestoreHistory {
             history = Self::read(store).await?;
         }
         let origin = history.origin_of(store_id);
-        Ok(origin.is_none_or(|entry| !entry.is_undone))
+        Ok(origin.is_none_or(RestoreEntry::may_act))
     }
 }

@@ -2,16 +2,20 @@
 //!
 //! | last step before a crash | left behind | the next run |
 //! |---|---|---|
-//! | claim marked as undone | a restored cluster that reaches no further milestone | continues |
+//! | undo announced | a restored cluster that reaches no further milestone | continues, or withdraws |
+//! | undo decided | the same, and a branch that restores ignore | continues |
 //! | marker written | both clusters are refused | continues |
 //! | generation written | nothing | undoes the restore before this one, if there is one |
 
 use strandline_types::Generation;
 use thiserror::Error;
 
+use super::restore_history::UndoState;
 use super::{Milestone, RestoreEntry, RestoreHistory, StoreHandover};
 use crate::marker::{MarkerError, Marks, read_marks, write_generation, write_marker};
 use crate::store::RemoteStore;
+
+const MAX_ROUNDS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -56,35 +60,65 @@ fn sentence(losses: &[UndoLoss]) -> String {
     parts.join("; and ")
 }
 
-/// Returns the restore, and the losses of undoing it.
-pub async fn undo_restore(
-    stores: &RemoteStore,
-    mode: UndoMode,
-) -> Result<(RestoreEntry, Vec<UndoLoss>), UndoError> {
-    let (mut entry, losses) = find_holder(stores).await?;
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Undo {
+    /// The cluster that gets the prefix back.
+    pub cluster_id: String,
+    pub fenced_cluster_id: String,
+    pub losses: Vec<UndoLoss>,
+}
+
+impl Undo {
+    fn new(first: &RestoreEntry, last: &RestoreEntry, losses: Vec<UndoLoss>) -> Self {
+        Self {
+            cluster_id: last.previous_cluster().unwrap_or_default().to_owned(),
+            fenced_cluster_id: first.claim.cluster_id.clone(),
+            losses,
+        }
+    }
+}
+
+pub async fn undo_restore(stores: &RemoteStore, mode: UndoMode) -> Result<Undo, UndoError> {
+    let (mut entry, mut losses) = find_holder(stores).await?;
     if mode == UndoMode::DryRun {
-        return Ok((entry, losses));
+        return Ok(Undo::new(&entry, &entry, losses));
     }
-    let is_refused = |losses: &[UndoLoss]| mode == UndoMode::Safe && !losses.is_empty();
-    if is_refused(&losses) {
-        return Err(UndoError::Loss(losses));
+    if mode == UndoMode::Safe && !entry.is_undone() {
+        let mut holder = entry.clone();
+        if losses.is_empty() {
+            entry.set_undo(stores, UndoState::Announced).await?;
+            (holder, losses) = find_holder(stores).await?;
+        }
+        let is_replaced = holder.claim != entry.claim;
+        if is_replaced || !losses.is_empty() {
+            entry.set_undo(stores, UndoState::Withdrawn).await?;
+            return Err(if is_replaced {
+                UndoError::NoRestore
+            } else {
+                UndoError::Loss(losses)
+            });
+        }
     }
-    entry.is_undone = true;
-    entry.write(stores).await?;
-    let (holder, losses) = find_holder(stores).await?;
-    if is_refused(&losses) || holder.claim != entry.claim {
-        entry.is_undone = false;
-        entry.write(stores).await?;
-        return Err(if holder.claim == entry.claim {
-            UndoError::Loss(losses)
-        } else {
-            UndoError::NoRestore
-        });
+    let mut holder = entry.clone();
+    for _ in 0..MAX_ROUNDS {
+        holder.set_undo(stores, UndoState::Decided).await?;
+        for ((_, store), handover) in stores.all().zip(&holder.claim.stores) {
+            give_back(store, handover).await?;
+        }
+        // The marks may be those of a cluster that was undone, or of a restore that never wrote its marker.
+        match find_holder(stores).await {
+            Ok((other, losses))
+                if other.is_undone()
+                    || losses.is_empty()
+                        && other.previous_cluster() == holder.previous_cluster() =>
+            {
+                holder = other;
+            }
+            _ => break,
+        }
     }
-    for ((_, store), handover) in stores.all().zip(&entry.claim.stores) {
-        give_back(store, handover).await?;
-    }
-    Ok((entry, losses))
+    Ok(Undo::new(&entry, &holder, losses))
 }
 
 async fn find_holder(stores: &RemoteStore) -> Result<(RestoreEntry, Vec<UndoLoss>), UndoError> {

@@ -8,13 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
-use strandline_metadata::recovery::POINT_TOPIC_KEY;
+use strandline_metadata::recovery::UnsavedTopic;
 use strandline_metadata::{
     ClusterImage, MetadataRecord, RemoteLogImage, append_records, snapshot_of,
 };
 use strandline_types::{
-    BrokerId, EpochStart, LeaderEpoch, Mutant, Offset, TimestampMs, TopicIdPartition,
-    is_internal_topic, is_mutant,
+    BrokerId, EpochStart, LeaderEpoch, Mutant, Offset, TimestampMs, TopicIdPartition, is_mutant,
 };
 
 use super::base::MetadataBase;
@@ -57,6 +56,7 @@ pub struct PauseReport {
 pub struct Draft {
     pub image: Arc<ClusterImage>,
     /// The tails that each leader must complete, once its high watermark has reached their ends.
+    /// For a partition of an unsaved topic, a replica gets the earlier tail and finds the end itself.
     pub uploads: BTreeMap<BrokerId, BTreeMap<TopicIdPartition, Tail>>,
     /// Until a leader's upload replaces it, each tail is that of an unavailable partition.
     tails: BTreeMap<TopicIdPartition, Tail>,
@@ -111,8 +111,13 @@ impl Draft {
                         .insert(id, tail.unwrap_or(fallback).without_records());
                     continue;
                 }
+                let is_unchanged = tail.is_none()
+                    && image.idle_end(id) == Some(fallback.log_end())
+                    && fallback.continues(&remote);
                 draft.tails.insert(id, fallback);
-                draft.unavailable.extend((!is_empty).then_some(id));
+                draft
+                    .unavailable
+                    .extend((!is_empty && !is_unchanged).then_some(id));
                 if let Some((leader, tail)) = state.leader.zip(tail) {
                     draft
                         .uploads
@@ -122,12 +127,41 @@ impl Draft {
                 }
             }
         }
+        draft.add_unsaved_topics(reports, previous);
         draft
+    }
+
+    fn add_unsaved_topics(
+        &mut self,
+        reports: &BTreeMap<BrokerId, PauseReport>,
+        previous: Option<&RestorePoint>,
+    ) {
+        for (id, mut holders) in self.image.unsaved_topics().flat_map(UnsavedTopic::holders) {
+            let remote = self.image.remote_state(id).cloned().unwrap_or_default();
+            let tail = Tail::fallback(previous.and_then(|point| point.tails.get(&id)), &remote);
+            holders.retain(|holder| reports.contains_key(holder));
+            // After a failure, chance picks the replica, because one may have lost the log.
+            let failed = previous.filter(|point| point.unavailable.contains(&id));
+            let turn = failed.map_or(0, |point| crate::crc32c(&point.key.id.to_le_bytes()));
+            let turn = (turn as usize).checked_rem(holders.len());
+            if let Some(holder) = turn.and_then(|turn| holders.get(turn)) {
+                let uploads = self.uploads.entry(*holder).or_default();
+                uploads.insert(id, tail.clone());
+            }
+            self.tails.insert(id, tail);
+            self.unavailable.insert(id);
+        }
+    }
+
+    fn count_existing<'a>(&self, ids: impl Iterator<Item = &'a TopicIdPartition>) -> usize {
+        ids.filter(|id| self.image.partition(**id).is_some())
+            .count()
     }
 
     /// Whether the uploads can make the restore point complete.
     pub fn has_all_leaders(&self) -> bool {
-        self.uploads.values().map(BTreeMap::len).sum::<usize>() == self.unavailable.len()
+        self.count_existing(self.uploads.values().flat_map(BTreeMap::keys))
+            == self.count_existing(self.unavailable.iter())
     }
 
     /// Takes the result of one leader's upload.
@@ -172,7 +206,7 @@ impl Draft {
         let key = PointKey {
             id,
             time_ms,
-            is_complete: self.unavailable.is_empty(),
+            is_complete: self.count_existing(self.unavailable.iter()) == 0,
         };
         (
             RestorePoint {
@@ -187,14 +221,21 @@ impl Draft {
     }
 }
 
-/// Committed offsets and transactions cannot opt out, because other topics depend on them.
+/// See [`ClusterImage::is_opted_out`].
 pub fn is_opted_out(image: &ClusterImage, topic: &str) -> bool {
-    let value = image.topic_configs(topic).get(POINT_TOPIC_KEY);
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("false"))
-        && !is_internal_topic(topic)
+    image.is_opted_out(topic)
 }
 
 impl Capture {
+    /// The tail of a deleted topic's log. `None` if the log lacks records that the bucket has.
+    pub fn last_tail(mut self, remote: &RemoteLogImage, earlier: &Tail) -> Option<Tail> {
+        self.last_stable_offset = self.log_end_offset;
+        self.high_watermark = self.log_end_offset;
+        let tail = self.tail(remote)?;
+        (tail.end_offset >= earlier.end_offset && tail.fits(remote))
+            .then(|| tail.continuing(Some(earlier)))
+    }
+
     /// The tail without runs. `None` if the remote segments are newer than the capture: they could
     /// show a transaction as committed that the restore aborts elsewhere.
     fn tail(&self, remote: &RemoteLogImage) -> Option<Tail> {

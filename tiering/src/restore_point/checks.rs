@@ -76,7 +76,10 @@ pub fn newest_objects(
     limit: usize,
 ) -> Vec<(ObjectName, u64)> {
     let logs = image.remote_logs().filter(|(id, _)| {
-        image.partition(**id).is_some() && topic.is_none_or(|topic| topic == id.topic_id)
+        topic.map_or_else(
+            || image.partition(**id).is_some(),
+            |topic| topic == id.topic_id,
+        )
     });
     let mut entries: Vec<_> = logs
         .flat_map(|(_, log)| log.readable().rev().enumerate())

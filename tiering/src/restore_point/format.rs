@@ -9,7 +9,7 @@ use strandline_metadata::ClusterRecord;
 use strandline_metadata::config::{ConfigDef, broker_or_listener_def};
 use strandline_metadata::controller::{other_remote_stores, remote_store_key};
 use strandline_metadata::recovery::{PointEntry, PointState};
-use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord};
+use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord, RecordExtension};
 use strandline_types::{ObjectName, TimestampMs, TopicIdPartition};
 
 use super::tail::{Run, Tail};
@@ -130,7 +130,7 @@ pub struct RestorePoint {
     /// A metadata snapshot without secrets. As stored, the snapshot may lack its [base](Self::base).
     #[cbor(n(1), with = "minicbor::bytes")]
     pub image: Vec<u8>,
-    /// One for each partition of the image.
+    /// One for each partition of the image and of its unsaved topics.
     #[n(2)]
     pub tails: BTreeMap<TopicIdPartition, Tail>,
     /// The length of each bundle that a tail names, and of each object of the base.
@@ -142,6 +142,12 @@ pub struct RestorePoint {
 }
 
 impl RestorePoint {
+    /// Leaves out the partitions of deleted topics. `image` is the restore point's own.
+    pub fn drop_unsaved_topics(&mut self, image: &ClusterImage) {
+        self.tails.retain(|id, _| image.partition(*id).is_some());
+        self.unavailable.retain(|id| image.partition(*id).is_some());
+    }
+
     /// The runs that lie in each bundle.
     pub fn runs_by_bundle(&self) -> BTreeMap<TailBundleId, Vec<(TopicIdPartition, Run)>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -204,14 +210,14 @@ pub fn without_secrets(image: &ClusterImage) -> (ClusterImage, Vec<MetadataRecor
     image
         .segment_records()
         .for_each(|record| public.apply(record));
-    let secrets = split_secrets(image, |record| public.apply(record));
+    let secrets = split_secrets(image, |record| public.apply_record(record));
     (public, secrets)
 }
 
 /// Passes on the public records that follow the segments, and returns the secrets.
 pub(super) fn split_secrets(
     image: &ClusterImage,
-    mut public: impl FnMut(MetadataRecord),
+    mut public: impl FnMut(ClusterRecord),
 ) -> Vec<MetadataRecord> {
     let mut secrets = Vec::new();
     let stores: Vec<_> = other_remote_stores(image)
@@ -235,8 +241,14 @@ pub(super) fn split_secrets(
             {
                 secrets.push(record);
             }
-            _ => public(record),
+            _ => public(record.into()),
         }
+    }
+    // Only an undelete uses these; a restore leaves them out.
+    for topic in image.unsaved_topics().cloned() {
+        public(ClusterRecord::Extension(RecordExtension::UnsavedTopic(
+            topic,
+        )));
     }
     secrets
 }

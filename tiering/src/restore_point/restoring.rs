@@ -68,7 +68,8 @@ pub fn restored_records<'a>(
             | MetadataRecord::RemoveBundle(_) => true,
         });
     let is_used = |(partition, tail): &(&TopicIdPartition, &Tail)| {
-        tail.end_offset > 0 || image.remote_state(**partition).is_some()
+        (tail.end_offset > 0 || image.remote_state(**partition).is_some())
+            && image.unsaved_topic(partition.topic_id).is_none()
     };
     let tails = point
         .tails
@@ -103,7 +104,7 @@ pub fn inherited_points<'a>(
             time_ms: key.time_ms,
             state,
             newest_upload: u64::MAX,
-            precedes_deletion: false,
+            precedes_deletion: known.point(key.id).is_some_and(|own| own.precedes_deletion),
         };
         let entry = match known.point(key.id) {
             Some(entry) if entry.is_finished() => *entry,

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use minicbor::{Decode, Encode};
 use strandline_metadata::RemoteLogImage;
+use strandline_metadata::recovery::LogEnd;
 use strandline_types::{EpochStart, Offset, TopicIdPartition};
 
 use super::format::{RestorePoint, TailBundleId};
@@ -77,6 +78,10 @@ impl Tail {
         self.runs.iter().map(|run| run.length).sum()
     }
 
+    pub fn log_end(&self) -> LogEnd {
+        LogEnd::new(self.end_offset, &self.epochs)
+    }
+
     /// The offsets that no run has.
     pub fn missing(&self) -> Vec<Range<Offset>> {
         let starts = [self.start_offset]
@@ -131,19 +136,30 @@ impl Tail {
         self
     }
 
+    /// Whether the tail has the history of the remote segments.
+    pub(super) fn fits(&self, remote: &RemoteLogImage) -> bool {
+        let local = LocalLog {
+            lineage: &self.epochs,
+            log_start_offset: self.log_start_offset,
+            local_start_offset: self.start_offset,
+            end_offset: self.end_offset,
+        };
+        self.end_offset >= remote.tiering().unwrap_or_default().log_start_offset
+            && compare(remote.readable(), &local) == Comparison::Agrees
+    }
+
+    /// Whether no record lies between the remote segments and the tail.
+    pub(super) fn continues(&self, remote: &RemoteLogImage) -> bool {
+        let committed = remote.tiering().unwrap_or_default().log_start_offset;
+        let remote_end = remote.highest_remote_offset().saturating_add(1);
+        self.start_offset <= remote_end.max(committed).max(self.log_start_offset)
+    }
+
     /// The tail of an unavailable partition: the earlier one if it continues the remote segments, or else an empty one.
     pub(super) fn fallback(earlier: Option<&Self>, remote: &RemoteLogImage) -> Self {
         let committed = remote.tiering().unwrap_or_default().log_start_offset;
-        let fits = |tail: &&Self| {
-            let local = LocalLog {
-                lineage: &tail.epochs,
-                log_start_offset: tail.log_start_offset,
-                local_start_offset: tail.start_offset,
-                end_offset: tail.end_offset,
-            };
-            tail.end_offset >= committed && compare(remote.readable(), &local) == Comparison::Agrees
-        };
-        earlier.filter(fits).cloned().unwrap_or_else(|| {
+        let fitting = earlier.filter(|tail| tail.fits(remote));
+        fitting.cloned().unwrap_or_else(|| {
             let end_offset = remote
                 .highest_remote_offset()
                 .saturating_add(1)

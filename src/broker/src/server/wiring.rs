@@ -14,6 +14,7 @@ use strandline_node::security::{
 use strandline_node::tasks::TaskRunner;
 use strandline_replica::cleaner::{LogCleaner, clean_logs};
 use strandline_replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
+use strandline_replica::partition::{PartitionActivation, UnsavedLogRemoval};
 use strandline_replica::retention::LocalRetention;
 use strandline_replica::timers::{Checkpoints, Housekeeping};
 use strandline_replica::{
@@ -264,6 +265,8 @@ impl Components {
         tasks.schedule(node, Housekeeping(partitions()));
         tasks.schedule(node, Checkpoints(partitions()));
         tasks.schedule(node, LocalRetention(partitions()));
+        tasks.schedule(node, UnsavedLogRemoval(partitions()));
+        tasks.schedule(node, PartitionActivation::new(partitions()));
         tasks.schedule(node, GroupMemoryWarning::new(broker.memory.groups.clone()));
         let cleanup = ShareStateCleanup {
             service: broker.share.clone(),

@@ -51,6 +51,20 @@ pub fn decide_command(
             .filter_map(|request| request.decide(image))
             .map(RecordExtension::Eviction)
             .collect(),
+        ControllerCommand::Extension(CommandExtension::MarkIdle(leader, point, marks)) => marks
+            .iter()
+            .filter_map(|mark| mark.decide(image, leader, point))
+            .map(RecordExtension::Activity)
+            .collect(),
+        ControllerCommand::Extension(CommandExtension::MarkActive(partitions)) => partitions
+            .into_iter()
+            .filter_map(|partition| image.activate(partition))
+            .map(RecordExtension::Activity)
+            .collect(),
+        ControllerCommand::Extension(CommandExtension::ForgetUnsavedTopics(ids)) => ids
+            .into_iter()
+            .map(RecordExtension::ForgetUnsavedTopic)
+            .collect(),
     };
     let records: Vec<_> = records.into_iter().map(ClusterRecord::Extension).collect();
     check_level(image, records.iter().map(ClusterRecord::level))?;

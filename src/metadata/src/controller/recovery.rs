@@ -90,8 +90,11 @@ pub(super) fn decide(
                 time_ms,
                 state: PointState::Started,
                 newest_upload: u64::MAX,
-                precedes_deletion: false,
+                precedes_deletion: image.unsaved_topics().next().is_some(),
             };
+            let with_objects = image.purging().map(|(topic, _)| *topic);
+            let unsaved = with_objects.filter(|topic| image.unsaved_topic(*topic).is_some());
+            records.extend(unsaved.map(|topic| RecoveryRecord::DeletedAfter(topic, id).into()));
             records.extend(in_state(PointState::Started).map(expired));
             records.extend([
                 MetadataRecord::NewestUpload(id),

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use strandline_types::{TopicId, TopicIdPartition};
 
 use super::record::{
     PartitionOrigin, PendingTail, PointEntry, PointState, RecoveryRecord, RecoveryState,
 };
+use super::{Activity, UnsavedTopic};
 use crate::{ClusterImage, MetadataRecord, RemoteLogImage};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +18,8 @@ pub struct RecoveryImage {
     points: BTreeMap<u64, PointEntry>,
     /// For each deleted topic with objects, the newest restore point at its deletion.
     pub(super) deleted_after: BTreeMap<TopicId, u64>,
+    pub(crate) activity: OrdMap<TopicIdPartition, Activity>,
+    pub(crate) unsaved: OrdMap<TopicId, Arc<UnsavedTopic>>,
 }
 
 impl RecoveryImage {

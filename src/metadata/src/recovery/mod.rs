@@ -1,10 +1,13 @@
 //! The metadata of disaster recovery (ADR 67): the restore points that the bucket has, the restore
 //! from which the cluster came, and the origins of clones. Level 3.
 
+mod idle;
 mod image;
 mod pins;
 mod record;
+mod unsaved;
 
+pub use idle::{Activity, IdleMark, LogEnd};
 pub use image::RecoveryImage;
 pub use pins::Pins;
 pub use record::{
@@ -12,3 +15,4 @@ pub use record::{
     PendingTail, PointEntry, PointRequest, PointState, RecoveryRecord, RecoveryState, RestoreState,
     ScrubState,
 };
+pub use unsaved::{UNSAVED_LIMIT_MS, UnsavedTopic};

@@ -30,7 +30,7 @@ pub enum RecoveryRecord {
         #[n(1)] RemoteLogSegmentId,
         #[n(2)] u64,
     ),
-    /// The same for the deletion of a topic.
+    /// The newest restore point that may have a deleted topic.
     #[n(5)]
     DeletedAfter(#[n(0)] TopicId, #[n(1)] u64),
 }

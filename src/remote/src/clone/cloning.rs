@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use strandline_metadata::controller::{NewTopic, RecoveryCommand};
 use strandline_metadata::recovery::{POINT_RETENTION, POINT_TOPIC_KEY, PointRequest};
 use strandline_metadata::{ClusterImage, METADATA_TOPIC};
-use strandline_tiering::restore_point::{PointKey, Tail, clone_of, is_opted_out};
+use strandline_tiering::restore_point::{PointKey, Tail, clone_of};
 use strandline_types::{
     Offset, RemoteLogSegmentMetadata, TopicId, base64_id, is_internal_topic, validate_topic_name,
 };
@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::source::{Defect, Source};
 use crate::recovery_error::RecoveryError;
+use crate::restore::choices::first_of;
 use crate::restore_point::requests::{ListedPoint, finished_point};
 use crate::{Recovery, ensure};
 
@@ -41,7 +42,34 @@ pub struct CloneReport {
     pub end_offsets: Vec<Offset>,
     pub shared_segments: u64,
     pub downloaded_bytes: u64,
+    /// After an undelete: the partitions that may have lost records from their end offset on.
+    #[serde(default)]
+    pub incomplete_partitions: Vec<i32>,
     pub warnings: Vec<String>,
+}
+
+impl CloneReport {
+    fn name_losses(&mut self, source: &Source) {
+        self.incomplete_partitions = source.incomplete_partitions();
+        let ranges = self.incomplete_partitions.iter().map(|partition| {
+            let end = self.end_offsets.get(*partition as usize).unwrap_or(&0);
+            format!("{}-{partition} from offset {end}", source.topic.name)
+        });
+        let ranges = first_of(ranges);
+        let reason = if source.is_deleted {
+            "no replica has supplied its log since the deletion"
+        } else {
+            "the restore point is older than the deletion"
+        };
+        self.warnings.extend(
+            (!ranges.is_empty()).then(|| format!("any records in {ranges} are lost: {reason}")),
+        );
+        let open = source.open_producers().len();
+        self.warnings
+            .extend((source.is_deleted && open > 0).then(|| {
+                format!("{open} transaction(s) had no marker at the deletion, and are aborted")
+            }));
+    }
 }
 
 /// The parameters of both routes.
@@ -101,7 +129,7 @@ impl Recovery {
     ) -> Result<CloneReport, RecoveryError> {
         let topic = &request.topic;
         ensure(image.topic(topic).is_some(), RecoveryError::no_topic(topic))?;
-        if is_opted_out(image, topic) {
+        if image.is_opted_out(topic) {
             let reason = format!("topic {topic} has {POINT_TOPIC_KEY}=false");
             return Err(RecoveryError::Invalid(reason));
         }
@@ -123,11 +151,18 @@ impl Recovery {
 
     async fn clone_deleted(
         &self,
-        image: &ClusterImage,
+        image: &Arc<ClusterImage>,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
         let topic = &request.topic;
         let mut warnings = Vec::new();
+        let mut image = image.clone();
+        if image.unsaved_topics().any(|unsaved| unsaved.name == *topic) {
+            let saved = self.fresh_point(PointRequest::Incremental).await;
+            warnings.extend(saved.err().map(|error| error.to_string()));
+            image = self.image();
+        }
+        let is_deleted = |id| image.topic_by_id(id).is_none();
         let mut is_needed = false;
         let mut found = None;
         let mut seen = BTreeSet::new();
@@ -136,9 +171,16 @@ impl Recovery {
             if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
                 continue;
             }
-            let source = match Source::read(&self.tier.store, PointKey::of(point), topic).await {
-                Ok(Some(source)) if image.topic_by_id(source.topic.id).is_none() => source,
-                Ok(_) => continue,
+            let source = match Source::read(
+                &self.tier.store,
+                PointKey::of(point),
+                topic,
+                is_deleted,
+            )
+            .await
+            {
+                Ok(Some(source)) => source,
+                Ok(None) => continue,
                 Err(RecoveryError::Object(error)) if error.is_loss() => {
                     warnings.push(error.to_string());
                     is_needed = true;
@@ -183,7 +225,7 @@ impl Recovery {
     }
 
     async fn named_source(&self, key: PointKey, topic: &str) -> Result<Source, RecoveryError> {
-        let source = Source::read(&self.tier.store, key, topic).await?;
+        let source = Source::read(&self.tier.store, key, topic, |_| true).await?;
         let reason = || format!("restore point {} has no topic {topic}", key.id);
         source.ok_or_else(|| RecoveryError::NotFound(reason()))
     }
@@ -219,8 +261,9 @@ impl Recovery {
             point,
             image,
             topic,
+            ..
         } = source;
-        let mut configs = image.topic_configs(&topic.name).clone();
+        let mut configs = source.configs.clone();
         configs.retain(|key, _| !key.ends_with("throttled.replicas"));
         if let Some(ms) = request.retention_ms {
             configs.insert("retention.ms".to_owned(), ms.to_string());
@@ -244,20 +287,28 @@ impl Recovery {
                 topic.name
             )));
         }
-        warnings.extend(is_opted_out(image, &topic.name).then(|| {
-            format!("the topic had {POINT_TOPIC_KEY}=false, so only its remote segments are back")
-        }));
+        warnings.extend(
+            (!source.is_deleted && image.is_opted_out(&topic.name)).then(|| {
+                format!(
+                    "the topic had {POINT_TOPIC_KEY}=false, so only its remote segments are back"
+                )
+            }),
+        );
         warnings.extend(source.faulty_segments(&self.tier.store).await);
-        let report = CloneReport {
+        let mut report = CloneReport {
             topic: name.to_owned(),
             kafka_id: base64_id(id.0),
             restore_point: point.key.into(),
             end_offsets: source.tails(topic.id).map(|tail| tail.end_offset).collect(),
             shared_segments: entries().map(RemoteLogSegmentMetadata::segment_count).sum(),
             downloaded_bytes: source.tails(topic.id).map(Tail::bytes).sum(),
+            incomplete_partitions: Vec::new(),
             warnings,
         };
-        self.commit(RecoveryCommand::CreateClone(clone)).await?;
+        let current = self.commit(RecoveryCommand::CreateClone(clone)).await?;
+        if current.topic_by_id(topic.id).is_none() {
+            report.name_losses(source);
+        }
         tracing::info!(topic = name, source = %topic.name, restore_point = point.key.id, "created a topic from a restore point");
         Ok(report)
     }

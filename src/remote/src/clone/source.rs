@@ -12,7 +12,7 @@ use strandline_tiering::restore_point::{
     read_point, read_run,
 };
 use strandline_tiering::store::RemoteStore;
-use strandline_types::{TRANSACTIONS_TOPIC, TopicId};
+use strandline_types::{TRANSACTIONS_TOPIC, TopicId, TopicIdPartition};
 use strandline_wire::batch::{Records, split_batches};
 use thiserror::Error;
 
@@ -39,21 +39,50 @@ pub(crate) struct Source {
     pub point: RestorePoint,
     pub image: ClusterImage,
     pub topic: Arc<TopicImage>,
+    pub configs: BTreeMap<String, String>,
+    /// The restore point began after the topic's deletion.
+    pub is_deleted: bool,
 }
 
 impl Source {
+    /// The newest topic of this name that `is_wanted`.
     pub async fn read(
         store: &RemoteStore,
         key: PointKey,
-        topic: &str,
+        name: &str,
+        is_wanted: impl Fn(TopicId) -> bool,
     ) -> Result<Option<Self>, RecoveryError> {
         let (_, point) = read_point(store, key).await?;
         let image = decode_image(&point.image)?;
-        Ok(image.topic(topic).cloned().map(|topic| Self {
+        let existing = image.topic(name).filter(|topic| is_wanted(topic.id));
+        let existing = existing.map(|topic| (topic.clone(), image.topic_configs(name).clone()));
+        let is_deleted = existing.is_none();
+        let unsaved = image
+            .unsaved_topics()
+            .filter(|topic| topic.name == name && is_wanted(topic.id))
+            .max_by_key(|topic| topic.number)
+            .map(|topic| (Arc::new(topic.topic()), topic.configs.clone()));
+        Ok(existing.or(unsaved).map(|(topic, configs)| Self {
             point,
             image,
             topic,
+            configs,
+            is_deleted,
         }))
+    }
+
+    /// The partitions that may have had further records before the topic's deletion.
+    pub fn incomplete_partitions(&self) -> Vec<i32> {
+        let mut all: Vec<_> = self.topic.partitions.keys().copied().collect();
+        let topic_id = self.topic.id;
+        all.retain(|&partition| {
+            let id = TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            !self.is_deleted || self.point.unavailable.contains(&id)
+        });
+        all
     }
 
     pub fn tails(&self, topic: TopicId) -> impl Iterator<Item = &Tail> {
@@ -61,21 +90,22 @@ impl Source {
         all.filter_map(move |(partition, tail)| (partition.topic_id == topic).then_some(tail))
     }
 
-    fn open_producers(&self) -> BTreeSet<i64> {
+    pub fn open_producers(&self) -> BTreeSet<i64> {
         let tails = self.tails(self.topic.id);
         tails.flat_map(|tail| tail.open_producers.clone()).collect()
     }
 
-    /// The coordinators' topic, if it must decide transactions of this one.
+    /// The coordinators' topic, if it must decide transactions of this one. After a deletion, the
+    /// coordinators may be at a producer's next transaction.
     fn transactions(&self) -> Option<TopicId> {
         let topic = self.image.topic(TRANSACTIONS_TOPIC)?;
-        (!self.open_producers().is_empty()).then_some(topic.id)
+        (!self.is_deleted && !self.open_producers().is_empty()).then_some(topic.id)
     }
 
     fn is_consistent(&self) -> bool {
         let needed = [Some(self.topic.id), self.transactions()];
         let mut unavailable = self.point.unavailable.iter();
-        !unavailable.any(|partition| needed.contains(&Some(partition.topic_id)))
+        self.is_deleted || !unavailable.any(|partition| needed.contains(&Some(partition.topic_id)))
     }
 
     pub async fn defect(&self, store: &RemoteStore) -> Result<Option<Defect>, ObjectError> {

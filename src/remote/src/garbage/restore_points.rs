@@ -109,6 +109,10 @@ impl PointExpiry {
         let store = &recovery.tier.store;
         let interval_ms = recovery.interval_ms();
         let image = recovery.image();
+        if interval_ms.is_none() {
+            let unsaved = image.unsaved_topics().map(|topic| topic.id);
+            recovery.forget_unsaved(unsaved.collect()).await?;
+        }
         let mut expired =
             expired_points(image.recovery(), interval_ms, self.retention_ms(), now_ms());
         expired.retain(|id| !recovery.pins.holds(*id));

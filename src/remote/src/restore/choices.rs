@@ -45,12 +45,19 @@ impl Restore<'_> {
         let mut choices = Vec::new();
         let mut own_losses = Vec::new();
         for other in others {
-            let point = match read_point(&self.stores, other).await {
-                Err(error) if error.is_loss() => continue,
+            let mut point = match read_point(&self.stores, other).await {
+                Err(error) if error.is_loss() => {
+                    let warning =
+                        format!("{error}, so restore point {} may lack its records", key.id);
+                    chosen.warnings.push(warning);
+                    continue;
+                }
                 read => read?.1,
             };
+            let image = decode_image(&point.image)?;
+            point.drop_unsaved_topics(&image);
             let other = Candidate {
-                image: &decode_image(&point.image)?,
+                image: &image,
                 point: &point,
             };
             if let Some(lacking) = own.lacks(&other) {
@@ -90,7 +97,7 @@ impl Restore<'_> {
             |bundle| !matches!(&cause, ObjectError::Corrupt(name) if *name == bundle.object()),
         );
         let older = listed.iter().rev().filter(|other| {
-            other.id < key.id && other.is_complete && !self.history.is_undone(branch_of(other.id))
+            other.id < key.id && other.is_complete && !self.history.is_given_up(other.id)
         });
         for other in older.take(MAX_SEARCHED) {
             let point = match read_point_object(&self.stores, *other).await {
@@ -173,7 +180,7 @@ impl Candidate<'_> {
     }
 }
 
-fn first_of(parts: impl ExactSizeIterator<Item = String>) -> String {
+pub(crate) fn first_of(parts: impl ExactSizeIterator<Item = String>) -> String {
     let more = parts.len().saturating_sub(NAMED);
     let more = (more > 0).then(|| format!("and {more} more"));
     parts.take(NAMED).chain(more).collect::<Vec<_>>().join(", ")

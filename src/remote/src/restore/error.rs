@@ -67,6 +67,14 @@ pub enum RestoreError {
         reason: String,
         choices: Vec<String>,
     },
+    #[error(
+        "the old cluster changed its restore points while this restore took the prefix. Run the command again, or give the prefix back with --undo"
+    )]
+    ChangedMeanwhile,
+    #[error(
+        "the restore was undone while it ran. Run --undo again if --undo --dry-run names this restore, and empty this node's directories"
+    )]
+    UndoneMeanwhile,
     #[error(transparent)]
     Undo(#[from] UndoError),
     #[error("--name: a restore point has the names of its topics; only --salvage needs them")]

@@ -13,7 +13,7 @@ use strandline_metadata::{
 };
 use strandline_node::config::secret;
 use strandline_security::sealed::unseal;
-use strandline_tiering::restore::{RestoreClaim, RestoreEntry, branch_of};
+use strandline_tiering::restore::{RestoreClaim, RestoreEntry};
 use strandline_tiering::restore_point::{
     PointKey, PointObject, RestorePoint, inherited_points, list_points, read_point,
     restored_records,
@@ -60,6 +60,7 @@ impl Restore<'_> {
         let first = earlier.map(|restore| restore.first_leader_epoch);
         number_above(&mut claim, epochs.chain(first).max().unwrap_or_default());
         let mut unplaced = self.place(&chosen.image, &claim)?;
+        let of_point = chosen.warnings.len();
         self.check_owner_of(&claim, &mut chosen, &listed).await?;
         if self.options.is_dry_run {
             return Ok(RestoreReport::of_point(&chosen, &unplaced));
@@ -71,11 +72,15 @@ impl Restore<'_> {
         // Until now, a running cluster could expire the restore point, or take a newer one.
         let before = std::mem::replace(&mut listed, list_points(&self.stores).await?);
         if listed != before && !self.options.is_read_only || !listed.contains(&chosen.point.key) {
-            let mut warnings = std::mem::take(&mut chosen.warnings);
-            chosen = self.choose(&listed).await?;
+            let of_owner = chosen.warnings.split_off(of_point);
+            chosen = self.choose(&listed).await.map_err(|error| match error {
+                RestoreError::Choices { .. } | RestoreError::Objections(_) => {
+                    RestoreError::ChangedMeanwhile
+                }
+                error => error,
+            })?;
             unplaced = self.place(&chosen.image, &claim)?;
-            warnings.retain(|warning| !chosen.warnings.contains(warning));
-            chosen.warnings.extend(warnings);
+            chosen.warnings.extend(of_owner);
             chosen.warnings.push(
                 "the old cluster is still running, and its further records are not restored".into(),
             );
@@ -117,9 +122,7 @@ impl Restore<'_> {
         listed: &[PointKey],
         known: Option<PointKey>,
     ) -> Option<(PointKey, ClusterImage)> {
-        let newest = listed
-            .iter()
-            .rfind(|key| !self.history.is_undone(branch_of(key.id)));
+        let newest = listed.iter().rfind(|key| !self.history.is_given_up(key.id));
         let newest = *newest.filter(|newest| Some(**newest) != known)?;
         let (_, point) = read_point(&self.stores, newest).await.ok()?;
         Some((newest, decode_image(&point.image).ok()?))
@@ -130,7 +133,7 @@ impl Restore<'_> {
         let mut admitted = listed.to_vec();
         admitted.retain(|key| match self.options.point {
             PointChoice::Id(id) => key.id == id,
-            _ if self.history.is_undone(branch_of(key.id)) => false,
+            _ if self.history.is_given_up(key.id) => false,
             PointChoice::Time(time_ms) => key.time_ms <= time_ms,
             _ => true,
         });
@@ -165,6 +168,7 @@ impl Restore<'_> {
                 unusable,
                 warnings: skipped,
             };
+            chosen.point.drop_unsaved_topics(&chosen.image);
             if let Some(reason) = mismatch(&chosen.image, &supported()) {
                 return Err(RestoreError::Unsupported(reason));
             }

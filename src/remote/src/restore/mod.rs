@@ -12,7 +12,7 @@
 //! | quorum files | a node that still refuses to start | replaces the files |
 //! | removal of the local claim | a node that can start | finds directories that are not empty |
 
-mod choices;
+pub(crate) mod choices;
 mod directories;
 mod error;
 mod from_point;
@@ -23,6 +23,8 @@ pub(crate) mod progress;
 mod report;
 pub mod salvage;
 mod salvaging;
+#[cfg(test)]
+mod simulation;
 pub(crate) mod tails;
 mod undo;
 mod verification;
@@ -46,7 +48,7 @@ use uuid::Uuid;
 use self::directories::Directories;
 use self::identity::{add_identity, first_leader_epoch};
 use self::objections::objections;
-use crate::PointList;
+use crate::{PointList, ensure};
 
 pub use self::directories::check_no_restore;
 pub use self::error::RestoreError;
@@ -96,19 +98,25 @@ pub fn restore<'a>(
     options: &'a RestoreOptions,
     progress: &'a dyn Fn(usize, usize),
 ) -> LocalBoxFuture<'a, Result<RestoreReport, RestoreError>> {
-    Box::pin(async move {
-        let stores = open(settings).await?;
-        Restore {
-            settings,
-            options,
-            progress,
-            history: RestoreHistory::read(&stores).await?,
-            stores,
-            is_resumed: false,
-        }
-        .run()
-        .await
-    })
+    Box::pin(async move { restore_from(open(settings).await?, settings, options, progress).await })
+}
+
+async fn restore_from(
+    stores: RemoteStore,
+    settings: &Settings,
+    options: &RestoreOptions,
+    progress: &dyn Fn(usize, usize),
+) -> Result<RestoreReport, RestoreError> {
+    Restore {
+        settings,
+        options,
+        progress,
+        history: RestoreHistory::read(&stores).await?,
+        stores,
+        is_resumed: false,
+    }
+    .run()
+    .await
 }
 
 /// Lists the restore points from the bucket alone.
@@ -249,7 +257,14 @@ impl Restore<'_> {
         report.retention_paused = image.recovery().pauses_retention();
         if !is_read_only {
             self.check_rivals(claim, directories).await?;
+            let history = RestoreHistory::read(&self.stores).await?;
+            ensure(
+                !history.is_undone(claim.number),
+                RestoreError::UndoneMeanwhile,
+            )?;
         }
+        #[cfg(test)]
+        simulation::note_metadata(&image);
         directories.format(image)?;
         directories.end()
     }
@@ -293,7 +308,7 @@ impl Restore<'_> {
             node_id: self.settings.node_id,
             stores,
         };
-        let last = last.filter(|last| !self.options.is_read_only && !last.is_undone);
+        let last = last.filter(|last| !self.options.is_read_only && !last.is_undone());
         let objections = objections(self.settings, &claim, last.map(|last| &last.claim)).await;
         self.overrule(objections, warnings)?;
         Ok(claim)

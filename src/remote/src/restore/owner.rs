@@ -87,6 +87,10 @@ impl Restore<'_> {
         }
         let is_absent = !sightings.is_empty() && sightings.iter().all(|s| *s == Sighting::Absent);
         let Some(seen) = points.filter(|_| !self.options.is_forced) else {
+            let is_doubtful = sightings.contains(&Sighting::Unreachable);
+            warnings.extend(is_doubtful.then(|| {
+                format!("cluster {owner} cannot be reached. Make sure that it has stopped")
+            }));
             return Ok(());
         };
         let mut due_in = self.next_point_in(&seen);

@@ -101,7 +101,7 @@ impl Recovery {
         let is_reached = reaching
             .await
             .map_err(|_| RecoveryError::TimedOut("the object store"))??;
-        let undone = "the restore was undone with `strandline tier restore CONFIG --undo`";
+        let undone = "`strandline tier restore CONFIG --undo` has undone the restore, or was interrupted and must run again";
         ensure(is_reached, RecoveryError::Invalid(undone.into()))
     }
 

@@ -27,11 +27,11 @@ pub async fn undo(
         (false, true) => UndoMode::AcceptLoss,
         (false, false) => UndoMode::Safe,
     };
-    let (entry, losses) = undo_restore(&open(settings).await?, mode).await?;
+    let undo = undo_restore(&open(settings).await?, mode).await?;
     Ok(UndoReport {
         undone: !options.is_dry_run,
-        cluster_id: entry.previous_cluster().unwrap_or_default().to_owned(),
-        fenced_cluster_id: entry.claim.cluster_id,
-        losses: losses.iter().map(ToString::to_string).collect(),
+        cluster_id: undo.cluster_id,
+        fenced_cluster_id: undo.fenced_cluster_id,
+        losses: undo.losses.iter().map(ToString::to_string).collect(),
     })
 }

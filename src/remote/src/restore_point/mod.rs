@@ -9,8 +9,11 @@
 //! | `tail_upload` | uploads the new records of a broker, and then the runs that move |
 //! | `tail_bundles` | packs runs into objects |
 //! | `stale_runs` | finds the runs that compaction has changed |
+//! | `idle_marks` | lets unchanged partitions go offline without making restore points partial |
+//! | `unsaved_topics` | saves the last records of deleted topics |
 //! | `requests` | an operator lists or requests restore points, or finishes a restore |
 
+mod idle_marks;
 pub(crate) mod participant;
 pub(crate) mod parts;
 mod persistence;
@@ -20,3 +23,4 @@ pub(crate) mod stale_runs;
 pub(crate) mod tail_bundles;
 pub(crate) mod tail_upload;
 pub(crate) mod taking;
+mod unsaved_topics;

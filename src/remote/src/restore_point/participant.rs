@@ -1,17 +1,18 @@
 //! One broker's part in a restore point: it pauses its appends, keeps the views of its logs, and
 //! uploads from them. Nothing here is durable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt};
+use strandline_log::LogView;
 use strandline_replica::partition::LeaderLog;
 use strandline_replica::peer::to_bytes;
 use strandline_tiering::restore_point::{Capture, PauseReport, Rewrites, Tail};
-use strandline_types::TopicIdPartition;
+use strandline_types::{LeaderEpoch, TopicId, TopicIdPartition};
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -38,6 +39,12 @@ pub(crate) struct Session {
     upload: Option<Shared<BoxFuture<'static, UploadResult>>>,
 }
 
+/// The tails, the runs that move, and the deleted topics among the tails.
+type UploadOrder = (
+    BTreeMap<TopicIdPartition, Tail>,
+    Rewrites,
+    BTreeSet<TopicId>,
+);
 type UploadResult = Result<Bytes, Arc<RecoveryError>>;
 
 fn session_of(
@@ -74,6 +81,9 @@ impl Recovery {
         let Ok((pause, Some(logs))) = tokio::time::timeout_at(deadline, capturing).await else {
             return Err(RecoveryError::TimedOut("the appends in progress"));
         };
+        for log in &logs {
+            log.partition.note_pause();
+        }
         let (resume, resumed) = oneshot::channel();
         let holding = self.in_foreground(async move {
             let _pause = pause;
@@ -97,23 +107,27 @@ impl Recovery {
         if let Some((resume, holding)) = session.pause.take() {
             session.was_paused = resume.send(()).is_ok() && holding.await?;
         }
-        let logs = session.logs.iter();
+        let captures = session.logs.iter().map(|log| {
+            let capture = capture(log.leader_epoch, &log.view, log.open_producers.clone());
+            (log.partition.id(), capture)
+        });
         Ok(PauseReport {
             was_paused: session.was_paused,
-            captures: logs.map(|log| (log.partition.id(), capture(log))).collect(),
+            captures: captures.collect(),
         })
     }
 
     pub(crate) async fn begin_upload(
-        &self,
+        self: &Arc<Self>,
         attempt: Attempt,
-        mut tails: BTreeMap<TopicIdPartition, Tail>,
-        rewrites: Rewrites,
+        (mut tails, rewrites, unsaved): UploadOrder,
     ) -> Result<(), RecoveryError> {
         let mut session = self.session.lock().await;
         let session = session_of(&mut session, attempt)?;
         if session.upload.is_none() {
-            let logs = session
+            let is_unsaved = |id: &TopicIdPartition, _: &mut Tail| unsaved.contains(&id.topic_id);
+            let earlier = tails.extract_if(.., is_unsaved).collect();
+            let logs: Vec<_> = session
                 .logs
                 .drain(..)
                 .filter_map(|log| Some((tails.remove(&log.partition.id())?, log)))
@@ -125,7 +139,17 @@ impl Recovery {
                 began: session.began,
                 rewrites,
             };
-            let uploading = self.tier.spawn(upload.run(logs));
+            let marks = self.hold_idle(&logs);
+            let recovery = self.clone();
+            let uploading = self.tier.spawn(async move {
+                let (point, began) = (upload.point, upload.began);
+                let mut uploaded = upload.run(logs).await?;
+                recovery
+                    .upload_unsaved(point, began, earlier, &mut uploaded)
+                    .await?;
+                recovery.commit_idle_marks(point, &marks).await;
+                Ok::<_, RecoveryError>(uploaded)
+            });
             let response = async { Ok(to_bytes(&uploading.await??).into()) };
             let response = response.map_err(Arc::new);
             session.upload = Some(response.boxed().shared());
@@ -134,14 +158,14 @@ impl Recovery {
     }
 
     pub(crate) async fn receive_part(
-        &self,
+        self: &Arc<Self>,
         attempt: Attempt,
         part: MessagePart,
     ) -> Result<(), RecoveryError> {
         let whole =
             part.append_to(&mut session_of(&mut *self.session.lock().await, attempt)?.received)?;
         match whole {
-            Some((tails, rewrites)) => self.begin_upload(attempt, tails, rewrites).await,
+            Some(order) => self.begin_upload(attempt, order).await,
             None => Ok(()),
         }
     }
@@ -159,16 +183,19 @@ impl Recovery {
     }
 }
 
-fn capture(log: &LeaderLog) -> Capture {
-    let view = &log.view;
+pub(super) fn capture(
+    leader_epoch: LeaderEpoch,
+    view: &LogView,
+    open_producers: Vec<i64>,
+) -> Capture {
     Capture {
-        leader_epoch: log.leader_epoch,
+        leader_epoch,
         log_start_offset: view.log_start_offset,
         local_start_offset: view.local_log_start_offset,
         last_stable_offset: view.last_stable_offset,
         high_watermark: view.high_watermark,
         log_end_offset: view.log_end_offset,
         epochs: view.epochs.entries().to_vec(),
-        open_producers: log.open_producers.clone(),
+        open_producers,
     }
 }

@@ -58,7 +58,7 @@ impl From<&RestoreEntry> for Branch {
             branch: entry.claim.number,
             cluster_id: entry.claim.cluster_id.clone(),
             restored_from: entry.restore_point,
-            undone: entry.is_undone,
+            undone: entry.is_undone(),
         }
     }
 }

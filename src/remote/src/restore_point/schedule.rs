@@ -22,6 +22,9 @@ const TICK: Duration = Duration::from_millis(250);
 /// The first pause after an attempt without a complete restore point. The pause doubles up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 
+/// The longest interval while replicas keep the logs of a deleted topic.
+const AFTER_DELETION: Duration = Duration::from_secs(60);
+
 const FENCE_CHECK: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -73,7 +76,10 @@ impl RestorePoints {
         if image.recovery().state.request.is_some() || interval.is_none() && is_started {
             return Some(Duration::ZERO);
         }
-        let interval = Duration::from_millis(interval? as u64);
+        let mut interval = Duration::from_millis(interval? as u64);
+        if image.unsaved_topics().next().is_some() {
+            interval = interval.min(AFTER_DELETION);
+        }
         let pause = self.retry_pause.unwrap_or(interval).min(interval);
         let elapsed = self.began.map_or(pause, |began| began.elapsed());
         let is_owned = recovery.tier.store.is_owned();

@@ -8,7 +8,7 @@
 //! | object written | a restore point that can be restored | the next start expires it |
 //! | `FinishPoint` committed | nothing | – |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,16 +73,18 @@ impl Recovery {
             .await?;
         let rewrites = self.rewrites(&started, previous);
         let (attempt, mut draft, mut errors) = self.capture(id, previous.point.as_ref()).await?;
+        let image = draft.image.clone();
         let uploads = std::mem::take(&mut draft.uploads)
             .into_iter()
-            .map(|(broker, tails)| self.upload_on(broker, attempt, tails, rewrites.clone()));
+            .map(|(broker, tails)| {
+                self.upload_on(broker, attempt, &image, tails, rewrites.clone())
+            });
         for uploaded in join_all(uploads).await {
             match uploaded {
                 Ok(uploaded) => draft.add(uploaded.tails, uploaded.bundles),
                 Err(error) => errors.push(error),
             }
         }
-        let image = draft.image.clone();
         let base = self.upload_base(id, began, &image, previous).await?;
         // The key derivation takes seconds on these low-priority threads if the CPUs are busy, and
         // a stop must not wait for it.
@@ -111,6 +113,9 @@ impl Recovery {
             error,
         })
         .await?;
+        if let Err(error) = self.forget_saved(&point, &image).await {
+            tracing::debug!(%error, "the logs of deleted topics stay until the next restore point");
+        }
         if let Some(before) = &previous.point {
             previous.tiered.note(before, &point);
         }
@@ -260,11 +265,12 @@ impl Recovery {
         self: &Arc<Self>,
         broker: BrokerId,
         attempt: Attempt,
+        image: &ClusterImage,
         tails: BTreeMap<TopicIdPartition, Tail>,
         rewrites: Rewrites,
     ) -> Result<Uploaded, RecoveryError> {
         let call = |request| self.call(broker, request, CALL_TIMEOUT);
-        if self.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 {
+        if image.feature_level(STRANDLINE_VERSION) < LEVEL_4 {
             call(Request::Upload(attempt, tails, rewrites)).await?;
             loop {
                 if let Response::Uploaded(uploaded) = call(Request::Poll(attempt)).await? {
@@ -272,7 +278,8 @@ impl Recovery {
                 }
             }
         }
-        let parts: Vec<_> = MessagePart::split(&to_bytes(&(tails, rewrites))).collect();
+        let unsaved: BTreeSet<_> = image.unsaved_topics().map(|topic| topic.id).collect();
+        let parts: Vec<_> = MessagePart::split(&to_bytes(&(tails, rewrites, unsaved))).collect();
         for part in parts {
             call(Request::UploadPart(attempt, part)).await?;
         }
@@ -297,12 +304,12 @@ fn describe_partial(
         let topic = image.topic_by_id(id.topic_id)?;
         Some(format!("{}-{}", topic.name, id.partition))
     };
-    let first = point.unavailable.iter().take(NAMED);
-    let named: Vec<_> = first.filter_map(name).collect();
+    let mut named: Vec<_> = point.unavailable.iter().filter_map(name).collect();
+    let count = named.len();
+    named.truncate(NAMED);
     let cause = cause.map(|error| format!(" ({error})")).unwrap_or_default();
     format!(
-        "{} partition(s) were unavailable, such as {}{cause}",
-        point.unavailable.len(),
+        "{count} partition(s) were unavailable, such as {}{cause}",
         named.join(", ")
     )
 }

@@ -44,14 +44,6 @@ pub struct LeaderLog {
 }
 
 impl AppendGate {
-    pub async fn enter(
-        &self,
-        batches: &[ValidatedBatch],
-    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
-        self.check(batches)?;
-        Ok(self.lock.read().await)
-    }
-
     fn check(&self, batches: &[ValidatedBatch]) -> Result<(), PartitionError> {
         let recovery = self.recovery.load();
         if let Some(cluster) = &recovery.superseded_by {
@@ -81,6 +73,23 @@ fn lost_producers(restore: Option<RestoreState>) -> LostProducers {
 }
 
 impl Partition {
+    /// Each change that a restore point must see happens while the result is held.
+    pub async fn enter_gate(
+        &self,
+        batches: &[ValidatedBatch],
+    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
+        let gate = self.owner.gate();
+        gate.check(batches)?;
+        loop {
+            let entered = gate.lock.read().await;
+            if self.idleness.admit() {
+                return Ok(entered);
+            }
+            drop(entered);
+            Box::pin(self.activate()).await?;
+        }
+    }
+
     /// The restore from which the cluster came.
     pub fn restore(&self) -> Option<RestoreState> {
         self.owner.gate().recovery.load().restore

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use super::cleaned::{CleanedOffsets, Reach};
 use super::gaps::Gaps;
 use super::health::Health;
+use super::idle::Idleness;
 use super::lost_records::LostRecords;
 use super::open_transactions::OpenTransactions;
 use super::owned::OwnedPartition;
@@ -146,6 +147,7 @@ pub struct Partition {
     pub refusals: Refusals,
     pub cleaned: CleanedOffsets,
     pub gaps: Gaps,
+    pub(super) idleness: Idleness,
     pub(super) lost_records: LostRecords,
     pub transactions: OpenTransactions,
     /// The last fetch of each follower, and the time at which it was noted.
@@ -200,6 +202,7 @@ impl Partition {
             refusals: Refusals::default(),
             cleaned: CleanedOffsets::default(),
             gaps: Gaps::default(),
+            idleness: Idleness::default(),
             lost_records: LostRecords::default(),
             transactions: OpenTransactions::default(),
             noted: Mutex::default(),
@@ -499,7 +502,7 @@ impl Partition {
                 message: "the log directory of this partition has failed".into(),
             });
         }
-        let _gate = self.owner.gate().enter(&batches).await?;
+        let _gate = self.enter_gate(&batches).await?;
         let (reply, receiver) = oneshot::channel();
         let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
         let message = ShardMessage::Append {

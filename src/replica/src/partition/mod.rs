@@ -17,6 +17,7 @@ mod gathered;
 mod handle;
 mod health;
 mod housekeeping;
+mod idle;
 mod leadership;
 mod log_dirs;
 mod lost_records;
@@ -34,6 +35,7 @@ mod shard;
 mod standing;
 mod table;
 mod takeover;
+mod unsaved;
 mod watch;
 
 #[cfg(test)]
@@ -50,6 +52,7 @@ pub use handle::{
     Acks, AppendReply, FetchedRecords, Partition, PartitionError, ReplicaFetch, Role,
 };
 pub use housekeeping::Look;
+pub use idle::PartitionActivation;
 pub use leadership::IsrRequest;
 pub use log_dirs::{LogDirs, SetApart, UntouchedLogDirs};
 pub use open_transactions::{OpenTransaction, Trust};
@@ -57,4 +60,5 @@ pub use owned::OwnedPartition;
 pub use read::read_batches;
 pub use standing::{Standing, Statement, statement};
 pub use table::PartitionManager;
+pub use unsaved::UnsavedLogRemoval;
 pub use watch::{Interest, WaitingFollower, Watch};

@@ -4,6 +4,7 @@
 //! unlinked later, one directory after the other, by a thread of their own. Crash consistency: a renamed directory is found
 //! at the next start and put into the queue again.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -32,6 +33,8 @@ pub(super) enum Disposal {
     Delete,
     /// The replica may have been removed and added again.
     SetAside,
+    /// The topic is deleted, and no restore point has its last records yet.
+    KeepUnsaved,
 }
 
 /// Directories that wait to be unlinked: at most one for each partition that was here.
@@ -146,6 +149,21 @@ impl PartitionManager {
         if let Err(error) = self.forget_checkpoints(&names) {
             tracing::error!(%error, "the checkpoints still name removed replicas");
         }
+        // The journal replays nothing into a directory that was renamed.
+        let mut flushed = HashSet::new();
+        for (index, dir) in self.log_dirs.usable() {
+            let keeps = |(partition, _, disposal): &(Arc<Partition>, _, Disposal)| {
+                *disposal == Disposal::KeepUnsaved && partition.log_dir() == index
+            };
+            if closed.iter().any(keeps) {
+                match dir.sync() {
+                    Ok(()) => flushed.extend([index]),
+                    Err(error) => {
+                        self.log_dirs.health.report_io(&dir.path, &error);
+                    }
+                }
+            }
+        }
         let mut retired = Vec::new();
         for (partition, path, disposal) in closed {
             partition.close_lineage();
@@ -154,7 +172,8 @@ impl PartitionManager {
                 continue;
             }
             let renamed = match disposal {
-                Disposal::Delete => LogDir::retire(&path).map(|path| retired.push(path)),
+                Disposal::KeepUnsaved if flushed.contains(&partition.log_dir()) => self.keep_unsaved(&partition, &path),
+                Disposal::Delete | Disposal::KeepUnsaved => LogDir::retire(&path).map(|path| retired.push(path)),
                 Disposal::SetAside => LogDir::quarantine(&path, now_ms()).map(|aside| {
                     tracing::warn!(path = %aside.display(), "the replica may have been removed and added again; its directory is set aside");
                 }),

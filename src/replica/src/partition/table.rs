@@ -25,12 +25,14 @@ use super::failed::FailedReplica;
 use super::flusher::Flusher;
 use super::handle::Partition;
 use super::housekeeping::Look;
+use super::idle::Activations;
 use super::leadership::{Assignment, IsrRequest};
 use super::log_dirs::LogDirs;
 use super::membership::disposal;
 use super::opening::log_config;
 use super::removal::{Disposal, Removals};
 use super::shard::ShardPool;
+use super::unsaved::{UnsavedLog, takes_restore_points};
 
 /// The partitions that live here.
 pub type Table = ByName<Arc<Partition>>;
@@ -51,6 +53,8 @@ pub struct PartitionManager {
     /// The replicas that began a takeover since [`Self::new_takeovers`], by their keys.
     takeovers: Mutex<HashMap<u64, Arc<Partition>>>,
     pub(super) removals: Removals,
+    pub(super) unsaved: Mutex<HashMap<TopicIdPartition, UnsavedLog>>,
+    pub(super) activations: Arc<Activations>,
     /// Where replicas that are not here yet were asked to be.
     pub(super) preferred: Mutex<HashMap<TopicPartition, usize>>,
     /// Replicas move between directories one at a time.
@@ -112,6 +116,8 @@ impl PartitionManager {
             postponed: Mutex::default(),
             takeovers: Mutex::default(),
             removals,
+            unsaved: Mutex::default(),
+            activations: Arc::default(),
             preferred: Mutex::default(),
             moves: Semaphore::new(1),
             stop_moves: CancellationToken::new(),
@@ -175,7 +181,7 @@ impl PartitionManager {
         let empty = ClusterImage::default();
         let mut changed = image.changed_topics(old.map_or(&empty, |old| old));
         let mut table = self.table.load_full();
-        let gone = self.gone(&table, &changed, old.map(|old| &**old), &image);
+        let gone = self.gone(&table, &changed, old.map(|old| &**old), &image, &broker);
         if !gone.is_empty() {
             for (partition, _) in &gone {
                 Arc::make_mut(&mut table).remove(&partition.topic_partition);
@@ -186,7 +192,7 @@ impl PartitionManager {
             // A topic of the same name may be opened below: nothing of the old one may have its name by then.
             self.close_all(gone).await;
         }
-        self.free_names(&image, &broker).await;
+        self.free_names(&image, &broker, old.is_none()).await;
         let topic_of = |id: &TopicIdPartition| Some(&*image.topic_by_id(id.topic_id)?.name);
         changed.extend(self.postponed().iter().filter_map(topic_of));
         if brokers_changed || defaults_changed {
@@ -240,6 +246,11 @@ impl PartitionManager {
             ));
             Arc::make_mut(&mut table).insert(partition.topic_partition.clone(), partition);
         }
+        for (partition, _) in &to_assign {
+            if image.idle_end(partition.id()).is_some() {
+                self.note_idle_mark(partition);
+            }
+        }
         join_all(
             to_assign
                 .into_iter()
@@ -271,11 +282,19 @@ impl PartitionManager {
     }
 
     /// Renames directories that the image does not want: those found at start, and those of failed replicas.
-    async fn free_names(self: &Arc<Self>, image: &Arc<ClusterImage>, broker: &BrokerConfig) {
+    async fn free_names(
+        self: &Arc<Self>,
+        image: &Arc<ClusterImage>,
+        broker: &BrokerConfig,
+        is_first: bool,
+    ) {
         let (manager, image, broker) = (self.clone(), image.clone(), broker.clone());
         let renaming = tokio::task::spawn_blocking(move || {
             manager.claim_found(&image, &broker);
             manager.release_failed(&image);
+            if is_first {
+                manager.find_unsaved(&image);
+            }
         });
         if let Err(error) = renaming.await {
             tracing::error!(%error, "directories of other topics could not be renamed");
@@ -289,8 +308,16 @@ impl PartitionManager {
         changed: &BTreeSet<&str>,
         old: Option<&ClusterImage>,
         image: &ClusterImage,
+        broker: &BrokerConfig,
     ) -> Vec<(Arc<Partition>, Disposal)> {
         let with_disposal = |p: &Arc<Partition>| {
+            if image.unsaved_topic(p.topic_id).is_some()
+                && takes_restore_points(broker)
+                && p.has_room()
+                && !p.is_offline()
+            {
+                return Some((p.clone(), Disposal::KeepUnsaved));
+            }
             let before = old.and_then(|old| old.partition(p.id())).map(Arc::as_ref);
             let now = image.partition(p.id()).map(Arc::as_ref);
             let disposal = disposal(self.node_id, before, now, || p.is_or_was_compacted())?;

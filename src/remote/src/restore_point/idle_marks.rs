@@ -1,0 +1,48 @@
+//! Marks the unchanged partitions that the loss of this broker would take offline (ADR 77).
+
+use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
+use strandline_metadata::recovery::IdleMark;
+use strandline_metadata::{CommandExtension, ControllerCommand};
+use strandline_replica::partition::LeaderLog;
+use strandline_tiering::restore_point::Tail;
+use strandline_types::BrokerId;
+
+use crate::Recovery;
+
+const MAX_MARKS: usize = 2000;
+
+impl Recovery {
+    /// From here on, an append to a returned partition first removes the mark.
+    pub(super) fn hold_idle(&self, captured: &[(Tail, LeaderLog)]) -> Vec<IdleMark> {
+        let image = self.image();
+        // Without another broker, no restore point is taken while this one is down.
+        if image.feature_level(STRANDLINE_VERSION) < LEVEL_4 || image.brokers.len() < 2 {
+            return Vec::new();
+        }
+        let marks = captured.iter().filter_map(|(tail, log)| {
+            let id = log.partition.id();
+            let is_marked = image.partition(id)?.isr.len() == 1
+                && tail.missing().is_empty()
+                && image.idle_end(id) != Some(tail.log_end())
+                && self.partitions.hold_idle(&log.partition);
+            is_marked.then(|| IdleMark::new(id, log.leader_epoch, tail.log_end()))
+        });
+        marks.collect()
+    }
+
+    /// The next restore point repeats the marks that fail.
+    pub(super) async fn commit_idle_marks(&self, point: u64, marks: &[IdleMark]) {
+        for part in marks.chunks(MAX_MARKS) {
+            let command =
+                CommandExtension::MarkIdle(BrokerId(self.node.id()), point, part.to_vec());
+            let quorum = &self.node.quorum;
+            if let Err(error) = quorum
+                .submit_command(ControllerCommand::Extension(command))
+                .await
+            {
+                tracing::debug!(%error, "idle partitions were not marked");
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Keeps appends away from a partition that the metadata may have marked as idle (ADR 77).
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use strandline_metadata::{CommandExtension, ControllerCommand};
+use strandline_node::Node;
+use strandline_node::tasks::Task;
+use strandline_quorum::SubmitError;
+use strandline_types::{TopicId, TopicPartition};
+use strandline_wire::ErrorCode;
+use tokio::sync::Notify;
+
+use super::handle::{Partition, PartitionError};
+use super::table::PartitionManager;
+
+const ACTIVE: u64 = 0;
+/// Nothing was appended since the last pause. Each mark raises the state above this, so that the
+/// removal of one mark does not end a later one.
+const QUIET: u64 = 1;
+
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request appends to its partitions one by one. So a second partition within this time
+/// activates the whole topic.
+const SAME_REQUEST: Duration = Duration::from_millis(100);
+const MAX_PARTITIONS: usize = 2000;
+
+#[derive(Default)]
+pub(super) struct Idleness {
+    state: AtomicU64,
+    activations: OnceLock<Arc<Activations>>,
+}
+
+#[derive(Default)]
+pub(super) struct Activations {
+    wanted: Mutex<HashSet<TopicPartition>>,
+    requested: Notify,
+    committed: Notify,
+}
+
+impl Idleness {
+    fn change(&self, from: u64, to: u64) -> Result<u64, u64> {
+        self.state
+            .compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst)
+    }
+
+    /// Whether the log may change. The caller is inside the append gate.
+    pub fn admit(&self) -> bool {
+        self.state.load(Ordering::SeqCst) == ACTIVE
+            || matches!(self.change(QUIET, ACTIVE), Ok(_) | Err(ACTIVE))
+    }
+}
+
+impl Partition {
+    /// Called while appends are paused.
+    pub fn note_pause(&self) {
+        // Any other state stays.
+        let _ = self.idleness.change(ACTIVE, QUIET);
+    }
+
+    /// Returns when the metadata does not mark the partition as idle.
+    pub(super) async fn activate(&self) -> Result<(), PartitionError> {
+        let deadline = tokio::time::Instant::now() + ACTIVATION_TIMEOUT;
+        while !self.idleness.admit()
+            && let Some(activations) = self.idleness.activations.get()
+        {
+            let committed = activations.committed.notified();
+            let wanted = &activations.wanted;
+            let name = self.topic_partition.clone();
+            wanted
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(name);
+            activations.requested.notify_one();
+            if tokio::time::timeout_at(deadline, committed).await.is_err() {
+                return Err(PartitionError::Refused {
+                    code: ErrorCode::NotEnoughReplicas,
+                    message: "the first write to an idle partition with one in-sync replica needs the active controller".into(),
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PartitionManager {
+    /// Must succeed before a leader proposes a mark. Fails if the log has changed since [`Partition::note_pause`].
+    pub fn hold_idle(&self, partition: &Partition) -> bool {
+        self.raise(partition, |state| (state >= QUIET).then_some(state + 1))
+    }
+
+    /// For a partition that the metadata marks, before it gets its role.
+    pub(super) fn note_idle_mark(&self, partition: &Partition) {
+        self.raise(partition, |state| Some(state.max(QUIET) + 1));
+    }
+
+    fn raise(&self, partition: &Partition, next: impl Fn(u64) -> Option<u64>) -> bool {
+        let Idleness { state, activations } = &partition.idleness;
+        activations.get_or_init(|| self.activations.clone());
+        state
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, next)
+            .is_ok()
+    }
+}
+
+/// Removes the marks for which appends wait.
+pub struct PartitionActivation {
+    partitions: Arc<PartitionManager>,
+    last_topics: HashSet<TopicId>,
+    last_end: Instant,
+}
+
+impl PartitionActivation {
+    pub fn new(partitions: Arc<PartitionManager>) -> Self {
+        Self {
+            partitions,
+            last_topics: HashSet::new(),
+            last_end: Instant::now(),
+        }
+    }
+
+    /// Each partition comes with its state.
+    fn take_wanted(&mut self) -> Vec<(Arc<Partition>, u64)> {
+        let manager = &self.partitions;
+        let wanted = &manager.activations.wanted;
+        let wanted = std::mem::take(&mut *wanted.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut repeated = std::mem::take(&mut self.last_topics);
+        repeated.retain(|_| self.last_end.elapsed() < SAME_REQUEST);
+        let mut all = Vec::new();
+        for partition in wanted
+            .iter()
+            .filter_map(|tp| manager.get(&tp.topic, tp.partition))
+        {
+            if repeated.remove(&partition.topic_id) {
+                let siblings = manager.of_topic(&partition.topic_partition.topic);
+                all.extend(siblings.into_iter().filter(|sibling| sibling.is_leader()));
+            }
+            self.last_topics.insert(partition.topic_id);
+            all.push(partition);
+        }
+        let marked = all.into_iter().filter_map(|partition| {
+            let state = partition.idleness.state.load(Ordering::SeqCst);
+            (state > QUIET).then_some((partition, state))
+        });
+        marked.collect()
+    }
+}
+
+impl Task for PartitionActivation {
+    const NAME: &str = "partition-activation";
+    type Error = SubmitError;
+
+    async fn wait(&mut self, _: &Node) {
+        self.partitions.activations.requested.notified().await;
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), SubmitError> {
+        for part in self.take_wanted().chunks(MAX_PARTITIONS) {
+            let ids = part.iter().map(|(partition, _)| partition.id()).collect();
+            let command = ControllerCommand::Extension(CommandExtension::MarkActive(ids));
+            node.quorum.submit_command(command).await?;
+            for (partition, state) in part {
+                // After a later mark, the append asks again.
+                let _ = partition.idleness.change(*state, ACTIVE);
+            }
+        }
+        self.last_end = Instant::now();
+        self.partitions.activations.committed.notify_waiters();
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! Keeps the logs of deleted topics until a restore point has their last records (ADR 77).
+//!
+//! Crash consistency: such a log is flushed and then set aside. The next start finds it by its topic id.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use strandline_log::{LogDir, LogError, OpenOptions, PartitionLog};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::{BrokerConfig, TopicConfig, keys};
+use strandline_metadata::recovery::UNSAVED_LIMIT_MS;
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_node::tasks::Task;
+use strandline_types::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
+
+use super::handle::Partition;
+use super::opening::log_config;
+use super::table::PartitionManager;
+
+pub(super) struct UnsavedLog {
+    log_dir: usize,
+    path: PathBuf,
+    since_ms: TimestampMs,
+}
+
+pub(super) fn takes_restore_points(broker: &BrokerConfig) -> bool {
+    broker.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_INTERVAL_MS) > 0
+}
+
+impl PartitionManager {
+    fn unsaved(&self) -> MutexGuard<'_, HashMap<TopicIdPartition, UnsavedLog>> {
+        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets aside a log that is closed and flushed.
+    pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
+        let since_ms = now_ms();
+        let log = UnsavedLog {
+            log_dir: partition.log_dir(),
+            path: LogDir::quarantine(path, since_ms)?,
+            since_ms,
+        };
+        self.unsaved().insert(partition.id(), log);
+        Ok(())
+    }
+
+    /// Finds the logs that an earlier process or this start has set aside. Blocks.
+    pub(super) fn find_unsaved(&self, image: &ClusterImage) {
+        if image.unsaved_topics().next().is_none() {
+            return;
+        }
+        let mut found = Vec::new();
+        for (log_dir, dir) in self.log_dirs.usable() {
+            match dir.stray_logs() {
+                Ok(logs) => found.extend(logs.into_iter().map(|log| (log, log_dir))),
+                Err(error) => {
+                    tracing::warn!(directory = %dir.path.display(), %error, "the logs of deleted topics cannot be listed");
+                }
+            }
+        }
+        // An older log is of an earlier assignment.
+        found.sort();
+        for ((since_ms, id, path), log_dir) in found {
+            if image.unsaved_topic(id.topic_id).is_some() {
+                let log = UnsavedLog {
+                    log_dir,
+                    path,
+                    since_ms,
+                };
+                self.unsaved().insert(id, log);
+            }
+        }
+    }
+
+    /// `None` if this broker has not kept the log. `saved` are the offsets that the bucket has. Blocks.
+    pub fn open_unsaved(
+        &self,
+        id: TopicIdPartition,
+        saved: std::ops::Range<Offset>,
+        image: &ClusterImage,
+        broker: &BrokerConfig,
+    ) -> Option<Result<PartitionLog, LogError>> {
+        let topic = image.unsaved_topic(id.topic_id)?;
+        let path = self.unsaved().get(&id)?.path.clone();
+        let remote = || {
+            image
+                .remote_log(id)
+                .into_iter()
+                .flat_map(|log| log.readable())
+        };
+        let epochs = remote().flat_map(|entry| entry.segment_leader_epochs.iter().copied());
+        let config = log_config(&TopicConfig::resolve(&topic.configs, broker), broker);
+        let options = OpenOptions {
+            recovery_point: saved.end,
+            log_start_offset: saved.start,
+            first_remote_offset: remote().next().map(|entry| entry.base_offset),
+            remote_epochs: epochs.collect(),
+            ..OpenOptions::new(config)
+        };
+        let name = TopicPartition::new(topic.name.as_str(), id.partition);
+        // Opening would create a directory that has just been removed.
+        path.exists()
+            .then(|| PartitionLog::open_cleaned(name, &path, options, Offset::MAX))
+    }
+
+    /// Blocks.
+    fn remove_saved(&self, current: impl FnOnce() -> Arc<ClusterImage>, broker: &BrokerConfig) {
+        let mut unsaved = self.unsaved();
+        // An image from before the lock may not know of the newest deletion.
+        let image = current();
+        let is_enabled = takes_restore_points(broker);
+        let is_over = |id: &TopicIdPartition, log: &mut UnsavedLog| {
+            image.unsaved_topic(id.topic_id).is_none()
+                || !is_enabled
+                || now_ms().saturating_sub(log.since_ms) > UNSAVED_LIMIT_MS
+                || self.log_dirs.health.is_full(log.log_dir)
+        };
+        let over: Vec<_> = unsaved.extract_if(is_over).collect();
+        drop(unsaved);
+        for (_, UnsavedLog { path, .. }) in over {
+            match LogDir::retire(&path) {
+                Ok(retired) => self.removals.push(retired),
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "the log of a deleted topic could not be removed");
+                }
+            }
+        }
+    }
+}
+
+/// Removes the logs that are saved, too old, or on a full disk.
+pub struct UnsavedLogRemoval(pub Arc<PartitionManager>);
+
+impl Task for UnsavedLogRemoval {
+    const NAME: &str = "deleted-topic-logs";
+    const DELAYS_STOP: bool = true;
+    type Error = tokio::task::JoinError;
+
+    fn is_due(&mut self, _: &Node) -> bool {
+        !self.0.unsaved().is_empty()
+    }
+
+    async fn run(&mut self, node: &Node) -> Result<(), Self::Error> {
+        let (partitions, quorum, broker) = (self.0.clone(), node.quorum.clone(), node.config());
+        tokio::task::spawn_blocking(move || partitions.remove_saved(|| quorum.image(), &broker))
+            .await
+    }
+}

@@ -1,0 +1,136 @@
+//! An undelete has the records up to the deletion, or names those that it may lack.
+
+use std::path::Path;
+
+use strandline_tests::{SharedTier, TestCluster, numbered};
+
+use super::*;
+
+fn kept_logs(node: &Path) -> usize {
+    let names = fs::read_dir(node.join("log")).unwrap().flatten();
+    names
+        .filter(|entry| entry.file_name().to_string_lossy().ends_with("-stray"))
+        .count()
+}
+
+async fn undelete(cluster: &TestCluster, query: &str) -> Value {
+    let line = format!("POST /tier/undelete?{query}");
+    let (status, report) = request(&cluster.http_address(cluster.any()), &line, "").await;
+    assert_eq!(status, 200, "{report}");
+    report
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_records_since_the_last_restore_point_come_back() {
+    let long_name = "n".repeat(249);
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    for (topic, configs) in [("tiered", &TIERED[..]), (&long_name, &[])] {
+        let mut values = filled(&broker, topic, configs, 10).await;
+        take_point(&broker.http_address()).await;
+        values.extend(produce(&mut broker.client().await, topic, 990, 200).await);
+        if topic == "tiered" {
+            offloaded(&mut broker.client().await, topic).await;
+        }
+        delete_topic(&broker.address(), topic).await;
+        filled(&broker, topic, &[], 3).await;
+        broker.kill().await;
+        serve(&mut broker, topic).await;
+        let report = post(&broker, &format!("/tier/undelete?topic={topic}&to=u")).await;
+        assert_eq!(
+            report["incomplete_partitions"],
+            serde_json::json!([]),
+            "{report}"
+        );
+        assert!(values_of(&broker, "u").await == values);
+        delete_topic(&broker.address(), "u").await;
+    }
+    take_point(&broker.http_address()).await;
+    eventually("the logs are removed", || async {
+        (kept_logs(broker.path()) == 0).then_some(())
+    })
+    .await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_can_undelete_a_topic_that_it_does_not_have() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    filled(&broker, "other", &[], 1).await;
+    take_point(&broker.http_address()).await;
+    let values = filled(&broker, "t", &[], 100).await;
+    delete_topic(&broker.address(), "t").await;
+    take_point(&broker.http_address()).await;
+    lose(&mut broker).await;
+    assert_eq!(
+        run(&broker.settings(), |_| {}).await.unwrap().topics.len(),
+        1
+    );
+    serve(&mut broker, "other").await;
+    finish(&broker).await;
+    post(&broker, "/tier/undelete?topic=t").await;
+    assert!(values_of(&broker, "t").await == values);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_supplies_the_log_of_a_leader_that_is_down() {
+    let tier = SharedTier::default();
+    let mut cluster = TestCluster::start(3, &tier.properties(&[ON_REQUEST])).await;
+    let leader = cluster.create_in_sync("t", &[]).await;
+    numbered::send(&cluster, "t", 0..10).await;
+    take_point(&cluster.http_address(1)).await;
+    numbered::send(&cluster, "t", 10..50).await;
+    delete_topic(&cluster.address(leader), "t").await;
+    cluster.stop(leader).await;
+    next_point(&cluster).await;
+    let report = undelete(&cluster, "topic=t").await;
+    assert_eq!(report["warnings"], serde_json::json!([]));
+    assert_eq!(
+        numbered::read(&cluster, "t").await,
+        numbered::expected(0..50)
+    );
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_range_of_a_replica_that_is_down_is_named_and_comes_with_the_replica() {
+    let tier = SharedTier::default();
+    let properties = tier.properties(&[ON_REQUEST, ("default.replication.factor", "1")]);
+    let mut cluster = TestCluster::start(3, &properties).await;
+    cluster
+        .client(1)
+        .await
+        .create_topic("t", 1, &[])
+        .await
+        .unwrap();
+    numbered::send(&cluster, "t", 0..10).await;
+    take_point(&cluster.http_address(1)).await;
+    numbered::send(&cluster, "t", 10..50).await;
+    let leader = cluster.partition("t", 0).await.unwrap().leader;
+    cluster.stop(leader).await;
+    delete_topic(&cluster.address(cluster.any()), "t").await;
+    assert_eq!(next_point(&cluster).await["complete"], true);
+    let report = undelete(&cluster, "topic=t&to=short").await;
+    assert!(
+        report["warnings"]
+            .to_string()
+            .contains("t-0 from offset 10"),
+        "{report}"
+    );
+    assert_eq!(
+        numbered::read(&cluster, "short").await,
+        numbered::expected(0..10)
+    );
+    cluster.resume(leader).await;
+    eventually("the replica has supplied its log", || async {
+        next_point(&cluster).await;
+        (kept_logs(cluster.path(leader)) == 0).then_some(())
+    })
+    .await;
+    undelete(&cluster, "topic=t").await;
+    assert_eq!(
+        numbered::read(&cluster, "t").await,
+        numbered::expected(0..50)
+    );
+    cluster.stop_all().await;
+}
