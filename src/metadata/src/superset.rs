@@ -64,7 +64,7 @@ pub enum CommandExtension {
     /// Creates the restored topics on the active brokers, if these suffice. Needs no new record.
     #[n(67)]
     PlaceRestored,
-    /// A leader's marks during a restore point. Those that are out of date are ignored.
+    /// A leader's marks during a restore point. Marks that are out of date are ignored.
     #[n(68)]
     MarkIdle(#[n(0)] BrokerId, #[n(1)] u64, #[n(2)] Vec<IdleMark>),
     #[n(69)]

@@ -118,13 +118,10 @@ async fn a_deleted_topic_comes_back_also_beside_a_new_one_of_its_name() {
     let report = post(&broker, "/tier/undelete?topic=t").await;
     assert_eq!(values_of(&broker, "t").await.len(), 10);
     let warning = report["warnings"][0].as_str().unwrap();
-    let point: u64 = warning
-        .split(' ')
-        .find_map(|word| word.parse().ok())
-        .unwrap();
+    let (_, id) = warning.split_once("--topic-id=").unwrap();
     post(
         &broker,
-        &format!("/tier/undelete?topic=t&to=earlier&point={point}"),
+        &format!("/tier/undelete?topic=t&to=earlier&topic_id={id}"),
     )
     .await;
     assert!(values_of(&broker, "earlier").await == values);

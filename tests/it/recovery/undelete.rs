@@ -110,7 +110,12 @@ async fn the_range_of_a_replica_that_is_down_is_named_and_comes_with_the_replica
     cluster.stop(leader).await;
     delete_topic(&cluster.address(cluster.any()), "t").await;
     assert_eq!(next_point(&cluster).await["complete"], true);
-    let report = undelete(&cluster, "topic=t&to=short").await;
+    let address = cluster.http_address(cluster.any());
+    let (_, refusal) = request(&address, "POST /tier/undelete?topic=t", "").await;
+    let reason = refusal["reason"].as_str().unwrap();
+    assert!(reason.contains("t-0 from offset 10"), "{reason}");
+    let point = next_point(&cluster).await["id"].take();
+    let report = undelete(&cluster, &format!("topic=t&to=short&point={point}")).await;
     assert!(
         report["warnings"]
             .to_string()
@@ -133,4 +138,25 @@ async fn the_range_of_a_replica_that_is_down_is_named_and_comes_with_the_replica
         numbered::expected(0..50)
     );
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_several_deleted_topics_of_one_name_comes_back() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    take_point(&broker.http_address()).await;
+    let first = filled(&broker, "t", &[], 90).await;
+    delete_topic(&broker.address(), "t").await;
+    let second = filled(&broker, "t", &[], 3).await;
+    delete_topic(&broker.address(), "t").await;
+    let report = post(&broker, "/tier/undelete?topic=t").await;
+    assert_eq!(values_of(&broker, "t").await, second);
+    let warning = report["warnings"][0].as_str().unwrap();
+    let (_, id) = warning.split_once("--topic-id=").unwrap();
+    post(
+        &broker,
+        &format!("/tier/undelete?topic=t&to=u&topic_id={id}"),
+    )
+    .await;
+    assert!(values_of(&broker, "u").await == first);
+    broker.stop().await;
 }

@@ -155,7 +155,7 @@ def merges(machine, proxy):
 def commits(machine, proxy):
     """The CPU time of a commit with N and 10 N tiered partitions, without that of the idle broker."""
     properties = "log.flush.interval.messages=1000000\nremote.log.manager.task.interval.ms=30000\nlog.retention.check.interval.ms=300000"
-    cluster, costs, count = proxy.cluster(machine, 1, properties), [], 3000
+    cluster, costs, count = proxy.cluster(machine, 1, properties), [], 1000
     admin, configs = AdminClient(cluster.client), dict(config.split("=") for config in f"{REMOTE} retention.ms=-1".split())
     producer, old = producer_of(cluster, {"batch.num.messages": 1}), int(time.time() * 1000) - 100 * DAY_MS
     cluster.create("probe", 1)
@@ -183,13 +183,13 @@ def commits(machine, proxy):
 
 
 def deletions(machine, proxy):
-    """The deletion of a topic with N and 10 N partitions uploads only its new records, and a drill downloads each tail about once."""
+    """With N and 10 N partitions, a deletion uploads only the new records, and a drill downloads each tail about twice."""
     cluster = proxy.cluster(machine, 3, f"{INTERVAL}=3600000")
     for partitions in (100, 1000):
         topic, stored = f"t{partitions}", 50 * partitions * 1000
         cluster.create(topic, partitions)
         write(cluster, topic, ((number % partitions, None, os.urandom(1000)) for number in range(50 * partitions)))
-        wait_for("a restore point", lambda: cluster.tier("restore-points --create")["complete"])
+        wait_for("a restore point", lambda: cluster.tier("restore-points --create")["restore_points"][-1]["complete"])
         before = proxy.downloaded
         sh(f"{STRANDLINE} tier drill {cluster.first.config}")
         drilled = (proxy.downloaded - before) / stored
@@ -198,7 +198,8 @@ def deletions(machine, proxy):
         cluster.tool("kafka-topics", f"--delete --topic {topic}")
         cluster.tier("restore-points --create")
         uploaded, puts = (proxy.uploaded - uploaded) / (stored / 10), proxy.counts["put"] - puts
-        measured(f"{partitions} partitions: a drill downloads {drilled:.2f} of the tails; a deletion uploads {uploaded:.2f} of the new records in {puts} PUTs")
+        measured(f"{partitions} partitions: a drill downloads {drilled:.2f} of the tails")
+        measured(f"{partitions} partitions: a deletion uploads {uploaded:.2f} of the new records in {puts} PUTs")
         assert drilled <= 2.5 and uploaded <= 1.5 and puts <= 12
         assert cluster.tier(f"undelete --topic {topic}")["end_offsets"] == [55] * partitions
         assert len(cluster.read(topic, partitions)) == 55 * partitions

@@ -15,6 +15,9 @@ pub struct TierClone {
     /// Take the topic that had the name at this restore point.
     #[arg(long, value_name = "ID")]
     point: Option<u64>,
+    /// Chooses among several topics that have had the name.
+    #[arg(long, value_name = "ID")]
+    topic_id: Option<String>,
     /// The retention.ms of the new topic, which applies at once; -1 is unlimited. Default: that of the source.
     #[arg(long, value_name = "MS", allow_negative_numbers = true)]
     retention_ms: Option<i64>,
@@ -32,6 +35,7 @@ pub async fn run(route: &str, arguments: TierClone) -> Result<(), String> {
         ("topic", Some(arguments.topic.as_str())),
         ("to", arguments.to.as_deref()),
         ("point", point.as_deref()),
+        ("topic_id", arguments.topic_id.as_deref()),
         ("retention_ms", retention_ms.as_deref()),
     ];
     let report: CloneReport = super::with_spinner(

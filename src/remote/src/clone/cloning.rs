@@ -17,7 +17,6 @@ use uuid::Uuid;
 
 use super::source::{Defect, Source};
 use crate::recovery_error::RecoveryError;
-use crate::restore::choices::first_of;
 use crate::restore_point::requests::{ListedPoint, finished_point};
 use crate::{Recovery, ensure};
 
@@ -51,11 +50,7 @@ pub struct CloneReport {
 impl CloneReport {
     fn name_losses(&mut self, source: &Source) {
         self.incomplete_partitions = source.incomplete_partitions();
-        let ranges = self.incomplete_partitions.iter().map(|partition| {
-            let end = self.end_offsets.get(*partition as usize).unwrap_or(&0);
-            format!("{}-{partition} from offset {end}", source.topic.name)
-        });
-        let ranges = first_of(ranges);
+        let ranges = source.incomplete_ranges();
         let reason = if source.is_deleted {
             "no replica has supplied its log since the deletion"
         } else {
@@ -80,10 +75,18 @@ pub struct CloneRequest {
     to: Option<String>,
     /// Takes the topic that had the name at this restore point.
     point: Option<u64>,
+    /// As Kafka's tools print it. Chooses among the topics that have had the name.
+    topic_id: Option<String>,
     retention_ms: Option<i64>,
 }
 
 impl CloneRequest {
+    fn admits(&self, id: TopicId) -> bool {
+        self.topic_id
+            .as_ref()
+            .is_none_or(|wanted| *wanted == base64_id(id.0))
+    }
+
     fn to(&self) -> &str {
         self.to.as_ref().unwrap_or(&self.topic)
     }
@@ -137,7 +140,7 @@ impl Recovery {
         let mut reason = String::new();
         for _ in 0..ATTEMPTS {
             let key = self.fresh_point(wanted).await?;
-            let source = self.named_source(key, topic).await?;
+            let source = self.named_source(key, request).await?;
             let Some(defect) = source.defect(&self.tier.store).await? else {
                 return self.create_clone(&source, request, Vec::new()).await;
             };
@@ -157,12 +160,19 @@ impl Recovery {
         let topic = &request.topic;
         let mut warnings = Vec::new();
         let mut image = image.clone();
-        if image.unsaved_topics().any(|unsaved| unsaved.name == *topic) {
+        if image
+            .unsaved_topics()
+            .any(|unsaved| unsaved.name == *topic && request.admits(unsaved.id))
+        {
             let saved = self.fresh_point(PointRequest::Incremental).await;
-            warnings.extend(saved.err().map(|error| error.to_string()));
+            saved.map_err(|error| {
+                RecoveryError::Unavailable(format!(
+                    "only the replicas have the last records of {topic}: {error}. Try again, or accept an older state with --point"
+                ))
+            })?;
             image = self.image();
         }
-        let is_deleted = |id| image.topic_by_id(id).is_none();
+        let is_deleted = |id| image.topic_by_id(id).is_none() && request.admits(id);
         let mut is_needed = false;
         let mut found = None;
         let mut seen = BTreeSet::new();
@@ -188,15 +198,11 @@ impl Recovery {
                 }
                 Err(error) => return Err(error),
             };
-            let is_new = seen.insert(source.topic.id);
+            seen.extend(source.namesakes().filter(|id| is_deleted(*id)));
             if found.is_some() {
-                let id = point.id;
-                warnings.extend(is_new.then(|| {
-                    format!(
-                        "an earlier deleted topic had this name too; --point {id} gives that one"
-                    )
-                }));
-            } else if let Some(defect) = source.defect(&self.tier.store).await? {
+                continue;
+            }
+            if let Some(defect) = source.defect(&self.tier.store).await? {
                 warnings.push(defect.to_string());
                 is_needed = true;
             } else {
@@ -207,6 +213,20 @@ impl Recovery {
             warnings.insert(0, format!("no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"));
             return Err(RecoveryError::NotFound(warnings.join("; ")));
         };
+        let id = source.topic.id;
+        if image.unsaved_topic(id).is_some() && !source.incomplete_partitions().is_empty() {
+            return Err(RecoveryError::Unavailable(format!(
+                "no replica has supplied any records in {} yet. Try again when the brokers are up, or accept the loss with --point {} --topic-id={}",
+                source.incomplete_ranges(),
+                source.point.key.id,
+                base64_id(id.0)
+            )));
+        }
+        seen.remove(&id);
+        warnings.extend(seen.iter().map(|id| {
+            let id = base64_id(id.0);
+            format!("an earlier deleted topic had this name too; undelete it with --topic-id={id}")
+        }));
         self.create_clone(&source, request, warnings).await
     }
 
@@ -217,15 +237,20 @@ impl Recovery {
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
         let key = finished_point(image, id)?;
-        let source = self.named_source(key, &request.topic).await?;
+        let source = self.named_source(key, request).await?;
         match source.defect(&self.tier.store).await? {
             Some(defect) => Err(RecoveryError::NotFound(defect.to_string())),
             None => self.create_clone(&source, request, Vec::new()).await,
         }
     }
 
-    async fn named_source(&self, key: PointKey, topic: &str) -> Result<Source, RecoveryError> {
-        let source = Source::read(&self.tier.store, key, topic, |_| true).await?;
+    async fn named_source(
+        &self,
+        key: PointKey,
+        request: &CloneRequest,
+    ) -> Result<Source, RecoveryError> {
+        let topic = &request.topic;
+        let source = Source::read(&self.tier.store, key, topic, |id| request.admits(id)).await?;
         let reason = || format!("restore point {} has no topic {topic}", key.id);
         source.ok_or_else(|| RecoveryError::NotFound(reason()))
     }

@@ -17,6 +17,7 @@ use strandline_wire::batch::{Records, split_batches};
 use thiserror::Error;
 
 use crate::recovery_error::RecoveryError;
+use crate::restore::choices::first_of;
 
 /// Bounds on the checks, so that a clone stays quick.
 const MAX_VERIFIED_BYTES: u64 = 128 << 20;
@@ -71,6 +72,14 @@ impl Source {
         }))
     }
 
+    /// All topics of the restore point that have or had this topic's name.
+    pub fn namesakes(&self) -> impl Iterator<Item = TopicId> {
+        let name = &*self.topic.name;
+        let unsaved = self.image.unsaved_topics();
+        let unsaved = unsaved.filter_map(move |topic| (topic.name == name).then_some(topic.id));
+        unsaved.chain(self.image.topic(name).map(|topic| topic.id))
+    }
+
     /// The partitions that may have had further records before the topic's deletion.
     pub fn incomplete_partitions(&self) -> Vec<i32> {
         let mut all: Vec<_> = self.topic.partitions.keys().copied().collect();
@@ -83,6 +92,18 @@ impl Source {
             !self.is_deleted || self.point.unavailable.contains(&id)
         });
         all
+    }
+
+    /// The incomplete partitions with their end offsets, for a message.
+    pub fn incomplete_ranges(&self) -> String {
+        let ends: Vec<_> = self
+            .tails(self.topic.id)
+            .map(|tail| tail.end_offset)
+            .collect();
+        first_of(self.incomplete_partitions().into_iter().map(|partition| {
+            let end = ends.get(partition as usize).unwrap_or(&0);
+            format!("{}-{partition} from offset {end}", self.topic.name)
+        }))
     }
 
     pub fn tails(&self, topic: TopicId) -> impl Iterator<Item = &Tail> {

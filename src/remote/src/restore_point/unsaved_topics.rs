@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use strandline_metadata::config::keys;
+use strandline_metadata::config::{TopicConfig, keys};
 use strandline_metadata::recovery::{UNSAVED_LIMIT_MS, UnsavedTopic};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use strandline_replica::wait_until_current;
@@ -66,6 +66,15 @@ impl Recovery {
         let Some(mut tail) = capture.last_tail(&remote, earlier) else {
             return Ok(None);
         };
+        // The earlier runs may have values whose tombstones the log cleaner has removed since.
+        let topic = image.unsaved_topic(id.topic_id);
+        if topic.is_none_or(|topic| {
+            TopicConfig::resolve(&topic.configs, &broker)
+                .cleanup_policy
+                .compact
+        }) {
+            tail.runs.clear();
+        }
         writer.add_missing(&mut tail, &view).await?;
         Ok(Some(tail))
     }

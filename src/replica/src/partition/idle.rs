@@ -9,7 +9,7 @@ use strandline_metadata::{CommandExtension, ControllerCommand};
 use strandline_node::Node;
 use strandline_node::tasks::Task;
 use strandline_quorum::SubmitError;
-use strandline_types::{TopicId, TopicPartition};
+use strandline_types::TopicPartition;
 use strandline_wire::ErrorCode;
 use tokio::sync::Notify;
 
@@ -22,9 +22,10 @@ const ACTIVE: u64 = 0;
 const QUIET: u64 = 1;
 
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// A request appends to its partitions one by one. So a second partition within this time
-/// activates the whole topic.
-const SAME_REQUEST: Duration = Duration::from_millis(100);
+/// A request appends to its partitions one by one. So after several commits in close succession,
+/// one commit activates all partitions of the broker.
+const CLOSE_SUCCESSION: Duration = Duration::from_millis(100);
+const SINGLE_COMMITS: usize = 8;
 const MAX_PARTITIONS: usize = 2000;
 
 #[derive(Default)]
@@ -108,7 +109,7 @@ impl PartitionManager {
 /// Removes the marks for which appends wait.
 pub struct PartitionActivation {
     partitions: Arc<PartitionManager>,
-    last_topics: HashSet<TopicId>,
+    successive: usize,
     last_end: Instant,
 }
 
@@ -116,7 +117,7 @@ impl PartitionActivation {
     pub fn new(partitions: Arc<PartitionManager>) -> Self {
         Self {
             partitions,
-            last_topics: HashSet::new(),
+            successive: 0,
             last_end: Instant::now(),
         }
     }
@@ -126,19 +127,15 @@ impl PartitionActivation {
         let manager = &self.partitions;
         let wanted = &manager.activations.wanted;
         let wanted = std::mem::take(&mut *wanted.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut repeated = std::mem::take(&mut self.last_topics);
-        repeated.retain(|_| self.last_end.elapsed() < SAME_REQUEST);
-        let mut all = Vec::new();
-        for partition in wanted
+        let is_close = self.last_end.elapsed() < CLOSE_SUCCESSION;
+        self.successive = if is_close { self.successive + 1 } else { 0 };
+        let mut all: Vec<_> = wanted
             .iter()
             .filter_map(|tp| manager.get(&tp.topic, tp.partition))
-        {
-            if repeated.remove(&partition.topic_id) {
-                let siblings = manager.of_topic(&partition.topic_partition.topic);
-                all.extend(siblings.into_iter().filter(|sibling| sibling.is_leader()));
-            }
-            self.last_topics.insert(partition.topic_id);
-            all.push(partition);
+            .collect();
+        if self.successive >= SINGLE_COMMITS {
+            self.successive = 0;
+            all.extend(manager.all().into_iter().filter(|other| other.is_leader()));
         }
         let marked = all.into_iter().filter_map(|partition| {
             let state = partition.idleness.state.load(Ordering::SeqCst);

@@ -371,7 +371,7 @@ impl Cluster {
                 }
                 ExpiryStep::Forget(ids) => {
                     self.commit(RecoveryCommand::ForgetPoints(ids).into())
-                        .await?
+                        .await?;
                 }
             }
         }
