@@ -240,5 +240,6 @@ def prediction(machine, proxy):
     assert abs(cluster.tier("cost")["dollars_per_month"] / report["dollars_per_month"] - 1) <= 0.1
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (idle_points, point_memory, uploads, rounds, merges, commits, deletions, prediction)}
+ALL = (idle_points, point_memory, uploads, rounds, merges, commits, deletions, prediction)
+SCENARIOS = {scenario.__name__: scenario for scenario in ALL}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))
