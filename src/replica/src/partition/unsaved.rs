@@ -19,6 +19,9 @@ use super::handle::Partition;
 use super::opening::log_config;
 use super::table::PartitionManager;
 
+/// An empty file in a log whose topic's deletion is committed.
+const DELETED: &str = "topic-deleted";
+
 pub(super) struct UnsavedLog {
     log_dir: usize,
     path: PathBuf,
@@ -37,6 +40,8 @@ impl PartitionManager {
     /// Sets aside a log that is closed and flushed.
     pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
         let since_ms = now_ms();
+        // Without the file, a log that a crash leaves behind expires like any other that is set aside.
+        let _ = std::fs::write(path.join(DELETED), []);
         let log = UnsavedLog {
             log_dir: partition.log_dir(),
             path: LogDir::quarantine(path, since_ms)?,
@@ -48,9 +53,6 @@ impl PartitionManager {
 
     /// Finds the logs that an earlier process or this start has set aside. Blocks.
     pub(super) fn find_unsaved(&self, image: &ClusterImage) {
-        if image.unsaved_topics().next().is_none() {
-            return;
-        }
         let mut found = Vec::new();
         for (log_dir, dir) in self.log_dirs.usable() {
             match dir.stray_logs() {
@@ -63,7 +65,9 @@ impl PartitionManager {
         // An older log is of an earlier assignment.
         found.sort();
         for ((since_ms, id, path), log_dir) in found {
-            if image.unsaved_topic(id.topic_id).is_some() {
+            let is_deleted =
+                image.topic_by_id(id.topic_id).is_none() && path.join(DELETED).exists();
+            if is_deleted || image.unsaved_topic(id.topic_id).is_some() {
                 let log = UnsavedLog {
                     log_dir,
                     path,
