@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use strandline_metadata::config::keys;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
-use strandline_metadata::{CommandExtension, ControllerCommand, Eviction};
+use strandline_metadata::{CommandExtension, Eviction};
 use strandline_node::Node;
 use strandline_node::config::reserve_bytes;
 use strandline_replica::partition::Partition;
@@ -36,11 +36,8 @@ const CONCURRENT_CHECKS: usize = 32;
 const MAX_REQUESTS: usize = 1000;
 
 pub(crate) async fn commit_evictions(node: &Node, all: &[Eviction]) -> Result<(), RemoteLogError> {
-    for part in all.chunks(MAX_REQUESTS) {
-        let command = ControllerCommand::Extension(CommandExtension::Evict(part.to_vec()));
-        node.quorum.submit_command(command).await?;
-    }
-    Ok(())
+    let committing = node.quorum.submit_in_parts(all, CommandExtension::Evict);
+    Ok(committing.await?)
 }
 
 #[derive(Debug, Default)]

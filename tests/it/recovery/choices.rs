@@ -22,7 +22,6 @@ async fn a_look_at_an_old_restore_point_does_not_replace_the_newest() {
     produce(&mut client, "t", 20, 100).await;
     let stale = take_point(&broker.http_address()).await;
     let (_, list) = request(&broker.http_address(), "GET /tier/restore-points", "").await;
-    // If the cluster's first restore point has served the first request, another one has followed.
     let superseded = list["superseded"].as_array().unwrap();
     assert_eq!(superseded.last().unwrap()["id"], good);
     lose(&mut broker).await;

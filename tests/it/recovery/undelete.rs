@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use strandline_tests::{SharedTier, TestCluster, numbered};
+use strandline_tests::{Fault, SharedTier, TestCluster, numbered};
 
 use super::*;
+use crate::remote::compaction::{COMPACT, becomes, read, write};
 
 fn kept_logs(node: &Path) -> usize {
     let names = fs::read_dir(node.join("log")).unwrap().flatten();
@@ -158,5 +159,74 @@ async fn each_of_several_deleted_topics_of_one_name_comes_back() {
     )
     .await;
     assert!(values_of(&broker, "u").await == first);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_compaction_has_erased_stay_erased() {
+    let mut broker =
+        TestBroker::start_tiered(&[ON_REQUEST, ("log.cleaner.backoff.ms", "20")]).await;
+    take_point(&broker.http_address()).await;
+    for policy in ["compact", "delete"] {
+        filled(&broker, policy, &COMPACT[..1], 0).await;
+        write(&broker, policy, &["gone=1", "kept=1"]).await;
+        take_point(&broker.http_address()).await;
+        write(&broker, policy, &["gone", "last=1"]).await;
+        set(&broker, TOPIC_RESOURCE, policy, &COMPACT).await;
+        becomes(&broker, policy, &["kept=1", "last=1"]).await;
+        let configs = [
+            ("cleanup.policy", policy),
+            ("max.compaction.lag.ms", "3600000000"),
+        ];
+        set(&broker, TOPIC_RESOURCE, policy, &configs).await;
+        delete_topic(&broker.address(), policy).await;
+        post(&broker, &format!("/tier/undelete?topic={policy}")).await;
+        assert_eq!(read(&broker, policy).await.unwrap(), ["kept=1", "last=1"]);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelete_fails_while_the_store_takes_no_upload_and_then_has_all_records() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let mut values = filled(&broker, "t", &[], 10).await;
+    take_point(&broker.http_address()).await;
+    values.extend(produce(&mut broker.client().await, "t", 90, 200).await);
+    s3.inject("PUT", "", u32::MAX, Fault::Error(400, "RequestTimeout"));
+    delete_topic(&broker.address(), "t").await;
+    let (status, error) = request(&broker.http_address(), "POST /tier/undelete?topic=t", "").await;
+    assert!(
+        status != 200 && error.to_string().contains("Try again"),
+        "{error}"
+    );
+    s3.heal();
+    take_point(&broker.http_address()).await;
+    post(&broker, "/tier/undelete?topic=t").await;
+    assert!(values_of(&broker, "t").await == values);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_topic_of_the_name_does_not_stand_in_for_one_whose_bundle_is_lost() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    take_point(&broker.http_address()).await;
+    let mut earlier = Vec::new();
+    for count in [5, 3] {
+        earlier = listed(&broker, "bundles");
+        filled(&broker, "t", &[], count).await;
+        delete_topic(&broker.address(), "t").await;
+        take_point(&broker.http_address()).await;
+    }
+    for bundle in listed(&broker, "bundles") {
+        if !earlier.contains(&bundle) {
+            fs::remove_file(bundle).unwrap();
+        }
+    }
+    let (status, error) = request(&broker.http_address(), "POST /tier/undelete?topic=t", "").await;
+    assert!(
+        status != 200 && error.to_string().contains("--topic-id="),
+        "{error}"
+    );
     broker.stop().await;
 }

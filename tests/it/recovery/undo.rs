@@ -91,6 +91,8 @@ async fn an_undo_fences_the_restored_cluster_and_the_old_one_resumes_with_all_re
     );
     force(&mut new).await;
     is_fenced(&old).await;
+    let (_, error) = request(&old.http_address(), "POST /tier/undelete?topic=t&to=u", "").await;
+    assert!(error.to_string().contains("--undo"), "{error}");
     delete_topic(&new.address(), "t").await;
     filled(&new, "t", &[], 0).await;
     for _ in 0..15 {

@@ -33,7 +33,7 @@ pub fn abandoned_tips(
     // An unknown one may be of an old cluster that outlived the restore.
     let is_abandoned = |tip: &PointKey| {
         let entry = known.point(tip.id);
-        entry.is_none_or(|entry| entry.state == PointState::Superseded)
+        entry.is_none_or(|entry| entry.state == PointState::Superseded && known.pauses_retention())
     };
     tips.into_values().filter(is_abandoned).collect()
 }

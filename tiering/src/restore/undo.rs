@@ -51,6 +51,8 @@ pub enum UndoError {
     OtherStores,
     #[error("nothing was changed, because {}. --force undoes the restore in spite of this", sentence(.0))]
     Loss(Vec<UndoLoss>),
+    #[error("other restores keep taking the prefix; stop them, and run the undo again")]
+    Contended,
     #[error("strandline.remote.store.url: {0}")]
     Marker(#[from] MarkerError),
 }
@@ -80,45 +82,65 @@ impl Undo {
 }
 
 pub async fn undo_restore(stores: &RemoteStore, mode: UndoMode) -> Result<Undo, UndoError> {
-    let (mut entry, mut losses) = find_holder(stores).await?;
+    let (entry, losses) = find_holder(stores).await?;
     if mode == UndoMode::DryRun {
         return Ok(Undo::new(&entry, &entry, losses));
     }
-    if mode == UndoMode::Safe && !entry.is_undone() {
-        let mut holder = entry.clone();
-        if losses.is_empty() {
-            entry.set_undo(stores, UndoState::Announced).await?;
-            (holder, losses) = find_holder(stores).await?;
-        }
-        let is_replaced = holder.claim != entry.claim;
-        if is_replaced || !losses.is_empty() {
-            entry.set_undo(stores, UndoState::Withdrawn).await?;
-            return Err(if is_replaced {
-                UndoError::NoRestore
-            } else {
-                UndoError::Loss(losses)
-            });
-        }
-    }
     let mut holder = entry.clone();
+    if mode == UndoMode::Safe {
+        announce(stores, &mut holder, losses.clone()).await?;
+    }
     for _ in 0..MAX_ROUNDS {
         holder.set_undo(stores, UndoState::Decided).await?;
         for ((_, store), handover) in stores.all().zip(&holder.claim.stores) {
             give_back(store, handover).await?;
         }
-        // The marks may be those of a cluster that was undone, or of a restore that never wrote its marker.
-        match find_holder(stores).await {
-            Ok((other, losses))
-                if other.is_undone()
-                    || losses.is_empty()
-                        && other.previous_cluster() == holder.previous_cluster() =>
-            {
-                holder = other;
-            }
-            _ => break,
-        }
+        holder = match next_holder(stores, &holder).await {
+            Ok(next) => next,
+            Err(UndoError::Marker(error)) => return Err(error.into()),
+            Err(_) => return Ok(Undo::new(&entry, &holder, losses)),
+        };
     }
-    Ok(Undo::new(&entry, &holder, losses))
+    Err(UndoError::Contended)
+}
+
+/// Fails unless the restored cluster has reached no milestone, and can reach none any more.
+async fn announce(
+    stores: &RemoteStore,
+    entry: &mut RestoreEntry,
+    mut losses: Vec<UndoLoss>,
+) -> Result<(), UndoError> {
+    if entry.is_undone() {
+        return Ok(());
+    }
+    let mut holder = entry.clone();
+    if losses.is_empty() {
+        entry.set_undo(stores, UndoState::Announced).await?;
+        (holder, losses) = find_holder(stores).await?;
+    }
+    let error = if holder.claim != entry.claim {
+        UndoError::NoRestore
+    } else if !losses.is_empty() {
+        UndoError::Loss(losses)
+    } else {
+        return Ok(());
+    };
+    entry.set_undo(stores, UndoState::Withdrawn).await?;
+    Err(error)
+}
+
+/// The returned marks may be those of a cluster that was undone, or of a restore that never wrote its marker.
+async fn next_holder(
+    stores: &RemoteStore,
+    undone: &RestoreEntry,
+) -> Result<RestoreEntry, UndoError> {
+    let (mut next, losses) = find_holder(stores).await?;
+    let is_leftover = losses.is_empty() && next.previous_cluster() == undone.previous_cluster();
+    if !next.is_undone() && !is_leftover {
+        return Err(UndoError::NoRestore);
+    }
+    announce(stores, &mut next, losses).await?;
+    Ok(next)
 }
 
 async fn find_holder(stores: &RemoteStore) -> Result<(RestoreEntry, Vec<UndoLoss>), UndoError> {

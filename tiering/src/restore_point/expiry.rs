@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strandline_metadata::recovery::{PointState, RecoveryImage};
+use strandline_metadata::recovery::{PointEntry, PointState, RecoveryImage};
 use strandline_types::{Mutant, TimestampMs, is_mutant};
 
 use super::format::{PointKey, TailBundleId};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The finished restore points that retention does not keep. `interval_ms` is `None` where no new
-/// ones are taken.
+/// The finished restore points that retention does not keep, and those that a finished restore has
+/// left behind. `interval_ms` is `None` where no new ones are taken.
 ///
 /// An age is the sum of the steps between restore points, each with a limit. So neither a clock
 /// that jumps nor a cluster that was down expires a day of them at once.
@@ -54,7 +54,17 @@ pub fn expired_points(
             };
             age > limit && !(interval_ms.is_some() && newest.contains(&Some(*point)))
         });
-    expired.map(|point| point.id).collect()
+    // A delayed request of the old cluster may have deleted the restored point. Then only the
+    // superseded ones have its records, until the new cluster has a restore point of its own.
+    let is_replaced = recovery.state.restore.is_some_and(|restore| {
+        let is_own = |point: &PointEntry| point.id >= restore.first_point;
+        let has_own = recovery.newest(PointState::Complete).is_some_and(is_own);
+        restore.is_finished && (has_own || interval_ms.is_none())
+    });
+    let superseded = recovery
+        .points()
+        .filter(|point| is_replaced && point.state == PointState::Superseded);
+    expired.chain(superseded).map(|point| point.id).collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

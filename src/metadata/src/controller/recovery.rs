@@ -157,7 +157,6 @@ pub(super) fn decide(
                 is_finished: true,
                 ..restore
             });
-            records.extend(in_state(PointState::Superseded).map(expired));
         }
         RecoveryCommand::Supersede(by) => state.superseded_by = by,
         RecoveryCommand::NoteScrub(scrub) => state.scrub = scrub,

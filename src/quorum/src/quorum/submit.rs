@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
-use strandline_metadata::ClusterImage;
-use strandline_metadata::ControllerCommand;
 use strandline_metadata::controller::{Answer, Command, Refusal};
+use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use thiserror::Error;
 
 use super::Quorum;
@@ -14,6 +13,8 @@ use crate::limits::too_large;
 use crate::link::CallError;
 use crate::rpc::{Committed, Request, Response, SubmitFailure};
 use crate::types::NodeId;
+
+const ITEMS_PER_COMMAND: usize = 1000;
 
 /// How long a command may wait for a leader, and its effect for being applied here.
 pub(super) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -64,6 +65,19 @@ impl Quorum {
                 Err(SubmitFailure::NotLeader) => tokio::time::sleep(RETRY).await,
             }
         }
+    }
+
+    /// Commits a long list with several commands. An error leaves the earlier ones committed.
+    pub async fn submit_in_parts<T: Clone>(
+        &self,
+        all: &[T],
+        command: impl Fn(Vec<T>) -> CommandExtension,
+    ) -> Result<(), SubmitError> {
+        for part in all.chunks(ITEMS_PER_COMMAND) {
+            let command = ControllerCommand::Extension(command(part.to_vec()));
+            self.submit_command(command).await?;
+        }
+        Ok(())
     }
 
     /// The term in which this process is the active controller, if it is.

@@ -1,7 +1,7 @@
 //! Clone and undelete: a new topic from another topic's state in a restore point. One command
 //! creates the topic, so a crash leaves all of it or nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::source::{Defect, Source};
 use crate::recovery_error::RecoveryError;
 use crate::restore_point::requests::{ListedPoint, finished_point};
+use crate::restore_point::schedule::recovery_warning;
 use crate::{Recovery, ensure};
 
 /// An election may make the source unavailable in a fresh restore point.
@@ -92,21 +93,19 @@ impl CloneRequest {
     }
 }
 
+/// The topic that a request without a restore point means.
+#[derive(Clone, Copy)]
+enum Origin {
+    Existing,
+    Deleted,
+}
+
 impl Recovery {
     pub async fn clone_topic(
         self: &Arc<Self>,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
-        let image = self.check_names(request).await?;
-        let next = image.recovery().state.last_id.saturating_add(1);
-        let cloning = async {
-            match request.point {
-                Some(id) => self.clone_at(&image, id, request).await,
-                None => self.clone_fresh(&image, request).await,
-            }
-        };
-        let report = self.pinning(request.point.unwrap_or(next), cloning).await?;
-        self.wait_for_tails(report).await
+        self.clone_from(Origin::Existing, request).await
     }
 
     /// Clones the last deleted topic of this name, from the newest restore point that has all of it.
@@ -114,14 +113,29 @@ impl Recovery {
         self: &Arc<Self>,
         request: &CloneRequest,
     ) -> Result<CloneReport, RecoveryError> {
+        self.clone_from(Origin::Deleted, request).await
+    }
+
+    async fn clone_from(
+        self: &Arc<Self>,
+        origin: Origin,
+        request: &CloneRequest,
+    ) -> Result<CloneReport, RecoveryError> {
         let image = self.check_names(request).await?;
+        let oldest = match origin {
+            Origin::Existing => image.recovery().state.last_id.saturating_add(1),
+            Origin::Deleted => 0,
+        };
         let cloning = async {
-            match request.point {
-                Some(id) => self.clone_at(&image, id, request).await,
-                None => self.clone_deleted(&image, request).await,
+            match (request.point, origin) {
+                (Some(id), _) => self.clone_at(&image, id, request).await,
+                (None, Origin::Existing) => self.clone_fresh(&image, request).await,
+                (None, Origin::Deleted) => self.clone_deleted(&image, request).await,
             }
         };
-        let report = self.pinning(request.point.unwrap_or(0), cloning).await?;
+        let report = self
+            .pinning(request.point.unwrap_or(oldest), cloning)
+            .await?;
         self.wait_for_tails(report).await
     }
 
@@ -174,8 +188,9 @@ impl Recovery {
         }
         let is_deleted = |id| image.topic_by_id(id).is_none() && request.admits(id);
         let mut is_needed = false;
+        let mut newest = None;
         let mut found = None;
-        let mut seen = BTreeSet::new();
+        let mut seen = Vec::new();
         let points = image.recovery().points().rev();
         for point in points.filter(|point| point.is_finished()) {
             if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
@@ -198,8 +213,11 @@ impl Recovery {
                 }
                 Err(error) => return Err(error),
             };
-            seen.extend(source.namesakes().filter(|id| is_deleted(*id)));
-            if found.is_some() {
+            for id in source.namesakes().into_iter().filter(|id| is_deleted(*id)) {
+                seen.extend((!seen.contains(&id)).then_some(id));
+            }
+            // An earlier topic of the name never stands in for the last one.
+            if found.is_some() || *newest.get_or_insert(source.topic.id) != source.topic.id {
                 continue;
             }
             if let Some(defect) = source.defect(&self.tier.store).await? {
@@ -209,6 +227,11 @@ impl Recovery {
                 found = Some(source);
             }
         }
+        seen.retain(|id| Some(*id) != newest);
+        warnings.extend(seen.iter().zip(1..).map(|(id, back)| {
+            let id = base64_id(id.0);
+            format!("{back} deletion(s) earlier, another topic had this name; undelete it with --topic-id={id}")
+        }));
         let Some(source) = found else {
             warnings.insert(0, format!("no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"));
             return Err(RecoveryError::NotFound(warnings.join("; ")));
@@ -222,11 +245,6 @@ impl Recovery {
                 base64_id(id.0)
             )));
         }
-        seen.remove(&id);
-        warnings.extend(seen.iter().map(|id| {
-            let id = base64_id(id.0);
-            format!("an earlier deleted topic had this name too; undelete it with --topic-id={id}")
-        }));
         self.create_clone(&source, request, warnings).await
     }
 
@@ -269,6 +287,10 @@ impl Recovery {
             }
         }
         let image = self.current_image().await?;
+        if image.recovery().state.superseded_by.is_some() {
+            let reason = recovery_warning(&image).unwrap_or_default();
+            return Err(RecoveryError::Invalid(reason));
+        }
         if image.topic(to).is_some() {
             let reason = format!("topic {to} already exists; give another name with --to");
             return Err(RecoveryError::Invalid(reason));

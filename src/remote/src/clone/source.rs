@@ -72,12 +72,17 @@ impl Source {
         }))
     }
 
-    /// All topics of the restore point that have or had this topic's name.
-    pub fn namesakes(&self) -> impl Iterator<Item = TopicId> {
+    /// All topics of the restore point that have or had this topic's name, the newest first.
+    pub fn namesakes(&self) -> Vec<TopicId> {
         let name = &*self.topic.name;
-        let unsaved = self.image.unsaved_topics();
-        let unsaved = unsaved.filter_map(move |topic| (topic.name == name).then_some(topic.id));
-        unsaved.chain(self.image.topic(name).map(|topic| topic.id))
+        let mut unsaved: Vec<_> = self.image.unsaved_topics().collect();
+        unsaved.retain(|topic| topic.name == name);
+        unsaved.sort_by_key(|topic| Reverse(topic.number));
+        let existing = self.image.topic(name).map(|topic| topic.id);
+        existing
+            .into_iter()
+            .chain(unsaved.iter().map(|topic| topic.id))
+            .collect()
     }
 
     /// The partitions that may have had further records before the topic's deletion.

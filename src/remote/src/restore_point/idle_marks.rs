@@ -1,15 +1,13 @@
 //! Marks the unchanged partitions that the loss of this broker would take offline (ADR 77).
 
+use strandline_metadata::CommandExtension;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::IdleMark;
-use strandline_metadata::{CommandExtension, ControllerCommand};
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::Tail;
 use strandline_types::BrokerId;
 
 use crate::Recovery;
-
-const MAX_MARKS: usize = 2000;
 
 impl Recovery {
     /// From here on, an append to a returned partition first removes the mark.
@@ -32,17 +30,9 @@ impl Recovery {
 
     /// The next restore point repeats the marks that fail.
     pub(super) async fn commit_idle_marks(&self, point: u64, marks: &[IdleMark]) {
-        for part in marks.chunks(MAX_MARKS) {
-            let command =
-                CommandExtension::MarkIdle(BrokerId(self.node.id()), point, part.to_vec());
-            let quorum = &self.node.quorum;
-            if let Err(error) = quorum
-                .submit_command(ControllerCommand::Extension(command))
-                .await
-            {
-                tracing::debug!(%error, "idle partitions were not marked");
-                return;
-            }
+        let command = |part| CommandExtension::MarkIdle(BrokerId(self.node.id()), point, part);
+        if let Err(error) = self.node.quorum.submit_in_parts(marks, command).await {
+            tracing::debug!(%error, "idle partitions were not marked");
         }
     }
 }

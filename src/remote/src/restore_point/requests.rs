@@ -161,10 +161,17 @@ impl Recovery {
             return Err(RecoveryError::Unavailable(reason.into()));
         }
         let before = &image.recovery().state;
-        self.commit(RecoveryCommand::RequestPoint(request)).await?;
+        let requested = self.commit(RecoveryCommand::RequestPoint(request)).await?;
+        let after = &requested.recovery().state;
+        // A restore point that began before the commit does not serve the request.
+        let is_served = after.request.is_none();
+        let last_id = after
+            .last_id
+            .saturating_sub(is_served.into())
+            .max(before.last_id);
         let fresh = |image: &ClusterImage| {
             let newest = image.recovery().newest_finished().map(PointKey::of);
-            newest.filter(|key| key.id > before.last_id)
+            newest.filter(|key| key.id > last_id)
         };
         let has_ended = |image: &ClusterImage| {
             fresh(image).is_some() || image.recovery().state.failures > before.failures

@@ -3,14 +3,14 @@
 //! A comparison reads the whole tail. So one is due only after the cleaner has replaced a segment,
 //! and once in the retention of the restore points. An erasure then still keeps its deadline.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 use std::time::Instant;
 
 use strandline_log::LogView;
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::{Run, Tail, TailRewrite};
-use strandline_types::{LeaderEpoch, TopicIdPartition};
+use strandline_types::{LeaderEpoch, Offset, TopicIdPartition};
 use tokio::task::block_in_place;
 
 use super::tail_bundles::read_front;
@@ -86,22 +86,13 @@ impl TailUpload {
         rewrite: &mut TailRewrite,
         log: &LeaderLog,
     ) -> Result<(), RecoveryError> {
-        let mut stale = BTreeSet::new();
-        let mut moved = None;
-        for run in rewrite
-            .tail
-            .runs
-            .iter()
-            .filter(|run| run.bundle.point < self.point)
-        {
-            if run.base_offset < rewrite.tail.start_offset || is_stale(run, &log.view).await? {
-                stale.insert(run.base_offset);
-                moved = Some(*run);
-            }
-        }
-        // These were not compared.
-        let moved = moved.or(rewrite.moved.first().copied());
-        rewrite.move_stale(&stale);
+        let tail = &rewrite.tail;
+        let mut earlier = tail.runs.clone();
+        earlier.retain(|run| run.bundle.point < self.point);
+        let stale = stale_runs(&earlier, tail.start_offset, &log.view).await?;
+        // The runs that have moved already were not compared.
+        let moved = stale.values().last().or(rewrite.moved.first()).copied();
+        rewrite.move_stale(&stale.into_keys().collect());
         let comparison = Comparison {
             leader_epoch: log.leader_epoch,
             point: self.point,
@@ -111,6 +102,21 @@ impl TailUpload {
         lock(&self.comparisons.0).insert(rewrite.partition, comparison);
         Ok(())
     }
+}
+
+/// By base offset. A run that begins before `start_offset` cannot be compared, and counts as stale.
+pub(super) async fn stale_runs(
+    runs: &[Run],
+    start_offset: Offset,
+    view: &LogView,
+) -> Result<BTreeMap<Offset, Run>, RecoveryError> {
+    let mut stale = BTreeMap::new();
+    for run in runs {
+        if run.base_offset < start_offset || is_stale(run, view).await? {
+            stale.insert(run.base_offset, *run);
+        }
+    }
+    Ok(stale)
 }
 
 async fn is_stale(run: &Run, view: &LogView) -> Result<bool, RecoveryError> {

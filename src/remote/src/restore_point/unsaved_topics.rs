@@ -5,17 +5,16 @@ use std::time::Instant;
 
 use strandline_metadata::config::{TopicConfig, keys};
 use strandline_metadata::recovery::{UNSAVED_LIMIT_MS, UnsavedTopic};
-use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
+use strandline_metadata::{ClusterImage, CommandExtension};
 use strandline_replica::wait_until_current;
 use strandline_tiering::restore_point::{RestorePoint, Tail, TailBundleId};
 use strandline_types::{LeaderEpoch, TopicId, TopicIdPartition};
 use tokio::task::block_in_place;
 
 use super::participant::capture;
+use super::stale_runs::stale_runs;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
 use crate::{Recovery, RecoveryError};
-
-const MAX_TOPICS: usize = 2000;
 
 impl Recovery {
     /// Completes the `earlier` tails from the logs that this broker has kept.
@@ -66,16 +65,18 @@ impl Recovery {
         let Some(mut tail) = capture.last_tail(&remote, earlier) else {
             return Ok(None);
         };
-        // The earlier runs may have values whose tombstones the log cleaner has removed since.
+        let earlier_runs = tail.runs.clone();
+        let has_gaps = writer.add_missing(&mut tail, &view).await?;
+        let policy =
+            |topic: &UnsavedTopic| TopicConfig::resolve(&topic.configs, &broker).cleanup_policy;
         let topic = image.unsaved_topic(id.topic_id);
-        if topic.is_none_or(|topic| {
-            TopicConfig::resolve(&topic.configs, &broker)
-                .cleanup_policy
-                .compact
-        }) {
-            tail.runs.clear();
+        // The earlier runs may have values whose tombstones the log cleaner has removed since.
+        if has_gaps || topic.is_none_or(|topic| policy(topic).compact) {
+            let stale = stale_runs(&earlier_runs, tail.start_offset, &view).await?;
+            tail.runs
+                .retain(|run| !stale.contains_key(&run.base_offset));
+            writer.add_missing(&mut tail, &view).await?;
         }
-        writer.add_missing(&mut tail, &view).await?;
         Ok(Some(tail))
     }
 
@@ -108,13 +109,7 @@ impl Recovery {
     }
 
     pub(crate) async fn forget_unsaved(&self, topics: Vec<TopicId>) -> Result<(), RecoveryError> {
-        for part in topics.chunks(MAX_TOPICS) {
-            let command = CommandExtension::ForgetUnsavedTopics(part.to_vec());
-            let quorum = &self.node.quorum;
-            quorum
-                .submit_command(ControllerCommand::Extension(command))
-                .await?;
-        }
-        Ok(())
+        let command = CommandExtension::ForgetUnsavedTopics;
+        Ok(self.node.quorum.submit_in_parts(&topics, command).await?)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use strandline_metadata::{CommandExtension, ControllerCommand};
+use strandline_metadata::CommandExtension;
 use strandline_node::Node;
 use strandline_node::tasks::Task;
 use strandline_quorum::SubmitError;
@@ -22,11 +22,12 @@ const ACTIVE: u64 = 0;
 const QUIET: u64 = 1;
 
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// After a time-out, appends fail at once for so long, because one request may have many partitions.
+const FAILURE_LASTS: Duration = Duration::from_secs(1);
 /// A request appends to its partitions one by one. So after several commits in close succession,
 /// one commit activates all partitions of the broker.
 const CLOSE_SUCCESSION: Duration = Duration::from_millis(100);
 const SINGLE_COMMITS: usize = 8;
-const MAX_PARTITIONS: usize = 2000;
 
 #[derive(Default)]
 pub(super) struct Idleness {
@@ -36,9 +37,37 @@ pub(super) struct Idleness {
 
 #[derive(Default)]
 pub(super) struct Activations {
-    wanted: Mutex<HashSet<TopicPartition>>,
+    state: Mutex<ActivationState>,
     requested: Notify,
-    committed: Notify,
+    ended: Notify,
+}
+
+#[derive(Default)]
+struct ActivationState {
+    wanted: HashSet<TopicPartition>,
+    timed_out: Option<Instant>,
+}
+
+impl Activations {
+    fn lock(&self) -> MutexGuard<'_, ActivationState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether an attempt has ended in time.
+    async fn request(&self, partition: TopicPartition, deadline: tokio::time::Instant) -> bool {
+        let ended = self.ended.notified();
+        self.lock().wanted.insert(partition);
+        self.requested.notify_one();
+        let timed_out = self.lock().timed_out;
+        if timed_out.is_some_and(|at| at.elapsed() < FAILURE_LASTS) {
+            return false;
+        }
+        let has_ended = tokio::time::timeout_at(deadline, ended).await.is_ok();
+        if !has_ended {
+            self.lock().timed_out = Some(Instant::now());
+        }
+        has_ended
+    }
 }
 
 impl Idleness {
@@ -67,15 +96,10 @@ impl Partition {
         while !self.idleness.admit()
             && let Some(activations) = self.idleness.activations.get()
         {
-            let committed = activations.committed.notified();
-            let wanted = &activations.wanted;
-            let name = self.topic_partition.clone();
-            wanted
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(name);
-            activations.requested.notify_one();
-            if tokio::time::timeout_at(deadline, committed).await.is_err() {
+            if !activations
+                .request(self.topic_partition.clone(), deadline)
+                .await
+            {
                 return Err(PartitionError::Refused {
                     code: ErrorCode::NotEnoughReplicas,
                     message: "the first write to an idle partition with one in-sync replica needs the active controller".into(),
@@ -125,8 +149,7 @@ impl PartitionActivation {
     /// Each partition comes with its state.
     fn take_wanted(&mut self) -> Vec<(Arc<Partition>, u64)> {
         let manager = &self.partitions;
-        let wanted = &manager.activations.wanted;
-        let wanted = std::mem::take(&mut *wanted.lock().unwrap_or_else(PoisonError::into_inner));
+        let wanted = std::mem::take(&mut manager.activations.lock().wanted);
         let is_close = self.last_end.elapsed() < CLOSE_SUCCESSION;
         self.successive = if is_close { self.successive + 1 } else { 0 };
         let mut all: Vec<_> = wanted
@@ -154,17 +177,22 @@ impl Task for PartitionActivation {
     }
 
     async fn run(&mut self, node: &Node) -> Result<(), SubmitError> {
-        for part in self.take_wanted().chunks(MAX_PARTITIONS) {
-            let ids = part.iter().map(|(partition, _)| partition.id()).collect();
-            let command = ControllerCommand::Extension(CommandExtension::MarkActive(ids));
-            node.quorum.submit_command(command).await?;
-            for (partition, state) in part {
+        let wanted = self.take_wanted();
+        let ids: Vec<_> = wanted.iter().map(|(partition, _)| partition.id()).collect();
+        let committed = node
+            .quorum
+            .submit_in_parts(&ids, CommandExtension::MarkActive)
+            .await;
+        let activations = &self.partitions.activations;
+        if committed.is_ok() {
+            for (partition, state) in wanted {
                 // After a later mark, the append asks again.
-                let _ = partition.idleness.change(*state, ACTIVE);
+                let _ = partition.idleness.change(state, ACTIVE);
             }
+            activations.lock().timed_out = None;
         }
         self.last_end = Instant::now();
-        self.partitions.activations.committed.notify_waiters();
-        Ok(())
+        activations.ended.notify_waiters();
+        committed
     }
 }

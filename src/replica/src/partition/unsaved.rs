@@ -11,9 +11,9 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, TopicConfig, keys};
 use strandline_metadata::recovery::UNSAVED_LIMIT_MS;
 use strandline_node::Node;
-use strandline_node::runtime::clock::now_ms;
+use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::tasks::Task;
-use strandline_types::{Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use strandline_types::{MonotonicMs, Offset, TopicIdPartition, TopicPartition};
 
 use super::handle::Partition;
 use super::opening::log_config;
@@ -25,7 +25,8 @@ const DELETED: &str = "topic-deleted";
 pub(super) struct UnsavedLog {
     log_dir: usize,
     path: PathBuf,
-    since_ms: TimestampMs,
+    /// The deletion, or the start of the process.
+    since: MonotonicMs,
 }
 
 pub(super) fn takes_restore_points(broker: &BrokerConfig) -> bool {
@@ -39,13 +40,12 @@ impl PartitionManager {
 
     /// Sets aside a log that is closed and flushed.
     pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
-        let since_ms = now_ms();
         // Without the file, a log that a crash leaves behind expires like any other that is set aside.
         let _ = std::fs::write(path.join(DELETED), []);
         let log = UnsavedLog {
             log_dir: partition.log_dir(),
-            path: LogDir::quarantine(path, since_ms)?,
-            since_ms,
+            path: LogDir::quarantine(path, now_ms())?,
+            since: monotonic(),
         };
         self.unsaved().insert(partition.id(), log);
         Ok(())
@@ -64,14 +64,14 @@ impl PartitionManager {
         }
         // An older log is of an earlier assignment.
         found.sort();
-        for ((since_ms, id, path), log_dir) in found {
+        for ((_, id, path), log_dir) in found {
             let is_deleted =
                 image.topic_by_id(id.topic_id).is_none() && path.join(DELETED).exists();
             if is_deleted || image.unsaved_topic(id.topic_id).is_some() {
                 let log = UnsavedLog {
                     log_dir,
                     path,
-                    since_ms,
+                    since: monotonic(),
                 };
                 self.unsaved().insert(id, log);
             }
@@ -118,7 +118,7 @@ impl PartitionManager {
         let is_over = |id: &TopicIdPartition, log: &mut UnsavedLog| {
             image.unsaved_topic(id.topic_id).is_none()
                 || !is_enabled
-                || now_ms().saturating_sub(log.since_ms) > UNSAVED_LIMIT_MS
+                || monotonic().ms_since(log.since) > UNSAVED_LIMIT_MS
                 || self.log_dirs.health.is_full(log.log_dir)
         };
         let over: Vec<_> = unsaved.extract_if(is_over).collect();

@@ -271,7 +271,8 @@ impl Cluster {
             .newest_finished()
             .filter(|_| previous.is_none())
         {
-            *previous = Some(read_point_object(store, PointKey::of(newest)).await?.1);
+            let read = read_point_object(store, PointKey::of(newest)).await;
+            *previous = read.ok().map(|(_, point)| point);
         }
         let records = self.log.borrow().clone();
         let mut draft = Draft::new(&image, image.clone(), &self.pause(), previous.as_ref());

@@ -25,6 +25,9 @@ use strandline_tiering::store::RemoteStore;
 
 use self::cluster::Cluster;
 
+/// The old cluster deletes the restored point, twice; and an undo overlaps two restores.
+const RARE_SEEDS: [u64; 3] = [77_067, 81_762, 26_785];
+
 thread_local! {
     /// The first metadata of restored clusters, by cluster id.
     static FORMATTED: RefCell<BTreeMap<String, ClusterImage>> = RefCell::default();
@@ -173,7 +176,8 @@ fn no_operator_without_a_flag_loses_a_restorable_record() {
             .map(|text| text.parse::<u64>().unwrap())
     };
     let first = number("STRANDLINE_SIM_FIRST_SEED").unwrap_or(0);
-    for seed in first..first + number("STRANDLINE_SIM_SEEDS").unwrap_or(400) {
+    let seeds = first..first + number("STRANDLINE_SIM_SEEDS").unwrap_or(400);
+    for seed in seeds.chain(RARE_SEEDS) {
         let events = Rc::<RefCell<Vec<String>>>::default();
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, events.clone())));
         if let Some(fault) = outcome.unwrap_or_else(|_| Some("a panic".into())) {
