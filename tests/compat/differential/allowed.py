@@ -44,7 +44,7 @@ def configs(d):
     if d.kafkas == "<absent>" and field == "Configs" and names & {"remote.copy.lag.ms", "remote.copy.lag.bytes"}:
         return "`remote.copy.lag.ms` and `remote.copy.lag.bytes`"
     if kind == BROKER_LOGGER and field in ("Configs", "Value"):
-        return "Loggers have the names of our modules"
+        return "Loggers have the names of Strandline's modules"
     if names & OF_THE_RUN and kind == BROKER:
         return "a setting of the run"
     if names & {"flush.messages", "log.flush.interval.messages"} and field in ("Value", "ConfigSource"):
@@ -55,7 +55,7 @@ def configs(d):
         return "shows the value that counts"
     if kind == BROKER and d.kafkas == "<absent>" and field == "Configs":
         if any(name.startswith("strandline.") for name in names):
-            return "Our own `strandline.` keys"
+            return "the `strandline.` keys"
         if names & SHOWN_HERE_ONLY:
             return "keys that Kafka keeps to itself"
     return None
@@ -65,7 +65,7 @@ def versions(d):
     if d.api != "ApiVersions":
         return None
     if "Features" in d.path or d.path == ".ZkMigrationReady":
-        return "Kafka's have one level each"
+        return "Kafka's other features have one level each"
     if d.path == ".ApiKeys" and d.ours == "<absent>":
         return "does not advertise absent APIs"
     if d.path == ".ApiKeys.MaxVersion" and d.around[-1][0]["ApiKey"] == ADD_RAFT_VOTER:
