@@ -1,4 +1,4 @@
-# docs/OPERATIONS.md has the steps for each alert, under the heading that the alert's runbook names.
+# docs/RUNBOOKS.md has the steps for each alert, under the heading that the alert's runbook names.
 groups:
   - name: strandline
     rules:

@@ -11,6 +11,7 @@ import shutil
 import ssl
 import subprocess
 import tempfile
+import textwrap
 import unittest
 
 import kubernetes_validate
@@ -20,6 +21,7 @@ from processes import launch_minio, wait_for
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "config/helm/strandline"
+RESTORE_POD = ROOT / "config/helm/restore-pod.yaml"
 STRANDLINE = os.environ["STRANDLINE"]
 OPEN = {"security": {"enabled": False}, "broker": {"replicas": 1}, "controller": {"replicas": 1}}
 SECURED = {"security": {"existingSecret": "security"}}
@@ -59,6 +61,15 @@ class Manifests(unittest.TestCase):
                 # Kubernetes has no schema of this custom resource.
                 if manifest["kind"] != "ServiceMonitor":
                     kubernetes_validate.validate(manifest, "1.35", strict=True)
+
+    def test_the_restore_pod_fits_the_schema_and_the_names_of_the_chart(self):
+        pod = yaml.safe_load(RESTORE_POD.read_text())
+        kubernetes_validate.validate(pod, "1.35", strict=True)
+        manifests = {(m["kind"], m["metadata"]["name"]): m for m in render(FULL)}
+        self.assertIn(("ServiceAccount", pod["spec"]["serviceAccountName"]), manifests)
+        (claim,) = manifests["StatefulSet", "strandline-controller"]["spec"]["volumeClaimTemplates"]
+        mounted = pod["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
+        self.assertEqual(mounted, f"{claim['metadata']['name']}-strandline-controller-0")
 
     def test_mistakes_are_rejected_by_name(self):
         for values, words in (
@@ -131,8 +142,8 @@ class Nodes(unittest.TestCase):
 
     def make_secrets(self):
         """With the commands of the manual."""
-        blocks = (ROOT / "docs/KUBERNETES.md").read_text().split("```sh\n")
-        script = next(block for block in blocks if block.startswith("mkdir secret")).split("kubectl")[0]
+        manual = (ROOT / "docs/DEPLOYMENT.md").read_text()
+        script = textwrap.dedent(manual[manual.index("    mkdir secret\n") : manual.index("    kubectl create secret")])
         path = f"{os.path.dirname(STRANDLINE)}:{os.environ['PATH']}"
         subprocess.run(["sh", "-ec", script], cwd=self.directory, env={"PATH": path}, check=True)
         certificate = "req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=DNS:*.kafka.test -keyout tls.key -out tls.crt"
@@ -196,6 +207,46 @@ class Nodes(unittest.TestCase):
         outside = (pod.root / "etc/strandline/admin.properties").read_text().replace("security/ca.crt", "tls/tls.crt")
         (pod.root / "var/lib/strandline/outside.properties").write_text(outside)
         self.read(pod, 1000, f"{pod.name}.kafka.test:9095", ("--command-config", "/var/lib/strandline/outside.properties"))
+
+    def test_a_lost_cluster_is_restored_as_the_readme_says(self):
+        minio = launch_minio(os.environ["MINIO"], f"{pods.NODE_ADDRESS}:9000", self.directory / "minio")
+        self.addCleanup(lambda: (minio.kill(), minio.wait()))
+        pod = self.install(FULL)
+        http = ("--http", f"https://{pod.host}:9644", *ADMIN)
+        self.write(pod, 1000)
+        pod.execute("tier", "restore-points", "--create", *http)
+        values = FULL | {"clusterId": "MkU3OEVBNTcwNTJENDM2Qg"}
+        self.node.manifests = render(values)
+        for name, lost in self.node.pods.items():
+            lost.process.kill()
+            lost.process.wait()
+            lost.process = None
+            pods.shell('rm -r "$1"/*', self.directory / f"{name}-data")
+            for file, text in self.node.of_kind("ConfigMap")["strandline"]["data"].items():
+                (self.directory / f"{name}-config" / file).write_text(text)
+        self.restore(values["store"])
+        self.install(values)
+        topics = ("kafka-topics", "--bootstrap-server", f"{pod.host}:9092", "--list", *ADMIN)
+        eventually("the topic is back", lambda: "t" in pod.execute(*topics).split())
+        self.read(pod, 1000)
+        pod.execute("tier", "restore", "--finish", *http)
+
+    def restore(self, store):
+        """Runs the README's commands in the restore pod, and hands its volume to the first controller."""
+        manifest = yaml.safe_load(RESTORE_POD.read_text())
+        # A pod gets a new claim for each mount without a volume.
+        del manifest["spec"]["volumes"][0]
+        self.node.secrets["strandline-security"] = self.node.secrets["security"]
+        owner = {"metadata": {"namespace": "data"}, "spec": {"serviceName": "none", "template": manifest}}
+        pod = self.node.pods["strandline-restore"] = pods.Pod(self.node, "strandline-restore", owner, "zone-0")
+        keys = self.node.secrets["keys"]
+        for name, value in (store | keys).items():
+            if name != "existingSecret":
+                pod.environment[f"KAFKA_STRANDLINE_REMOTE_STORE_{name.upper().replace('-', '_')}"] = value
+        for line in (CHART / "README.md").read_text().splitlines():
+            if line.startswith("    kubectl exec strandline-restore -- strandline "):
+                pod.execute(*line.split()[5:])
+        pods.shell('cp -a "$1"/. "$2"', self.directory / "strandline-restore-data", self.directory / "strandline-controller-0-data")
 
     def check_metrics(self):
         """Scrapes every pod as the ServiceMonitor says."""

@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md explains the installation, and values.schema.json has the types.
+# README.md explains the chart, and values.schema.json has the types.
 
 image:
   repository: strandline
