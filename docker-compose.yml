@@ -1,11 +1,14 @@
 # Three brokers, MinIO for tiered storage. Clients on this machine: localhost:9092,localhost:9093,localhost:9094; clients in
-# containers of the network `strandline`: strandline-1:19092,strandline-2:19092,strandline-3:19092.
-# The console: http://localhost:9644/console
+# containers of the network `strandline_strandline`: strandline-1:19092,strandline-2:19092,strandline-3:19092.
+# The console: http://localhost:9644/console, also open to the containers of that network.
+# MinIO's console: http://localhost:9001, as `strandline` with the password `strandline-secret` (MINIO_ROOT_USER, MINIO_ROOT_PASSWORD).
 #
 #   docker compose up -d --build --wait
 #   docker compose --profile five up -d --wait          # two more brokers
 #   docker compose --profile monitoring up -d           # Prometheus on :9090, Grafana on :3000
 #   docker compose up -d --build --no-deps --wait strandline-1    # another release, one broker after the other
+#   docker compose exec strandline-1 strandline cluster balance   # a published port accepts no anonymous change
+#   STRANDLINE_BINARY=package docker compose up -d --build --wait # takes the binary of config/linux/package, and builds in seconds
 #   docker compose down                                 # add -v to forget all records
 name: strandline
 

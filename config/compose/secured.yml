@@ -1,11 +1,22 @@
-# The stack with TLS, logins and access control. Whoever knows neither secret is let in nowhere:
+# The stack with TLS, authentication and ACLs:
 #
 #   export STRANDLINE_AUTHORITY_SECRET=$(openssl rand -hex 32) STRANDLINE_ADMIN_PASSWORD=$(openssl rand -hex 16)
 #   alias secured='docker compose -f docker-compose.yml -f config/compose/secured.yml'
 #   secured up -d --build --wait
 #   secured exec strandline-1 strandline authority /etc/strandline/server.properties >ca.pem
 #
-# Clients on this machine log in as `admin`: docs/SECURITY.md has the properties. Metrics stay open to this machine.
+# The super user `admin` may use Kafka's tools and the console, and may balance and decommission. Metrics need no password.
+#
+#   cat >admin.properties <<END
+#   security.protocol=SASL_SSL
+#   ssl.truststore.type=PEM
+#   ssl.truststore.location=$PWD/ca.pem
+#   sasl.mechanism=PLAIN
+#   sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+#     username="admin" password="$STRANDLINE_ADMIN_PASSWORD";
+#   END
+#   kafka-topics.sh --bootstrap-server localhost:9092 --command-config admin.properties --list
+#   strandline cluster balance --command-config admin.properties
 
 x-secured: &secured
   secrets: [authority, admin]
@@ -20,6 +31,7 @@ x-secured: &secured
     KAFKA_SUPER_USERS: User:admin;User:CN=broker
     KAFKA_STRANDLINE_HTTP_READERS: User:ANONYMOUS
     KAFKA_STRANDLINE_CONSOLE_ANONYMOUS_ENABLE: "false"
+    # The HTTP listener accepts the users of this listener, for the console and for every other route.
     KAFKA_STRANDLINE_CONSOLE_LISTENERS: EXTERNAL
 
 services:
