@@ -93,7 +93,13 @@ pub struct Cluster {
 impl Cluster {
     /// `bootstrap`: `host:port,host:port`. Nothing is connected yet.
     pub fn new(bootstrap: &str, options: ClientOptions) -> Arc<Self> {
-        let addresses = bootstrap.split(',').map(str::trim);
+        // Java's clients ignore a listener name in front.
+        let addresses = bootstrap.split(',').map(|address| {
+            address
+                .split_once("://")
+                .map_or(address, |(_, rest)| rest)
+                .trim()
+        });
         Arc::new(Self {
             bootstrap: addresses
                 .filter(|a| !a.is_empty())

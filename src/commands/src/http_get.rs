@@ -4,6 +4,7 @@ use std::error::Error;
 use std::net::IpAddr;
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use reqwest::{Client, Method, redirect};
@@ -22,13 +23,18 @@ const RESPONSE: Duration = Duration::from_secs(20);
 /// For the choice between several brokers.
 const PROBE: Duration = Duration::from_secs(3);
 
-const DEFAULT_ADDRESS: &str = "127.0.0.1:9644";
+pub const HTTP_VARIABLE: &str = "STRANDLINE_HTTP";
+
+static DEFAULT_ADDRESS: LazyLock<String> = LazyLock::new(|| {
+    let given = std::env::var(HTTP_VARIABLE).ok();
+    given.unwrap_or_else(|| "127.0.0.1:9644".to_owned())
+});
 
 /// How a command reaches the pages of brokers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Pages {
     /// Address of a process's HTTP listener, with https:// in front where it has TLS. Several addresses are separated by
-    /// commas. Default: that of the properties file, if the command has one, or else 127.0.0.1:9644.
+    /// commas. Default: that of the properties file, if the command has one, or STRANDLINE_HTTP, or else 127.0.0.1:9644.
     #[arg(long)]
     pub http: Option<String>,
     /// A properties file with client settings.
@@ -41,7 +47,7 @@ impl Pages {
         let all = self
             .http
             .as_deref()
-            .unwrap_or(DEFAULT_ADDRESS)
+            .unwrap_or(&DEFAULT_ADDRESS)
             .split(',')
             .map(str::trim);
         all.filter(|address| !address.is_empty())
@@ -203,8 +209,12 @@ impl Pages {
                 format!(
                     "{url}: {cause} (--http is the broker's strandline.http.listener, and the broker must run)"
                 )
+            } else if !is_secure && cause.contains("invalid HTTP version") {
+                format!("{url}: the listener has TLS; put https:// in front of --http")
             } else {
-                format!("{url}: no HTTP response: {cause}")
+                format!(
+                    "{url}: no HTTP response: {cause} (--http is the broker's strandline.http.listener, not its Kafka port)"
+                )
             }
         };
         // Credentials go to this address and to no other.

@@ -5,6 +5,7 @@ mod http_get;
 mod logging;
 mod service_manager;
 mod stop_signal;
+mod values;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -13,7 +14,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use commands::dev::Protection;
+use commands::dev::{Dev, Given};
+use commands::server::Threads;
 use http_get::Pages;
 use stop_signal::StopSignal;
 use strandline_tools::migrate_groups::{self, MigrateGroups};
@@ -21,7 +23,7 @@ use strandline_tools::migrate_groups::{self, MigrateGroups};
 /// A Kafka-compatible broker with built-in tiered storage.
 #[derive(Parser)]
 #[command(
-    after_help = "Kafka's tools are commands too: strandline kafka-topics --help. `strandline tools list` names them."
+    after_help = "Kafka's tools are commands too: strandline kafka-topics --help. `strandline tools list` names them.\nThe web console is at /console of a broker's HTTP listener, by default http://127.0.0.1:9644/console."
 )]
 #[command(name = "strandline", about)]
 struct Arguments {
@@ -34,25 +36,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// One broker with nothing to configure; the remote store is a local directory.
-    Dev {
-        /// Address for Kafka clients.
-        #[arg(long, default_value = "127.0.0.1:9092")]
-        listen: String,
-        /// Address for metrics and health.
-        #[arg(long, default_value = "127.0.0.1:9644")]
-        http: String,
-        /// Where everything is kept.
-        #[arg(long, default_value = ".strandline")]
-        data: PathBuf,
-        /// The remote store: s3://bucket/prefix, file:///dir or memory://. Default: a directory below --data. S3 takes its endpoint
-        /// and credentials from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-        #[arg(long)]
-        remote: Option<String>,
-        /// TLS, a user with a password, and access control: all of it made for this start.
-        #[arg(long)]
-        secure: bool,
-    },
+    /// One broker for development, or a throw-away broker for one command. The remote store is a local directory.
+    Dev(Dev),
     /// A broker from a Kafka properties file.
     Server {
         /// The properties file.
@@ -82,16 +67,16 @@ enum Command {
     },
     /// Shows the whole loop on real records: produce, offload, read back, compare.
     Demo {
-        /// Address for Kafka clients.
-        #[arg(long, default_value = "127.0.0.1:9092")]
-        bootstrap: String,
+        /// Address for Kafka clients. Default: STRANDLINE_BOOTSTRAP_SERVER, or else 127.0.0.1:9092.
+        #[arg(long)]
+        bootstrap: Option<String>,
         #[command(flatten)]
         pages: Pages,
-        /// Bytes of records to produce.
-        #[arg(long, default_value_t = 64 << 20)]
+        /// The size of the records to produce, such as 1GB.
+        #[arg(long, default_value = "64MiB", value_parser = values::size)]
         bytes: u64,
     },
-    /// Tiered storage: status, orphans, disaster recovery, speed of the store.
+    /// Tiered storage: status, cost report, orphans, disaster recovery, speed of the store.
     Tier {
         #[command(subcommand)]
         command: TierCommand,
@@ -245,19 +230,19 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     }
     let matches = command_line(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let serves = matches!(
-        arguments.command,
-        Command::Dev { .. } | Command::Server { .. }
-    );
-    if serves {
+    if matches!(arguments.command, Command::Dev(_) | Command::Server { .. }) {
         strandline_platform::retain_freed_buffers();
     }
+    let serves = match &arguments.command {
+        Command::Dev(dev) => !dev.has_command(),
+        command => matches!(command, Command::Server { .. }),
+    };
     let signal = match serves.then(StopSignal::install).transpose() {
         Ok(signal) => signal,
         Err(error) => return failed(&format!("no signal handlers: {error}")),
     };
     let levels = match arguments.command {
-        Command::Dev { .. } => logging::QUIET_LEVELS,
+        Command::Dev(_) => logging::QUIET_LEVELS,
         Command::Tier {
             command: TierCommand::Drill(_),
         } => logging::ERROR_LEVELS,
@@ -268,14 +253,17 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         .install_default()
         .expect("no other provider was installed before");
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if let Command::Server { config, overrides } = &arguments.command {
-        match commands::server::threads(config, overrides) {
-            Ok(threads) => {
-                threads.network.map(|n| builder.worker_threads(n));
-                threads.io.map(|n| builder.max_blocking_threads(n));
-            }
-            Err(message) => return failed(&message),
+    let threads = match &arguments.command {
+        Command::Server { config, overrides } => Threads::of_file(config, overrides),
+        Command::Dev(dev) => Given::read(dev).map(|given| Threads::of(&given.values)),
+        _ => Ok(Threads::default()),
+    };
+    match threads {
+        Ok(threads) => {
+            threads.network.map(|n| builder.worker_threads(n));
+            threads.io.map(|n| builder.max_blocking_threads(n));
         }
+        Err(message) => return failed(&message),
     }
     let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
@@ -347,20 +335,7 @@ async fn run(
     version: &'static str,
 ) -> Result<ExitCode, String> {
     let done = match command {
-        Command::Dev {
-            listen,
-            http,
-            data,
-            remote,
-            secure,
-        } => {
-            let protection = if secure {
-                Protection::Throwaway
-            } else {
-                Protection::None
-            };
-            commands::dev::run(&listen, &http, &data, remote, protection, signal).await
-        }
+        Command::Dev(dev) => return dev.run(signal).await,
         Command::Server { config, overrides } => {
             commands::server::run(&config, &overrides, signal).await
         }
@@ -374,7 +349,7 @@ async fn run(
             bootstrap,
             pages,
             bytes,
-        } => commands::demo::run(&bootstrap, &pages, bytes).await,
+        } => commands::demo::run(bootstrap, &pages, bytes).await,
         Command::Cluster { command } => return commands::cluster::run(command).await,
         Command::Debug {
             command: DebugCommand::Bundle(arguments),

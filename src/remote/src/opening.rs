@@ -4,6 +4,8 @@
 //! clear error. A slower store is checked while the broker serves its local logs.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::available_parallelism;
@@ -25,6 +27,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::ownership::OwnershipError;
+use crate::ownership::SETTLE;
 use crate::prefix_keeper::PrefixKeeper;
 use crate::{Tier, switched_off};
 
@@ -115,6 +118,11 @@ pub async fn open_tier(
             node_id: settings.node_id,
             adopt: config.get(ADOPT_SETTING).unwrap_or_default(),
             patience,
+            settle: if is_private(store.url(), settings) {
+                Duration::ZERO
+            } else {
+                SETTLE
+            },
             is_unreachable: is_unreachable.clone(),
             is_probed: AtomicBool::new(false),
         };
@@ -127,6 +135,23 @@ pub async fn open_tier(
     let governor = Arc::new(Governor::start(u64::try_from(least).unwrap_or(0))?);
     let tier = Tier::new(store, config, &settings.cache_dir, threads, governor)?;
     Ok((Some(Arc::new(tier)), keepers))
+}
+
+/// Whether the store is a directory beside the logs, in a directory that no other user can enter. No
+/// rival writes a marker there, as in the temporary directory of `strandline dev`.
+fn is_private(url: &str, settings: &Settings) -> bool {
+    let parent = url
+        .strip_prefix("file://")
+        .and_then(|path| Path::new(path).parent());
+    parent.is_some_and(|parent| {
+        settings
+            .log_dirs
+            .iter()
+            .all(|logs| logs.parent() == Some(parent))
+            && parent
+                .metadata()
+                .is_ok_and(|found| found.mode() & 0o777 == 0o700)
+    })
 }
 
 /// Waits for a keeper's first attempt. An error ends the start.

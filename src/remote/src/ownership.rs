@@ -25,7 +25,7 @@ use uuid::Uuid;
 /// Between looks for a marker that another broker is about to write.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// Between writing a marker and looking whether another cluster wrote one at the same moment.
-const SETTLE: Duration = Duration::from_millis(500);
+pub(crate) const SETTLE: Duration = Duration::from_millis(500);
 /// A check ends after this many effects: a store that drops writes would keep it busy for ever.
 const MAX_EFFECTS: usize = 400;
 /// The same for writes alone.
@@ -101,7 +101,7 @@ pub async fn recheck(
             reason: "the prefix is not known to be this quorum's".to_owned(),
         });
     }
-    let checked = check(store, id, quorum, purpose, "").await;
+    let checked = check(store, id, quorum, purpose, "", SETTLE).await;
     if let Err(error @ OwnershipError::Refused { .. }) = &checked {
         store.clear_owned();
         tracing::error!(%error, "the cluster has lost its bucket prefix");
@@ -120,6 +120,7 @@ pub(crate) async fn check(
     quorum: &impl PrefixQuorum,
     purpose: Purpose,
     adopt: &str,
+    settle: Duration,
 ) -> Result<Arc<ClusterImage>, OwnershipError> {
     let url = store.url();
     let place = store.place();
@@ -146,7 +147,7 @@ pub(crate) async fn check(
             Effect::WriteMarker(marker) => {
                 write_marker(store, &marker).await?;
                 tracing::info!(place, store_id = %marker.store_id, "the prefix is marked as this cluster's remote store");
-                tokio::time::sleep(SETTLE).await;
+                tokio::time::sleep(settle).await;
                 Event::Written
             }
             Effect::WriteGeneration(generation) => {

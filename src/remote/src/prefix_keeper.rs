@@ -37,6 +37,8 @@ pub(crate) struct PrefixKeeper {
     pub adopt: String,
     /// `strandline.remote.store.startup.timeout.ms`
     pub patience: Duration,
+    /// The wait for a rival after a new marker.
+    pub settle: Duration,
     /// Set when a store without data of the cluster has failed a request of the first attempt.
     pub is_unreachable: Arc<AtomicBool>,
     /// Whether the store has passed the probe.
@@ -179,6 +181,7 @@ impl PrefixKeeper {
             &*self.quorum,
             Purpose::Acquire,
             &self.adopt,
+            self.settle,
         );
         checking.await.map(drop)
     }

@@ -158,9 +158,16 @@ fn jaas(
         (Some(text), _) => JaasConfig::parse(&text)
             .map(Some)
             .map_err(|e| e.to_string()),
-        (None, Some(path)) => {
-            JaasFile::read(Path::new(&path)).map(|file| file.of_client(mechanism))
-        }
+        (None, Some(path)) => JaasFile::read(Path::new(&path)).and_then(|file| {
+            let config = file.of_client(mechanism);
+            // The properties alone can describe a token request.
+            if config.is_none() && mechanism != Mechanism::Bearer {
+                return Err(format!(
+                    "missing, and {path} has no section KafkaClient with a login module"
+                ));
+            }
+            Ok(config)
+        }),
         (None, None) => Ok(None),
     };
     config.map_err(ClientSecurityError::Login)

@@ -18,7 +18,7 @@ use crate::properties::Properties;
 use crate::text_input::read_text;
 
 /// Replaces `--bootstrap-server` where the option is not given.
-const BOOTSTRAP_VARIABLE: &str = "STRANDLINE_BOOTSTRAP_SERVER";
+pub const BOOTSTRAP_VARIABLE: &str = "STRANDLINE_BOOTSTRAP_SERVER";
 
 /// The failure of a tool: exit status 1, and messages that have not been printed yet.
 #[derive(Debug, Default)]

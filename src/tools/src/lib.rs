@@ -52,8 +52,8 @@ use std::process::ExitCode;
 
 use futures::future::LocalBoxFuture;
 
-pub use command::{Failure, Outcome, client_options};
-pub use scram::first_user;
+pub use command::{BOOTSTRAP_VARIABLE, Failure, Outcome, client_options};
+pub use scram::{first_user, set_scram_password};
 
 /// Every tool, by the name that Kafka's script has without its `.sh`.
 pub const TOOLS: [&str; 27] = [

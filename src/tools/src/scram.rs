@@ -136,6 +136,24 @@ pub fn first_user(given: &str) -> Result<MetadataRecord, Failure> {
     })
 }
 
+/// Sets the password for all mechanisms.
+pub async fn set_scram_password(
+    cluster: &Cluster,
+    user: &str,
+    password: &str,
+) -> Result<(), String> {
+    // A request may name a user only once.
+    for mechanism in [ScramMechanism::Sha256, ScramMechanism::Sha512] {
+        let added = [(mechanism, format!("password={password}"))];
+        let altered = alter(cluster, user, &added, &[]).await;
+        altered.map_err(|problem| match problem {
+            Problem::Usage(reason) => reason,
+            Problem::Client(error) => error.to_string(),
+        })?;
+    }
+    Ok(())
+}
+
 pub async fn alter(
     cluster: &Cluster,
     user: &str,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strandline_metadata::config::quantity::parse_for_key;
 use strandline_metadata::config::{
     BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_def,
     topic_value,
@@ -106,12 +107,12 @@ impl WhatIf {
             let (key, value) = pair
                 .split_once('=')
                 .ok_or_else(|| format!("{pair:?} is not KEY=VALUE"))?;
-            if changes
-                .0
-                .insert(key.trim().to_owned(), value.trim().to_owned())
-                .is_some()
-            {
-                return Err(format!("{:?} is given twice", key.trim()));
+            let key = key.trim();
+            let number = parse_for_key(key, value).transpose();
+            let number = number.map_err(|reason| format!("{key}: {reason}"))?;
+            let value = number.map_or_else(|| value.trim().to_owned(), |number| number.to_string());
+            if changes.0.insert(key.to_owned(), value).is_some() {
+                return Err(format!("{key:?} is given twice"));
             }
         }
         changes.apply(&CostSettings::default(), "").map(|_| changes)

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use strandline_broker::settings::{Properties, authorities};
+use strandline_broker::settings::authorities;
 
 pub fn run(config: &Path, issue: Option<&str>) -> Result<(), String> {
-    let properties = Properties::load(Some(config), super::environment(), &[]);
-    let properties = properties.map_err(|e| e.to_string())?;
-    let settings = super::resolve(&properties)?;
+    let properties = super::load_properties(config, &[])?;
+    let settings = super::resolve(&properties, config)?;
     let all = authorities(&settings).map_err(|e| e.to_string())?;
     let Some(signs) = all.first() else {
         return Err("strandline.authority.secret is not set: the certificates are files".into());

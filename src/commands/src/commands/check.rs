@@ -17,10 +17,8 @@ pub(super) const HIDDEN: &str = "[hidden]";
 
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
-    let overrides = super::parse_overrides(overrides)?;
-    let properties = Properties::load(Some(config), super::environment(), &overrides)
-        .map_err(|e| e.to_string())?;
-    let settings = super::resolve(&properties)?;
+    let properties = super::load_properties(config, overrides)?;
+    let settings = super::resolve(&properties, config)?;
     print_values(&properties, &settings);
     println!("resources: {}", super::resources());
     for line in check_start(&settings).map_err(|e| e.to_string())? {
@@ -32,6 +30,10 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         return Err(error.text.clone());
     }
     let mut warnings = properties.warnings.clone();
+    // A container may have all its settings in the environment.
+    if properties.values.is_empty() {
+        warnings.push(format!("{} has no properties", config.display()));
+    }
     match open_stores(&settings).await.map_err(|e| e.to_string())? {
         None if settings
             .file()

@@ -25,7 +25,9 @@ const RECORDS_IN_A_ROW: u64 = 500;
 const SEGMENT_BYTES: &str = "1048576";
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub async fn run(bootstrap: &str, pages: &Pages, bytes: u64) -> Result<(), String> {
+pub async fn run(bootstrap: Option<String>, pages: &Pages, bytes: u64) -> Result<(), String> {
+    let bootstrap = bootstrap.or_else(|| std::env::var(strandline_tools::BOOTSTRAP_VARIABLE).ok());
+    let bootstrap = bootstrap.as_deref().unwrap_or("127.0.0.1:9092");
     let options = client_options(pages.command_config.as_deref(), "strandline-demo");
     let options = options.map_err(|failure| failure.stderr.unwrap_or_default())?;
     demo(bootstrap, pages, bytes, options)

@@ -6,7 +6,6 @@ pub mod cluster;
 pub mod debug_bundle;
 pub mod demo;
 pub mod dev;
-mod dev_security;
 pub mod health;
 pub mod help_files;
 mod restore_report;
@@ -25,16 +24,31 @@ pub mod tools;
 pub mod upgrade_status;
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use strandline_broker::Server;
-use strandline_broker::settings::{Properties, Settings};
+use strandline_broker::settings::{Properties, PropertySource, Settings, key_of_variable};
 use tokio_util::sync::CancellationToken;
 
 use crate::service_manager;
 use crate::stop_signal::StopSignal;
 
+/// The properties of a file, with the environment and the overrides.
+fn load_properties(config: &Path, overrides: &[String]) -> Result<Properties, String> {
+    let overrides = parse_overrides(overrides)?;
+    Properties::load(Some(config), environment(), &overrides).map_err(|error| {
+        let variables = environment().filter_map(|(name, _)| key_of_variable(&name));
+        let replaced: Vec<_> = variables
+            .chain(overrides.into_iter().map(|(key, _)| key))
+            .collect();
+        with_line(error.to_string(), config, |key| {
+            !replaced.iter().any(|other| other == key)
+        })
+    })
+}
+
 /// An error includes the warnings about its key, such as that about quotes, which may explain it.
-fn resolve(properties: &Properties) -> Result<Settings, String> {
+fn resolve(properties: &Properties, config: &Path) -> Result<Settings, String> {
     Settings::resolve(properties).map_err(|error| {
         let mut text = error.to_string();
         for (key, reason) in properties
@@ -46,15 +60,34 @@ fn resolve(properties: &Properties) -> Result<Settings, String> {
                 text = format!("{text}; {reason}");
             }
         }
-        text
+        with_line(text, config, |key| {
+            matches!(properties.values.get(key), Some((_, PropertySource::File)))
+        })
     })
 }
 
+/// Adds the place in the file to an error that begins with a key.
+fn with_line(error: String, config: &Path, is_from_file: impl Fn(&str) -> bool) -> String {
+    let key = error.split(": ").next().filter(|key| is_from_file(key));
+    let text = std::fs::read(config).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text).replace("\r\n", "\n");
+    let sets_key = |line: &str| {
+        line.trim_start_matches(['\u{feff}', ' ', '\t'])
+            .split(['=', ':', ' ', '\t'])
+            .next()
+            == key
+    };
+    let lines = text.split(['\n', '\r']).zip(1..);
+    match lines.filter(|(line, _)| sets_key(line)).last() {
+        Some((_, number)) => format!("{error} ({}, line {number})", config.display()),
+        None => error,
+    }
+}
+
 /// The settings of a properties file, with the environment and the overrides.
-fn load(config: &std::path::Path, overrides: &[String]) -> Result<Settings, String> {
-    let properties = Properties::load(Some(config), environment(), &parse_overrides(overrides)?)
-        .map_err(|e| e.to_string())?;
-    resolve(&properties).inspect(|_| tell_oddities(&properties))
+fn load(config: &Path, overrides: &[String]) -> Result<Settings, String> {
+    let properties = load_properties(config, overrides)?;
+    resolve(&properties, config).inspect(|_| tell_oddities(&properties))
 }
 
 /// Prints a result as JSON, or for people.
@@ -75,7 +108,7 @@ fn print<T: serde::Serialize>(
 }
 
 /// RFC 3339, in UTC.
-fn time(ms: i64) -> String {
+pub fn time(ms: i64) -> String {
     chrono::DateTime::from_timestamp_millis(ms).map_or_else(
         || ms.to_string(),
         |time| time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true),

@@ -1,14 +1,15 @@
 //! `strandline server CONFIG`
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
-use strandline_broker::settings::Properties;
 use strandline_metadata::config::keys;
 
 use crate::stop_signal::StopSignal;
 
 /// The numbers of threads in the properties; without them there is one for each processor.
+#[derive(Default)]
 pub struct Threads {
     /// `num.network.threads`: they read requests and answer them.
     pub network: Option<usize>,
@@ -16,16 +17,19 @@ pub struct Threads {
     pub io: Option<usize>,
 }
 
-pub fn threads(config: &Path, overrides: &[String]) -> Result<Threads, String> {
-    let overrides = super::parse_overrides(overrides)?;
-    let properties = Properties::load(Some(config), super::environment(), &overrides);
-    let given = properties.and_then(|properties| properties.resolved());
-    let given = given.map_err(|e| e.to_string())?.to_map();
-    let number = |key: &str| given.get(key)?.parse().ok().filter(|n| *n > 0);
-    Ok(Threads {
-        network: number("num.network.threads"),
-        io: number("num.io.threads"),
-    })
+impl Threads {
+    pub fn of(given: &BTreeMap<String, String>) -> Self {
+        let number = |key: &str| given.get(key)?.parse().ok().filter(|n| *n > 0);
+        Self {
+            network: number("num.network.threads"),
+            io: number("num.io.threads"),
+        }
+    }
+
+    pub fn of_file(config: &Path, overrides: &[String]) -> Result<Self, String> {
+        let given = super::load_properties(config, overrides)?.resolved();
+        Ok(Self::of(&given.map_err(|e| e.to_string())?.to_map()))
+    }
 }
 
 pub async fn run(
@@ -33,10 +37,8 @@ pub async fn run(
     overrides: &[String],
     signal: Option<StopSignal>,
 ) -> Result<(), String> {
-    let overrides = super::parse_overrides(overrides)?;
-    let properties = Properties::load(Some(config), super::environment(), &overrides)
-        .map_err(|e| e.to_string())?;
-    let settings = super::resolve(&properties)?;
+    let properties = super::load_properties(config, overrides)?;
+    let settings = super::resolve(&properties, config)?;
     if !settings.file().is_on(keys::STRANDLINE_CORE_DUMP_ENABLE) {
         forbid_core_dumps().map_err(|e| {
             format!("core dumps cannot be switched off (strandline.core.dump.enable): {e}")

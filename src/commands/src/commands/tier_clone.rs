@@ -18,8 +18,9 @@ pub struct TierClone {
     /// Chooses among several topics that have had the name.
     #[arg(long, value_name = "ID")]
     topic_id: Option<String>,
-    /// The retention.ms of the new topic, which applies at once; -1 is unlimited. Default: that of the source.
-    #[arg(long, value_name = "MS", allow_negative_numbers = true)]
+    /// The retention.ms of the new topic, which applies at once: milliseconds, a duration such as 7d, or -1 for unlimited.
+    /// Default: that of the source.
+    #[arg(long, value_name = "MS", allow_negative_numbers = true, value_parser = strandline_metadata::config::quantity::parse_millis)]
     retention_ms: Option<i64>,
     /// Print JSON.
     #[arg(long)]

@@ -7,7 +7,6 @@ use std::time::Instant;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use object_store::ObjectStoreExt;
-use strandline_broker::settings::Properties;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_tiering::store::RemoteStore;
@@ -19,10 +18,8 @@ pub async fn run(
     concurrency: usize,
     json: bool,
 ) -> Result<(), String> {
-    let overrides = super::parse_overrides(overrides)?;
-    let properties = Properties::load(Some(config), super::environment(), &overrides)
-        .map_err(|e| e.to_string())?;
-    let settings = super::resolve(&properties)?;
+    let properties = super::load_properties(config, overrides)?;
+    let settings = super::resolve(&properties, config)?;
     let remote = settings
         .remote
         .ok_or("tiered storage is disabled (remote.log.storage.system.enable)")?;

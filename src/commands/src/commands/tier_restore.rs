@@ -8,7 +8,6 @@ use indicatif::ProgressBar;
 use strandline_broker::restore::{
     PointChoice, PointList, RestoreOptions, SupersededPoint, UndoReport, restore, undo,
 };
-use strandline_broker::settings::Properties;
 
 use super::restore_report::print_report;
 use crate::http_get::Pages;
@@ -26,8 +25,8 @@ pub struct TierRestore {
     /// The restore point with this id. Default: the newest complete one.
     #[arg(long, value_name = "ID", group = "source")]
     point: Option<u64>,
-    /// The newest restore point that is not later than this time (RFC 3339).
-    #[arg(long, value_parser = parse_time, group = "source")]
+    /// The newest restore point that is not later than this time, such as 2026-05-01T12:00:00Z.
+    #[arg(long, value_parser = crate::values::time, group = "source")]
     time: Option<i64>,
     /// Restore the remote segments alone, as from a bucket without restore points.
     #[arg(long, group = "source")]
@@ -124,9 +123,7 @@ async fn finish(mut arguments: TierRestore) -> Result<(), String> {
         .as_deref()
         .filter(|_| arguments.pages.http.is_none())
     {
-        let overrides = super::parse_overrides(&arguments.overrides)?;
-        let properties = Properties::load(Some(config), super::environment(), &overrides)
-            .map_err(|e| e.to_string())?;
+        let properties = super::load_properties(config, &arguments.overrides)?;
         arguments.pages.default_to_node(&properties)?;
     }
     let is_asked = std::io::stdin().is_terminal() && !arguments.json && !arguments.force;
@@ -211,14 +208,4 @@ fn print_undo(report: &UndoReport) {
     } else {
         println!("Dry run: cluster {old} would get the prefix back from cluster {new}.");
     }
-}
-
-fn parse_time(text: &str) -> Result<i64, String> {
-    let time = text
-        .parse::<chrono::DateTime<chrono::FixedOffset>>()
-        .map(|time| time.timestamp_millis());
-    time.or(text.parse()).map_err(|_| {
-        "give a time with its zone, such as 2026-05-01T12:00:00Z, or milliseconds since 1970"
-            .to_owned()
-    })
 }

@@ -199,6 +199,13 @@ impl ConfigDef {
             return invalid(reason);
         }
         let trimmed = value.trim();
+        // Kafka's settings have no units, and a file should work with both brokers.
+        let no_number = |name: &str| match super::quantity::parse_for_key(&self.name, trimmed) {
+            Some(Ok(number)) if trimmed.parse::<i64>().is_err() => {
+                invalid(format!("Not a number of type {name}; write {number}"))
+            }
+            _ => invalid(format!("Not a number of type {name}")),
+        };
         match self.type_ {
             ConfigType::Boolean
                 if !trimmed.eq_ignore_ascii_case("true")
@@ -207,13 +214,13 @@ impl ConfigDef {
                 return invalid("Expected value to be either true or false".into());
             }
             ConfigType::Int if trimmed.parse::<i32>().is_err() => {
-                return invalid("Not a number of type INT".into());
+                return no_number("INT");
             }
             ConfigType::Short if trimmed.parse::<i16>().is_err() => {
                 return invalid("Not a number of type SHORT".into());
             }
             ConfigType::Long if trimmed.parse::<i64>().is_err() => {
-                return invalid("Not a number of type LONG".into());
+                return no_number("LONG");
             }
             ConfigType::Double if trimmed.parse::<f64>().is_err() => {
                 return invalid("Not a number of type DOUBLE".into());

@@ -10,6 +10,7 @@ mod layers;
 mod listener_key;
 mod offset_reset;
 mod protection;
+pub mod quantity;
 mod ranges;
 mod storage_class;
 mod topic;

@@ -30,7 +30,8 @@ impl OffsetReset {
 /// An ISO 8601 duration: `PnDTnHnMnS`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let bad = || format!("Text cannot be parsed to a Duration: {text}");
-    let rest = text.strip_prefix('P').ok_or_else(bad)?;
+    let upper = text.to_uppercase().replace(',', ".");
+    let rest = upper.strip_prefix('P').ok_or_else(bad)?;
     let (days, times) = match rest.split_once('T') {
         Some((_, "")) => return Err(bad()),
         Some((days, times)) => (days, times),

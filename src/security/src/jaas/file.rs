@@ -34,8 +34,11 @@ impl JaasFile {
         let failed = |reason: String| format!("{}: {reason}", path.display());
         let bytes = read_limited(path).map_err(failed)?;
         let text = String::from_utf8(bytes).map_err(|_| failed("the file is not UTF-8".into()))?;
-        let text = text.trim_start_matches('\u{feff}');
-        Self::parse(text).map_err(|JaasError { at, expected }| {
+        let text = text
+            .trim_start_matches('\u{feff}')
+            .replace("\r\n", "\n")
+            .replace('\r', "\n");
+        Self::parse(&text).map_err(|JaasError { at, expected }| {
             let before = text.chars().take(at.saturating_sub(1));
             let line = before.filter(|c| *c == '\n').count() + 1;
             failed(format!("line {line}: expected {expected}"))

@@ -131,7 +131,13 @@ fn check_request(headers: &HeaderMap) -> Result<String, ConsoleError> {
 }
 
 fn is_known_host(host: &str, broker: &Services, config: &BrokerConfig) -> bool {
-    let is_allowed = |allowed: &String| allowed.split(':').next() == Some(host);
+    // An entry may be a whole URL.
+    let is_allowed = |allowed: &String| {
+        let place = allowed
+            .split_once("://")
+            .map_or(&**allowed, |(_, place)| place);
+        place.split([':', '/']).next() == Some(host)
+    };
     let advertised = broker.listeners.advertised.load();
     host == "localhost"
         || host.parse::<IpAddr>().is_ok()

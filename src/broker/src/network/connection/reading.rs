@@ -15,6 +15,11 @@ use tokio::time::Instant;
 
 use super::end::{End, close};
 
+/// The first four bytes of HTTP requests.
+const HTTP_METHODS: [&[u8; 4]; 7] = [
+    b"GET ", b"POST", b"PUT ", b"HEAD", b"DELE", b"OPTI", b"PRI ",
+];
+
 /// A frame that has begun must arrive at this rate on average, after [`FRAME_GRACE`].
 const MIN_FRAME_BYTES_PER_SECOND: u64 = 16 << 10;
 const FRAME_GRACE: Duration = Duration::from_secs(10);
@@ -53,6 +58,9 @@ impl FrameReader<'_> {
             let reason = match prefix {
                 // The record of a TLS handshake.
                 [22, 3, ..] => "the client speaks TLS, and this listener does not".into(),
+                _ if HTTP_METHODS.contains(&&prefix) => {
+                    "the client speaks HTTP, and this listener is for Kafka clients; HTTP is served on strandline.http.listener".into()
+                }
                 _ => format!("a frame cannot have {announced} bytes ({setting} = {max_bytes})"),
             };
             close(Cause::FrameSize, None, reason)

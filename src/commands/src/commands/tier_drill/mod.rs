@@ -9,7 +9,7 @@ use std::time::{Instant, SystemTime};
 use serde::Serialize;
 use strandline_broker::Server;
 use strandline_broker::restore::{ListedPoint, RestoreOptions, restore};
-use strandline_broker::settings::{Properties, PropertySource, Settings};
+use strandline_broker::settings::{PropertySource, Settings};
 use strandline_metadata::recovery::{POINT_INTERVAL, POINT_KEY};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -91,10 +91,7 @@ async fn interruption() -> Result<(), String> {
 
 /// A single node in `directory`, with the stores of the operator's file.
 fn settings(arguments: &TierDrill, directory: &Path) -> Result<Settings, String> {
-    let overrides = super::parse_overrides(&arguments.overrides)?;
-    let mut properties =
-        Properties::load(Some(&arguments.config), super::environment(), &overrides)
-            .map_err(|e| e.to_string())?;
+    let mut properties = super::load_properties(&arguments.config, &arguments.overrides)?;
     properties.values.retain(|key, _| {
         let is_for_writes = key.ends_with(".create.bucket") || key.ends_with(".adopt");
         key == POINT_KEY || key.starts_with(STORE_PREFIX) && !is_for_writes

@@ -30,7 +30,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::{World, Written};
-use crate::ownership::{PrefixQuorum, check};
+use crate::ownership::{PrefixQuorum, SETTLE, check};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     pub async fn verify(&self, world: &World, store: &RemoteStore, purpose: Purpose) -> Result {
-        let checked = check(store, None, self, purpose, "").await;
+        let checked = check(store, None, self, purpose, "", SETTLE).await;
         let was_owner = self.is_owner.replace(checked.is_ok());
         let mut successor = None;
         if checked.is_err() {

@@ -9,13 +9,15 @@ use strandline_security::authority::{Authority, AuthorityError};
 use strandline_types::escape_property;
 
 /// The name of the only user, who may do everything.
-const USER: &str = "dev";
+pub(super) const USER: &str = "dev";
 
 pub(super) struct Secured {
     /// The broker's.
     pub properties: Vec<(&'static str, String)>,
     /// The clients' properties file.
     pub client_config: PathBuf,
+    pub password: String,
+    trusted: PathBuf,
 }
 
 impl Secured {
@@ -70,7 +72,22 @@ impl Secured {
         Ok(Self {
             properties,
             client_config,
+            password,
+            trusted,
         })
+    }
+
+    /// The environment of a command.
+    pub fn variables(&self) -> [(&'static str, String); 4] {
+        [
+            (
+                "CLIENT_PROPERTIES",
+                self.client_config.display().to_string(),
+            ),
+            ("SSL_CA_LOCATION", self.trusted.display().to_string()),
+            ("SASL_USERNAME", USER.to_owned()),
+            ("SASL_PASSWORD", self.password.clone()),
+        ]
     }
 }
 
