@@ -16,9 +16,9 @@ locals {
   restore_point_puts = local.hours * 60 * (1 + local.brokers) + local.gb_in * 1000 / 16
   restore_point_gb   = local.gb_in / local.hours * 25
 
-  # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/COST.md).
+  # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/FIGURES.md).
   puts_per_gb = 49
-  gets_per_gb = 35
+  gets_per_gb = 46
 
   monthly_cost = {
     instances = local.brokers * local.hours * local.prices.instance_hour

@@ -1,4 +1,4 @@
-//! Which crate may need which (`docs/ARCHITECTURE.md`, "Arrows point one way"), read from the manifests.
+//! Which crate may need which, read from the manifests.
 
 use std::collections::BTreeSet;
 
@@ -207,7 +207,7 @@ fn crates_need_only_what_lies_below_them() {
     }
     assert!(
         wrong.is_empty(),
-        "tests/tidy/arrows.rs and docs/ARCHITECTURE.md allow less:\n{}",
+        "tests/tidy/arrows.rs allows less:\n{}",
         wrong.join("\n")
     );
 }

@@ -3,14 +3,14 @@
 //!
 //! * [`panics`]: an expression that can end the process has a listed reason why nothing from outside reaches it.
 //! * [`callers`]: a public function has a caller in production.
-//! * [`arrows`]: crates depend on each other as `docs/ARCHITECTURE.md` draws, and pure crates cannot do I/O.
+//! * [`arrows`]: crates depend on each other as listed, and pure crates cannot do I/O.
 //! * [`layers`]: a layer of the server uses only the layers below it.
 //! * [`borrows`]: the lock of a watch channel is not held while other expressions run.
 //! * [`comparisons`]: secrets are compared in constant time.
 //! * [`fields`]: a number of a field in CBOR keeps its meaning.
 //! * [`formats`]: a name that is part of a format stands in one file.
 //! * [`sizes`]: files stay small.
-//! * [`limits`]: each bound of `docs/LIMITS.md` names a test that exists.
+//! * [`limits`]: each bound of `limits.tsv` names a test that exists.
 //! * [`prose`]: a sentence of a comment or a document names its subject.
 //! * [`vocabulary`]: messages use Kafka's terms.
 //!

@@ -1,4 +1,4 @@
-//! `docs/LIMITS.md` names a test, or the file of one, for each bound; the test must be there.
+//! `limits.tsv` names a test, or the file of one, for each bound; the test must be there.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,53 +24,25 @@ fn functions(folder: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
-/// The tests in the last cells of the page's tables, by bound.
-fn bounds(page: &str) -> Vec<(String, Vec<String>)> {
-    let rows = page.lines().filter(|line| line.starts_with("| "));
-    let rows = rows.map(|line| line.trim_matches('|').split(" | ").collect::<Vec<_>>());
-    rows.filter_map(|cells| {
-        let (bound, tests) = (cells.first()?, cells.last()?);
-        let tests = tests.split('`').skip(1).step_by(2).map(str::to_owned);
-        (bound.trim() != "what").then(|| (bound.trim().to_owned(), tests.collect()))
-    })
-    .collect()
-}
-
 #[test]
 fn each_bound_has_a_test_that_exists() {
     let root = repository();
-    let page = std::fs::read_to_string(root.join("docs/LIMITS.md")).expect("the page");
+    let table = include_str!("limits.tsv");
     let mut known = BTreeSet::new();
     for folder in ["src", "tiering", "tests"] {
         functions(&root.join(folder), &mut known);
     }
-    let bounds = bounds(&page);
-    assert!(bounds.len() > 20, "the tables were not read");
     let mut wrong = Vec::new();
-    for (bound, tests) in bounds {
-        if tests.is_empty() {
-            wrong.push(format!("{bound}: no test"));
-        }
-        for test in tests {
-            let is_there = known.contains(&test) || test.contains('/') && root.join(&test).exists();
-            if !is_there {
-                wrong.push(format!("{bound}: {test} does not exist"));
+    for line in table.lines() {
+        let [subject, _, tests] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("limits.tsv: not three columns: {line}");
+        };
+        for test in tests.split(' ') {
+            let is_there = known.contains(test) || test.contains('/') && root.join(test).exists();
+            if test.is_empty() || !is_there {
+                wrong.push(format!("{subject}: the test {test:?} does not exist"));
             }
         }
     }
-    assert!(wrong.is_empty(), "docs/LIMITS.md:\n{}", wrong.join("\n"));
-}
-
-#[test]
-fn the_tests_of_a_row_are_read() {
-    let page = "| what | bound | at | test |\n|---|---|---|---|\n| a | *`x`* | | `t`, `u` |\n| b | c | d | |\n";
-    let found = bounds(page);
-    let tests = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-    assert_eq!(
-        found,
-        [
-            ("a".to_owned(), tests(&["t", "u"])),
-            ("b".to_owned(), Vec::new())
-        ]
-    );
+    assert!(wrong.is_empty(), "limits.tsv:\n{}", wrong.join("\n"));
 }

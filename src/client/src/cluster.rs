@@ -78,6 +78,7 @@ pub enum CoordinatorType {
 
 #[derive(Default)]
 struct State {
+    forbids_topic_creation: bool,
     channels: HashMap<String, Channel>,
     nodes: BTreeMap<i32, Node>,
     coordinators: HashMap<(CoordinatorType, String), i32>,
@@ -246,7 +247,13 @@ impl Cluster {
         &self,
         topics: &[String],
     ) -> Result<m::MetadataResponse, ClientError> {
-        self.metadata_of(Some(topics), true).await
+        let may_create = !self.lock().forbids_topic_creation;
+        self.metadata_of(Some(topics), may_create).await
+    }
+
+    /// `allow.auto.create.topics=false`
+    pub fn forbid_topic_creation(&self) {
+        self.lock().forbids_topic_creation = true;
     }
 
     async fn metadata_of(

@@ -1,7 +1,7 @@
-//! A consumer: alone with partitions that it was given, or a member of a group (the classic protocol, range assignment).
+//! A consumer: alone with partitions that it was given, or a member of a group.
 //!
 //! One fetch is under way to each leader; its answer is handed out by [`Consumer::poll`], which sends the next one first.
-//! How it is a member of a group is in `membership`.
+//! How it is a member of a group is in `group_member`.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -17,6 +17,8 @@ use tokio::task::JoinSet;
 use crate::aborted::AbortedTransactions;
 use crate::cluster::Cluster;
 use crate::error::{ClientError, check};
+use crate::group_member::{GroupMember, GroupOptions, GroupProtocol};
+use crate::heartbeat_membership::HeartbeatMembership;
 use crate::membership::{MemberTimes, Membership};
 use crate::offsets::{Key, list_offsets_of};
 use crate::producer::GroupMetadata;
@@ -91,7 +93,9 @@ pub struct Consumed {
 
 struct Position {
     offset: Option<i64>,
+    /// Or the follower that the leader has named (KIP-392).
     leader: i32,
+    is_on_follower: bool,
     /// Where `offset` is not known: the timestamp to look it up by.
     begin: i64,
     busy: bool,
@@ -108,7 +112,7 @@ struct Fetched {
 pub struct Consumer {
     cluster: Arc<Cluster>,
     options: ConsumerOptions,
-    membership: Option<Membership>,
+    membership: Option<GroupMember>,
     joining: Duration,
     positions: BTreeMap<Key, Position>,
     /// Which assignment of the group the positions belong to. A fetch of an earlier one began elsewhere.
@@ -123,6 +127,8 @@ pub struct Consumer {
     passed: BTreeMap<Key, i64>,
     committed_at: Instant,
     aborted: HashMap<Key, AbortedTransactions>,
+    /// The leader epochs of the fetched batches, by the first offset of each.
+    epochs: HashMap<Key, BTreeMap<i64, i32>>,
 }
 
 impl Consumer {
@@ -141,6 +147,7 @@ impl Consumer {
             passed: BTreeMap::new(),
             committed_at: Instant::now(),
             aborted: HashMap::new(),
+            epochs: HashMap::new(),
         }
     }
 
@@ -151,14 +158,55 @@ impl Consumer {
         topics: &[String],
         options: ConsumerOptions,
     ) -> Self {
+        Self::subscribe_with(cluster, group, topics, options, &GroupOptions::default())
+    }
+
+    /// As [`Self::subscribe`], with a choice of the protocol.
+    pub fn subscribe_with(
+        cluster: Arc<Cluster>,
+        group: &str,
+        topics: &[String],
+        options: ConsumerOptions,
+        member: &GroupOptions,
+    ) -> Self {
         let times = MemberTimes {
             session_timeout: options.session_timeout,
             rebalance_timeout: options.max_poll_interval,
             heartbeat_interval: options.heartbeat_interval,
         };
         let mut consumer = Self::new(cluster.clone(), options);
-        consumer.membership = Some(Membership::new(cluster, group, topics, times));
+        consumer.membership = Some(match member.protocol {
+            GroupProtocol::Classic => GroupMember::Classic(Membership::new(
+                cluster,
+                group,
+                member.instance_id.as_deref(),
+                times,
+            )),
+            GroupProtocol::Consumer => GroupMember::Consumer(HeartbeatMembership::new(
+                cluster,
+                group,
+                times.rebalance_timeout,
+                member,
+            )),
+        });
+        consumer.resubscribe(topics);
         consumer
+    }
+
+    /// Changes the topics of a group's member. The new assignment has their present partitions.
+    pub fn resubscribe(&mut self, topics: &[String]) {
+        if let Some(membership) = &mut self.membership {
+            membership.resubscribe(topics);
+        }
+    }
+
+    /// The leader epoch of a record that [`Self::poll`] has returned.
+    pub fn leader_epoch(&self, consumed: &Consumed) -> Option<i32> {
+        let epochs = self
+            .epochs
+            .get(&(consumed.topic.clone(), consumed.partition))?;
+        let (_, epoch) = epochs.range(..=consumed.record.offset).next_back()?;
+        Some(*epoch).filter(|epoch| *epoch >= 0)
     }
 
     /// A consumer of one partition from an offset on, or from where a (special) timestamp of `ListOffsets` says.
@@ -179,6 +227,7 @@ impl Consumer {
         let position = Position {
             offset,
             leader: -1,
+            is_on_follower: false,
             begin,
             busy: false,
             not_before: Instant::now(),
@@ -188,7 +237,7 @@ impl Consumer {
 
     /// This member of its group, for the offsets of a transaction; `None` without a group.
     pub fn group_metadata(&self) -> Option<GroupMetadata> {
-        self.membership.as_ref().map(Membership::metadata)
+        self.membership.as_ref().map(GroupMember::metadata)
     }
 
     /// Time spent joining its group so far.
@@ -244,7 +293,7 @@ impl Consumer {
     /// Commits the positions of all records that count as consumed.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.committed_at = Instant::now();
-        let Some(membership) = &self.membership else {
+        let Some(membership) = &mut self.membership else {
             return Ok(());
         };
         if !self.consumed.is_empty() && membership.is_joined() {
@@ -274,33 +323,35 @@ impl Consumer {
 
     /// Joins the group, again if its coordinator wants that.
     async fn keep_membership(&mut self) -> Result<(), ClientError> {
-        let Some(membership) = &self.membership else {
+        // The positions are past the records that are ready, so these go to the caller first.
+        let Some(membership) = self.membership.as_mut().filter(|_| self.ready.is_empty()) else {
             return Ok(());
         };
-        if !membership.must_join() {
+        if !membership.must_join().await? {
             return Ok(());
         }
-        if self.options.auto_commit.is_some() && membership.is_joined() {
+        if self.options.auto_commit.is_some() {
             // The next owner of these partitions begins at the offsets that are committed here.
             self.commit().await?;
         }
-        self.positions.clear();
+        let before = std::mem::take(&mut self.positions);
         self.assignment += 1;
         self.aborted.clear();
-        self.ready.clear();
         self.consumed.clear();
         self.passed.clear();
         let began = Instant::now();
         let membership = self.membership.as_mut().expect("it was looked at");
         let assignment = membership.join().await?;
-        let group = membership.group.clone();
+        let group = membership.metadata().group_id;
         let offsets = self.committed(&group, &assignment).await?;
         let begin = match self.options.reset {
             OffsetReset::Earliest => EARLIEST,
             OffsetReset::Latest | OffsetReset::None => LATEST,
         };
         for key in assignment {
-            let offset = offsets.get(&key).copied();
+            // A partition that stays continues at its position, also without commits.
+            let own = before.get(&key).and_then(|position| position.offset);
+            let offset = offsets.get(&key).copied().max(own);
             if offset.is_none() && self.options.reset == OffsetReset::None {
                 return Err(ClientError::Broker {
                     what: format!("{}-{}", key.0, key.1),
@@ -349,6 +400,7 @@ impl Consumer {
                 let key = (Arc::from(name.as_str()), p.partition_index);
                 if let Some(position) = self.positions.get_mut(&key) {
                     position.leader = p.leader_id.0;
+                    position.is_on_follower = false;
                 }
             }
         }
@@ -478,14 +530,22 @@ impl Consumer {
             let name: Arc<str> = topic.topic.as_str().into();
             for data in topic.partitions {
                 let key = (name.clone(), data.partition_index);
-                if !self.positions.contains_key(&key) {
+                let Some(position) = self.positions.get_mut(&key) else {
                     continue;
-                }
+                };
                 match ErrorCode::from_code(data.error_code) {
+                    Some(ErrorCode::None) if data.preferred_read_replica.0 >= 0 => {
+                        position.leader = data.preferred_read_replica.0;
+                        position.is_on_follower = true;
+                    }
+                    // Only the leader knows whether the offset exists.
+                    Some(ErrorCode::OffsetOutOfRange) if position.is_on_follower => {
+                        position.leader = -1;
+                        position.not_before = later;
+                    }
                     Some(ErrorCode::None) => self.take_records(&key, data)?,
                     Some(ErrorCode::OffsetOutOfRange) => {
                         let reset = self.options.reset;
-                        let position = self.positions.get_mut(&key).expect("it is known");
                         if reset == OffsetReset::None {
                             check(&format!("{}-{}", key.0, key.1), data.error_code, None)?;
                         }
@@ -497,7 +557,6 @@ impl Consumer {
                         position.offset = None;
                     }
                     Some(code) if code.is_retriable() => {
-                        let position = self.positions.get_mut(&key).expect("it is known");
                         position.leader = -1;
                         position.not_before = later;
                     }
@@ -533,6 +592,11 @@ impl Consumer {
             let end = header.end_offset().max(position.offset.unwrap_or(0));
             position.offset = Some(end);
             self.passed.insert(key.clone(), end);
+            let epochs = self.epochs.entry(key.clone()).or_default();
+            let known = epochs.range(..=header.base_offset).next_back();
+            if known.is_none_or(|(_, epoch)| *epoch != header.partition_leader_epoch) {
+                epochs.insert(header.base_offset, header.partition_leader_epoch);
+            }
             let mut records = Records::new(header, batch).map_err(|e| damaged(&e))?;
             let hidden = self
                 .aborted

@@ -33,7 +33,8 @@ pub(crate) struct MemberTimes {
 
 pub(crate) struct Membership {
     cluster: Arc<Cluster>,
-    pub group: String,
+    group: String,
+    instance_id: Option<StrBytes>,
     topics: Vec<String>,
     times: MemberTimes,
     member_id: StrBytes,
@@ -52,11 +53,17 @@ impl Drop for Membership {
 }
 
 impl Membership {
-    pub fn new(cluster: Arc<Cluster>, group: &str, topics: &[String], times: MemberTimes) -> Self {
+    pub fn new(
+        cluster: Arc<Cluster>,
+        group: &str,
+        instance_id: Option<&str>,
+        times: MemberTimes,
+    ) -> Self {
         Self {
             cluster,
             group: group.to_owned(),
-            topics: topics.to_vec(),
+            instance_id: instance_id.map(text),
+            topics: Vec::new(),
             times,
             member_id: StrBytes::default(),
             generation: -1,
@@ -70,8 +77,9 @@ impl Membership {
         self.rejoin.load(Ordering::Acquire)
     }
 
-    pub fn is_joined(&self) -> bool {
-        self.generation >= 0
+    pub fn resubscribe(&mut self, topics: &[String]) {
+        self.topics = topics.to_vec();
+        self.rejoin.store(true, Ordering::Release);
     }
 
     /// The identity under which a transaction commits this member's offsets.
@@ -80,7 +88,7 @@ impl Membership {
             group_id: self.group.clone(),
             generation: self.generation,
             member_id: self.member_id.to_string(),
-            instance_id: None,
+            instance_id: self.instance_id.as_ref().map(ToString::to_string),
         }
     }
 
@@ -89,7 +97,8 @@ impl Membership {
         if let Some(heartbeats) = self.heartbeats.take() {
             heartbeats.abort();
         }
-        if !self.is_joined() {
+        // A static member keeps its partitions until its session ends.
+        if self.generation < 0 || self.instance_id.is_some() {
             return Ok(());
         }
         let member = m::leave_group_request::MemberIdentity::default()
@@ -141,6 +150,7 @@ impl Membership {
                 .with_session_timeout_ms(self.times.session_timeout.as_millis() as i32)
                 .with_rebalance_timeout_ms(self.times.rebalance_timeout.as_millis() as i32)
                 .with_member_id(self.member_id.clone())
+                .with_group_instance_id(self.instance_id.clone())
                 .with_protocol_type(StrBytes::from_static_str(PROTOCOL_TYPE))
                 .with_protocols(vec![protocol]);
             let id = self.cluster.coordinator(&group).await?;
@@ -188,6 +198,7 @@ impl Membership {
                 .with_group_id(m::GroupId(text(&group)))
                 .with_generation_id(joined.generation_id)
                 .with_member_id(joined.member_id.clone())
+                .with_group_instance_id(self.instance_id.clone())
                 .with_protocol_type(Some(StrBytes::from_static_str(PROTOCOL_TYPE)))
                 .with_protocol_name(Some(StrBytes::from_static_str(RANGE)))
                 .with_assignments(assignments);
@@ -229,6 +240,7 @@ impl Membership {
         let request = m::HeartbeatRequest::default()
             .with_group_id(m::GroupId(text(&group)))
             .with_generation_id(self.generation)
+            .with_group_instance_id(self.instance_id.clone())
             .with_member_id(self.member_id.clone());
         self.heartbeats = Some(tokio::spawn(async move {
             loop {

@@ -30,6 +30,7 @@ const BACK_OFF: Duration = Duration::from_millis(100);
 pub struct Acquired {
     pub consumed: Consumed,
     pub delivery_count: i16,
+    pub leader_epoch: i32,
     broker: i32,
     partition: TopicIdPartition,
 }
@@ -369,6 +370,7 @@ impl ShareConsumer {
                     records.push(Acquired {
                         consumed,
                         delivery_count,
+                        leader_epoch: header.partition_leader_epoch,
                         broker,
                         partition,
                     });

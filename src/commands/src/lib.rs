@@ -3,6 +3,8 @@
 mod commands;
 mod http_get;
 mod logging;
+#[cfg(test)]
+mod reference;
 mod service_manager;
 mod stop_signal;
 mod values;

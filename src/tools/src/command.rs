@@ -1,19 +1,19 @@
 //! The common parts of the tools: options, the connection to a cluster, messages of failures.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::Parser;
 use clap::error::ErrorKind;
-use regex::Regex;
 use strandline_client::{ClientError, ClientOptions, Cluster};
-use strandline_security::ClientSecurity;
-use strandline_security::jaas::{JAAS_LOCATION, location_in_java_options};
 
+use crate::client_properties::ClientKind;
+use crate::client_settings;
 use crate::properties::Properties;
 use crate::text_input::read_text;
 
@@ -87,10 +87,8 @@ pub fn finish(outcome: Outcome) -> ExitCode {
 
 /// Reads a tool's options. Long ones may be shortened as far as they stay unique, as in Kafka.
 pub fn parse<T: Parser>(tool: &'static str, arguments: Vec<OsString>) -> Result<T, Failure> {
-    if let Some(option) = replaced_option(&arguments) {
-        return Err(Failure::stderr(option));
-    }
     let command = described::<T>(tool);
+    let arguments = crate::spelling::respell(&command, arguments).map_err(Failure::stderr)?;
     let all = std::iter::once(OsString::from(tool)).chain(arguments);
     let parsed = command
         .try_get_matches_from(all)
@@ -115,23 +113,6 @@ pub fn described<T: Parser>(tool: &'static str) -> clap::Command {
         .version(concat!("4.3 (strandline ", env!("CARGO_PKG_VERSION"), ")"))
 }
 
-/// Options that Kafka no longer has, with their replacements.
-fn replaced_option(arguments: &[OsString]) -> Option<String> {
-    let replacement = |name: &str| match name {
-        "--zookeeper" => {
-            Some("--bootstrap-server HOST:PORT of any broker (ZooKeeper is gone since Kafka 4.0)")
-        }
-        "--new-consumer" => Some("nothing: there is only one consumer"),
-        _ => None,
-    };
-    arguments.iter().find_map(|argument| {
-        let argument = argument.to_str()?;
-        let name = argument.split('=').next()?;
-        let instead = replacement(name)?;
-        Some(format!("{name} is not an option any more: use {instead}"))
-    })
-}
-
 /// How a tool reaches the cluster.
 #[derive(Default, Clone, Debug, clap::Args)]
 pub struct Connect {
@@ -145,48 +126,51 @@ pub struct Connect {
 }
 
 impl Connect {
-    pub fn address(&self) -> Result<String, Failure> {
-        let given = self.bootstrap_server.clone();
-        given
-            .or_else(|| std::env::var(BOOTSTRAP_VARIABLE).ok())
-            .filter(|a| !a.is_empty())
-            .ok_or_else(|| Failure::stderr("Missing required argument \"[bootstrap-server]\""))
-    }
-
     /// The cluster, under a client id that names the purpose.
     pub fn cluster(&self, client_id: &str) -> Result<Arc<Cluster>, Failure> {
-        let options = client_options(self.command_config.as_deref(), client_id)?;
-        Ok(Cluster::new(&self.address()?, options))
+        self.cluster_within(client_id, None)
     }
-}
 
-pub fn properties_file(path: Option<&Path>) -> Result<Properties, Failure> {
-    path.map_or_else(|| Ok(Properties::default()), Properties::load)
+    /// `timeout_ms` replaces `default.api.timeout.ms`, and limits each request.
+    pub fn cluster_within(
+        &self,
+        client_id: &str,
+        timeout_ms: Option<u64>,
+    ) -> Result<Arc<Cluster>, Failure> {
+        let mut properties = Properties::of_client(self.command_config.as_deref(), &[])?;
+        if let Some(ms) = timeout_ms {
+            properties.set("default.api.timeout.ms", &ms.to_string());
+            let request_ms = properties.number("request.timeout.ms", ms)?.min(ms);
+            properties.set("request.timeout.ms", &request_ms.to_string());
+        }
+        client_settings::cluster(
+            self.bootstrap_server.as_deref(),
+            &properties,
+            client_id,
+            ClientKind::Admin,
+        )
+    }
 }
 
 /// The client's settings of the file that `--command-config` names, or the defaults.
 pub fn client_options(path: Option<&Path>, client_id: &str) -> Result<ClientOptions, Failure> {
-    options(&properties_file(path)?, client_id)
+    client_settings::options(
+        &Properties::of_client(path, &[])?,
+        client_id,
+        ClientKind::Admin,
+    )
 }
 
-/// The client's settings of a properties file.
-pub fn options(properties: &Properties, client_id: &str) -> Result<ClientOptions, Failure> {
-    let defaults = ClientOptions::default();
-    let resolved = properties.resolved().map_err(Failure::stderr)?;
-    let properties = &resolved;
-    let security = ClientSecurity::from_properties(&|key| match resolved.get(key) {
-        None if key == JAAS_LOCATION => {
-            location_in_java_options(&std::env::var("KAFKA_OPTS").ok()?)
-        }
-        value => value.map(str::to_owned),
-    });
-    Ok(ClientOptions {
-        client_id: properties.get("client.id").unwrap_or(client_id).to_owned(),
-        request_timeout: properties.millis("request.timeout.ms", defaults.request_timeout)?,
-        api_timeout: properties.millis("default.api.timeout.ms", defaults.api_timeout)?,
-        security: security.map_err(|error| Failure::stderr(error.to_string()))?,
-        on_trouble: |trouble| eprintln!("{trouble}"),
-    })
+/// Prints each warning once.
+pub fn warn(text: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if PRINTED
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(text.to_owned())
+    {
+        eprintln!("WARN {text}");
+    }
 }
 
 /// `TOPIC-PARTITION` as Kafka's tools print it.
@@ -219,26 +203,6 @@ pub fn exactly_one(choices: &[bool], otherwise: &str) -> Outcome {
     } else {
         Err(Failure::stderr(otherwise))
     }
-}
-
-/// Kafka's include list as a regular expression for whole names: commas separate alternatives. The error is Kafka's text.
-pub fn include_pattern(given: &str) -> Result<Regex, String> {
-    let alternatives = given.replace(',', "|");
-    let whole = Regex::new(&format!("^(?:{alternatives})$"));
-    whole.map_err(|_| format!("{alternatives} is an invalid regex."))
-}
-
-/// The topics that an include list means, in order.
-pub async fn included_topics(cluster: &Cluster, given: &str) -> Result<Vec<String>, Failure> {
-    let pattern = include_pattern(given).map_err(Failure::stderr)?;
-    let metadata = cluster.metadata(None).await?;
-    let names = metadata.topics.iter().filter_map(|t| t.name.as_ref());
-    let mut names: Vec<String> = names
-        .map(|name| name.to_string())
-        .filter(|name| pattern.is_match(name))
-        .collect();
-    names.sort();
-    Ok(names)
 }
 
 /// Returns when the process is asked to end: Ctrl+C, or SIGTERM.

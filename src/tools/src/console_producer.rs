@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use strandline_client::{Acks, Cluster, Delivery, Producer, ProducerOptions};
+use strandline_client::Delivery;
 use strandline_wire::batch::{RecordHeader, RecordToWrite};
-use strandline_wire::compression::Compression;
 use tokio::sync::mpsc;
 
-use crate::command::{Failure, Outcome, interrupted, options, parse, told};
+use crate::client_properties::ClientKind;
+use crate::client_settings;
+use crate::command::{Failure, Outcome, interrupted, parse, told};
 use crate::properties::Properties;
 use crate::text_input::Lines;
 use crate::time::{log_stamp, now_ms};
@@ -49,7 +50,7 @@ pub(crate) struct Options {
     /// How long an answer may take, in milliseconds.
     #[arg(long)]
     request_timeout_ms: Option<u64>,
-    /// How long metadata is used, in milliseconds.
+    /// No effect: metadata is read again after an error.
     #[arg(long)]
     metadata_expiry_ms: Option<u64>,
     /// How long a record may wait for room or for metadata, in milliseconds.
@@ -61,10 +62,10 @@ pub(crate) struct Options {
     /// Largest size of a batch of one partition, in bytes.
     #[arg(long)]
     max_partition_memory_bytes: Option<usize>,
-    /// Size of the socket's buffer, in bytes.
+    /// No effect: the kernel sizes the socket buffer.
     #[arg(long)]
     socket_buffer_size: Option<usize>,
-    /// How lines become records: one of Kafka's class names.
+    /// How lines become records: only Kafka's LineMessageReader.
     #[arg(long)]
     line_reader: Option<String>,
     /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
@@ -103,6 +104,16 @@ struct LineReader {
 
 impl LineReader {
     fn new(properties: &Properties) -> Self {
+        properties.warn_of_others(&[
+            "parse.key",
+            "key.separator",
+            "parse.headers",
+            "headers.delimiter",
+            "headers.separator",
+            "headers.key.separator",
+            "null.marker",
+            "ignore.error",
+        ]);
         let text = |key: &str, default: &str| properties.get(key).unwrap_or(default).to_owned();
         Self {
             topic: String::new(),
@@ -188,64 +199,8 @@ impl LineReader {
     }
 }
 
-/// A codec by its name.
-pub fn codec(name: &str) -> Result<Compression, Failure> {
-    let unknown = || Failure::stderr(format!("Unknown compression name: {name}"));
-    Compression::from_name(name).ok_or_else(unknown)
-}
-
-/// The producer that settings describe.
-pub fn producer_options(properties: &Properties) -> Result<ProducerOptions, Failure> {
-    let defaults = ProducerOptions::default();
-    let acks = match properties.get("acks").unwrap_or("all") {
-        "0" => Acks::None,
-        "1" => Acks::Leader,
-        "all" | "-1" => Acks::All,
-        other => {
-            return Err(Failure::stderr(format!(
-                "Invalid value {other} for configuration acks: String must be one of: all, -1, 0, 1"
-            )));
-        }
-    };
-    let wants = properties.get("enable.idempotence").unwrap_or("true");
-    let transactional_id = properties.get("transactional.id").map(str::to_owned);
-    if transactional_id.is_some() && wants != "true" {
-        return Err(Failure::stderr(
-            "Cannot set a transactional.id without also enabling idempotence.",
-        ));
-    }
-    if transactional_id.is_some() && acks != Acks::All {
-        return Err(Failure::stderr(
-            "Must set acks to all in order to use the idempotent producer. Otherwise we cannot guarantee idempotence.",
-        ));
-    }
-    Ok(ProducerOptions {
-        acks,
-        compression: codec(properties.get("compression.type").unwrap_or("none"))?,
-        linger: properties.millis("linger.ms", defaults.linger)?,
-        batch_bytes: properties.number("batch.size", defaults.batch_bytes)?,
-        buffer_bytes: properties.number("buffer.memory", defaults.buffer_bytes)?,
-        max_request_bytes: properties.number("max.request.size", defaults.max_request_bytes)?,
-        max_block: properties.millis("max.block.ms", defaults.max_block)?,
-        delivery_timeout: properties.millis("delivery.timeout.ms", defaults.delivery_timeout)?,
-        retry_backoff: properties.millis("retry.backoff.ms", defaults.retry_backoff)?,
-        max_in_flight: properties.number(
-            "max.in.flight.requests.per.connection",
-            defaults.max_in_flight,
-        )?,
-        idempotent: wants == "true" && acks == Acks::All,
-        transactional_id,
-        transaction_timeout_ms: properties
-            .number("transaction.timeout.ms", defaults.transaction_timeout_ms)?,
-        transaction_version: None,
-    })
-}
-
 fn settings(given: &Options) -> Result<Properties, Failure> {
-    let mut properties = match &given.command_config {
-        Some(path) => Properties::load(path)?,
-        None => Properties::default(),
-    };
+    let mut properties = Properties::of_client(given.command_config.as_deref(), &[])?;
     // Options that are not given say nothing where the file does.
     let mut put = |key: &str, value: Option<String>, default: Option<&str>| {
         if let Some(value) = value {
@@ -272,6 +227,17 @@ fn settings(given: &Options) -> Result<Properties, Failure> {
         size(given.max_partition_memory_bytes.or(given.batch_size)),
         None,
     );
+    put(
+        "retries",
+        given.message_send_max_retries.map(|n| n.to_string()),
+        None,
+    );
+    put(
+        "metadata.max.age.ms",
+        number(given.metadata_expiry_ms),
+        None,
+    );
+    put("send.buffer.bytes", size(given.socket_buffer_size), None);
     properties.add(&given.producer_property)?;
     properties.add(&given.command_property)?;
     Ok(properties)
@@ -279,31 +245,39 @@ fn settings(given: &Options) -> Result<Properties, Failure> {
 
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let given: Options = parse(tool, arguments)?;
-    let connect = crate::command::Connect {
-        bootstrap_server: given.bootstrap_server.clone(),
-        command_config: None,
-    };
-    let bootstrap = connect.address()?;
+    if given
+        .line_reader
+        .as_ref()
+        .is_some_and(|class| !class.ends_with("LineMessageReader"))
+    {
+        return Err(Failure::stderr(
+            "--line-reader: only LineMessageReader is built in",
+        ));
+    }
     let properties = settings(&given)?;
-    let mut reading = match &given.reader_config {
-        Some(path) => Properties::load_verbatim(path)?,
-        None => Properties::default(),
-    };
     if !given.property.is_empty() {
         println!(
             "Warning: --property is deprecated and will be removed in a future version. Use --reader-property instead."
         );
     }
-    reading.add(&given.property)?;
-    reading.add(&given.reader_property)?;
+    let reading = Properties::verbatim(
+        given.reader_config.as_deref(),
+        &[&given.property, &given.reader_property],
+    )?;
     let mut reader = LineReader::new(&reading);
     reader.topic.clone_from(&given.topic);
-    let cluster = Cluster::new(&bootstrap, options(&properties, "console-producer")?);
+    let bootstrap = given.bootstrap_server.as_deref();
+    let cluster = client_settings::cluster(
+        bootstrap,
+        &properties,
+        "console-producer",
+        ClientKind::Producer,
+    )?;
     let failed = Arc::new(AtomicBool::new(false));
     let noting = failed.clone();
-    let producer = Producer::new(cluster, producer_options(&properties)?, move |delivery| {
+    let producer = client_settings::producer(cluster, &properties, move |delivery| {
         report(&delivery, &noting);
-    });
+    })?;
     let mut lines = stdin_lines();
     let prompts = std::io::stdin().is_terminal();
     let mut number = 0;

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use strandline_client::{ClientError, Cluster, ShareConsumer};
+use strandline_client::ShareConsumer;
 use strandline_wire::share::AcknowledgeType;
 
-use crate::command::{Connect, Failure, Outcome, interrupted, options, parse, told};
-use crate::console_consumer::Formatter;
+use crate::client_properties::ClientKind;
+use crate::client_settings;
+use crate::command::{Failure, Outcome, interrupted, parse, told};
+use crate::formatter::{Formatter, FormatterOptions};
 use crate::properties::Properties;
 use crate::time::log_stamp;
 
@@ -38,27 +40,11 @@ pub(crate) struct Options {
     /// Release each record instead of accepting it.
     #[arg(long)]
     release: bool,
-    /// Accepted for Kafka's scripts; the formatter prints every record.
+    /// Reject a record that cannot be shown, instead of exiting.
     #[arg(long)]
     reject_message_on_error: bool,
-    /// Accepted for Kafka's system tests.
-    #[arg(long)]
-    enable_systest_events: bool,
-    /// The parts of a record to print, as for kafka-console-consumer; print.delivery shows the delivery count.
-    #[arg(long, value_name = "NAME=VALUE", alias = "property")]
-    formatter_property: Vec<String>,
-    /// A properties file for the formatter.
-    #[arg(long, value_name = "FILE")]
-    formatter_config: Option<PathBuf>,
-    /// Accepted for Kafka's scripts; the default formatter is used.
-    #[arg(long)]
-    formatter: Option<String>,
-    /// Accepted for Kafka's scripts; keys are printed as they are.
-    #[arg(long)]
-    key_deserializer: Option<String>,
-    /// Accepted for Kafka's scripts; values are printed as they are.
-    #[arg(long)]
-    value_deserializer: Option<String>,
+    #[command(flatten)]
+    printing: FormatterOptions,
     /// A setting of the consumer.
     #[arg(long, value_name = "NAME=VALUE", alias = "consumer-property")]
     command_property: Vec<String>,
@@ -67,70 +53,64 @@ pub(crate) struct Options {
     command_config: Option<PathBuf>,
 }
 
+pub struct ShareSettings {
+    group: String,
+    max_records: u64,
+    max_wait: Duration,
+}
+
+impl ShareSettings {
+    pub fn new(group: Option<&str>, properties: &Properties) -> Result<Self, Failure> {
+        let group = group.or(properties.get("group.id"));
+        Ok(Self {
+            group: group.unwrap_or("console-share-consumer").to_owned(),
+            max_records: properties.number("max.poll.records", 500)?,
+            max_wait: properties.millis("fetch.max.wait.ms", Duration::from_millis(500))?,
+        })
+    }
+}
+
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let given: Options = parse(tool, arguments)?;
-    let bootstrap = Connect {
-        bootstrap_server: given.bootstrap_server.clone(),
-        command_config: None,
-    }
-    .address()?;
-    let mut properties = given
-        .command_config
-        .as_deref()
-        .map(Properties::load)
-        .transpose()?
-        .unwrap_or_default();
-    properties.add(&given.command_property)?;
-    let mut printing = given
-        .formatter_config
-        .as_deref()
-        .map(Properties::load_verbatim)
-        .transpose()?
-        .unwrap_or_default();
-    printing.add(&given.formatter_property)?;
-    let group = given
-        .group
-        .as_deref()
-        .or(properties.get("group.id"))
-        .unwrap_or("console-share-consumer");
-    let limits = (
-        properties.number("max.poll.records", 500)?,
-        properties.millis("fetch.max.wait.ms", Duration::from_millis(500))?,
-    );
+    let properties =
+        Properties::of_client(given.command_config.as_deref(), &[&given.command_property])?;
+    let bootstrap = given.bootstrap_server.as_deref();
+    let cluster = client_settings::cluster(
+        bootstrap,
+        &properties,
+        "console-share-consumer",
+        ClientKind::Share,
+    )?;
+    let formatter = given.printing.formatter()?;
+    let settings = ShareSettings::new(given.group.as_deref(), &properties)?;
     strandline_types::validate_topic_name(&given.topic)
         .map_err(|error| Failure::stderr(error.to_string()))?;
-    let cluster = Cluster::new(&bootstrap, options(&properties, "console-share-consumer")?);
     let member_id = BASE64_URL_SAFE_NO_PAD.encode(uuid::Uuid::new_v4());
-    let mut consumer = ShareConsumer::new(
-        cluster,
-        group,
-        member_id,
-        std::slice::from_ref(&given.topic),
-    );
-    let (formatter, mut count) = (Formatter::new(&printing), 0);
+    let topics = std::slice::from_ref(&given.topic);
+    let mut consumer = ShareConsumer::new(cluster, &settings.group, member_id, topics);
+    let mut count = 0;
     let result = tokio::select! {
         () = interrupted() => Ok(()),
-        result = consume(&mut consumer, &given, limits, &formatter, &mut count) => result,
+        result = consume(&mut consumer, &given, &settings, &formatter, &mut count) => result,
     };
-    let result = result.and(consumer.close().await);
+    let result = result.and(consumer.close().await.map_err(|error| told(&error)));
     if let Err(error) = &result {
         eprintln!(
-            "[{}] ERROR Error processing message, terminating consumer process: {}",
-            log_stamp(),
-            told(error)
+            "[{}] ERROR Error processing message, terminating consumer process: {error}",
+            log_stamp()
         );
     }
-    eprintln!("Processed a total of {count} messages");
+    given.printing.report_end(count);
     result.map_err(|_| Failure::default())
 }
 
 async fn consume(
     consumer: &mut ShareConsumer,
     given: &Options,
-    (max_records, max_wait): (u64, Duration),
+    settings: &ShareSettings,
     formatter: &Formatter,
     count: &mut u64,
-) -> Result<(), ClientError> {
+) -> Result<(), String> {
     let kind = match (given.reject, given.release) {
         (true, _) => AcknowledgeType::Reject,
         (_, true) => AcknowledgeType::Release,
@@ -138,12 +118,12 @@ async fn consume(
     };
     let mut heard = Instant::now();
     while let left @ 1.. = given.max_messages.map_or(u64::MAX, |max| max - *count) {
-        let mut records = consumer
-            .poll(
-                left.min(max_records).try_into().unwrap_or(i32::MAX),
-                max_wait,
-            )
-            .await?;
+        let most = left
+            .min(settings.max_records)
+            .try_into()
+            .unwrap_or(i32::MAX);
+        let polled = consumer.poll(most, settings.max_wait).await;
+        let mut records = polled.map_err(|error| told(&error))?;
         records.truncate(left.try_into().unwrap_or(usize::MAX));
         if !records.is_empty() {
             heard = Instant::now();
@@ -154,9 +134,27 @@ async fn consume(
             break;
         }
         let mut out = Vec::new();
-        records.iter().for_each(|record| {
-            formatter.write_delivery(&record.consumed, Some(record.delivery_count), &mut out);
-        });
+        let mut kinds = Vec::new();
+        let mut result = Ok(());
+        for record in &records {
+            let epoch = Some(record.leader_epoch).filter(|epoch| *epoch >= 0);
+            match formatter.write(
+                &record.consumed,
+                Some(record.delivery_count),
+                epoch,
+                &mut out,
+            ) {
+                Ok(()) => kinds.push(kind),
+                Err(reason) if given.reject_message_on_error => {
+                    eprintln!("{reason}");
+                    kinds.push(AcknowledgeType::Reject);
+                }
+                Err(reason) => {
+                    result = Err(reason);
+                    break;
+                }
+            }
+        }
         if std::io::stdout()
             .write_all(&out)
             .and_then(|()| std::io::stdout().flush())
@@ -164,10 +162,11 @@ async fn consume(
         {
             break;
         }
-        *count += records.len() as u64;
-        records
-            .iter()
-            .for_each(|record| consumer.acknowledge(record, kind));
+        *count += kinds.len() as u64;
+        for (record, kind) in records.iter().zip(kinds) {
+            consumer.acknowledge(record, kind);
+        }
+        result?;
         if let Err(error) = consumer.commit().await {
             eprintln!(
                 "[{}] WARN Records may be delivered again, because an acknowledgement failed: {}",

@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use rand::RngExt;
-use strandline_client::{Cluster, Consumer};
+use strandline_client::Consumer;
 
-use crate::command::{Connect, Failure, Outcome, POLL, included_topics, options, parse};
-use crate::console_consumer::consumer_options;
+use crate::client_properties::ClientKind;
+use crate::client_settings::{self, ConsumerSettings};
+use crate::command::{Failure, Outcome, POLL, parse, warn};
+use crate::include_list::Subscription;
 use crate::properties::Properties;
-use crate::time::{now_ms, perf_stamp};
+use crate::time::{date_format, local_time, now_ms};
 
 const MEBIBYTE: f64 = 1024.0 * 1024.0;
 const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
@@ -39,7 +41,7 @@ pub(crate) struct Options {
     /// Begins with the next new records, not at the beginning.
     #[arg(long)]
     from_latest: bool,
-    /// Size of the socket's buffer, in bytes.
+    /// No effect: the kernel sizes the socket buffer.
     #[arg(long)]
     socket_buffer_size: Option<usize>,
     /// A properties file with settings of the consumer.
@@ -48,7 +50,7 @@ pub(crate) struct Options {
     /// A setting of the consumer.
     #[arg(long, value_name = "NAME=VALUE")]
     command_property: Vec<String>,
-    /// Print metrics at the end.
+    /// No effect: this consumer keeps no further metrics.
     #[arg(long)]
     print_metrics: bool,
     /// Print a line for each interval.
@@ -63,9 +65,9 @@ pub(crate) struct Options {
     /// Milliseconds without a record after which it ends.
     #[arg(long, default_value_t = 10_000)]
     timeout: u64,
-    /// The form of times.
-    #[arg(long)]
-    date_format: Option<String>,
+    /// The form of times, as for Java's SimpleDateFormat.
+    #[arg(long, default_value = "yyyy-MM-dd HH:mm:ss:SSS")]
+    date_format: String,
 }
 
 fn rate(amount: f64, over: Duration) -> f64 {
@@ -80,34 +82,46 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             "Exactly one of the following arguments is required: topic, include",
         ));
     }
-    let mut properties = match &given.command_config {
-        Some(path) => Properties::load(path)?,
-        None => Properties::default(),
-    };
-    properties.add(&given.command_property)?;
+    let mut properties =
+        Properties::of_client(given.command_config.as_deref(), &[&given.command_property])?;
+    let date_format = date_format(&given.date_format).map_err(Failure::stderr)?;
+    if given.print_metrics {
+        warn("--print-metrics has no effect: this consumer keeps no further metrics");
+    }
+    if let Some(bytes) = given.socket_buffer_size {
+        properties.set("receive.buffer.bytes", &bytes.to_string());
+    }
     let reset = if given.from_latest {
         "latest"
     } else {
         "earliest"
     };
-    properties.set("auto.offset.reset", reset);
-    properties.set("max.partition.fetch.bytes", &given.fetch_size.to_string());
-    properties.set("check.crcs", "false");
-    let connect = Connect {
-        bootstrap_server: given.bootstrap_server.clone(),
-        command_config: None,
-    };
-    let bootstrap = connect.address()?;
+    properties.impose("auto.offset.reset", reset);
+    properties.impose("max.partition.fetch.bytes", &given.fetch_size.to_string());
+    properties.impose("check.crcs", "false");
     let number = rand::rng().random_range(0..100_000);
     let group = given.group.clone();
-    let group = group.unwrap_or_else(|| format!("perf-consumer-{number}"));
-    let cluster = Cluster::new(&bootstrap, options(&properties, "perf-consumer-client")?);
-    let topics = match (&given.topic, &given.include) {
-        (Some(topic), _) => vec![topic.clone()],
-        (None, pattern) => {
-            included_topics(&cluster, pattern.as_deref().unwrap_or_default()).await?
-        }
-    };
+    properties.impose(
+        "group.id",
+        &group.unwrap_or_else(|| format!("perf-consumer-{number}")),
+    );
+    let bootstrap = given.bootstrap_server.as_deref();
+    let cluster = client_settings::cluster(
+        bootstrap,
+        &properties,
+        "perf-consumer-client",
+        ClientKind::Consumer,
+    )?;
+    let settings = ConsumerSettings::new(&cluster, &properties)?;
+    let subscription = Subscription::new(
+        given.topic.as_deref(),
+        given.include.as_deref(),
+        settings.excludes_internal,
+    );
+    let topics = subscription
+        .map_err(Failure::stderr)?
+        .topics(&cluster)
+        .await?;
     if !given.hide_header {
         let header = if given.show_detailed_stats {
             DETAILED_HEADER
@@ -116,11 +130,11 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         };
         println!("{header}");
     }
-    let consumer = Consumer::subscribe(cluster, &group, &topics, consumer_options(&properties)?);
-    measure(consumer, &given).await
+    let consumer = settings.subscribe(cluster, &topics.into_keys().collect::<Vec<_>>());
+    measure(consumer, &given, &date_format).await
 }
 
-async fn measure(mut consumer: Consumer, given: &Options) -> Outcome {
+async fn measure(mut consumer: Consumer, given: &Options, date_format: &str) -> Outcome {
     let (start_ms, began) = (now_ms(), Instant::now());
     let (mut count, mut bytes) = (0u64, 0u64);
     let mut heard = Instant::now();
@@ -146,7 +160,7 @@ async fn measure(mut consumer: Consumer, given: &Options) -> Outcome {
             let records = (count - line_count) as f64;
             println!(
                 "{}, 0, {:.4}, {:.4}, {count}, {:.4}, {}, {}, {:.4}, {:.4}",
-                perf_stamp(now_ms()),
+                local_time(now_ms(), date_format),
                 bytes as f64 / MEBIBYTE,
                 rate(megabytes, elapsed),
                 rate(records, elapsed),
@@ -171,8 +185,8 @@ async fn measure(mut consumer: Consumer, given: &Options) -> Outcome {
         let fetching = elapsed.saturating_sub(joining);
         println!(
             "{}, {}, {megabytes:.4}, {:.4}, {count}, {:.4}, {}, {}, {:.4}, {:.4}",
-            perf_stamp(start_ms),
-            perf_stamp(end_ms),
+            local_time(start_ms, date_format),
+            local_time(end_ms, date_format),
             rate(megabytes, elapsed),
             rate(count as f64, elapsed),
             joining.as_millis(),

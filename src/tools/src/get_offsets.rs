@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use regex::Regex;
 use strandline_wire::special_timestamp::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
 };
 
-use crate::command::{Connect, Failure, Outcome, include_pattern, parse, told};
+use crate::command::{Connect, Failure, Outcome, parse, told};
+use crate::include_list::IncludeList;
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
@@ -52,13 +52,13 @@ fn timestamp(given: &str) -> Result<i64, Failure> {
 
 /// One entry of `--topic-partitions`: topics, and partitions from one number up to another.
 struct Filter {
-    topics: Regex,
+    topics: IncludeList,
     from: i32,
     end: i32,
 }
 
-fn whole(pattern: &str) -> Result<Regex, Failure> {
-    include_pattern(pattern).map_err(|e| Failure::stderr(format!("Error occurred: {e}")))
+fn whole(pattern: &str) -> Result<IncludeList, Failure> {
+    IncludeList::new(pattern).map_err(|e| Failure::stderr(format!("Error occurred: {e}")))
 }
 
 fn filters(options: &Options) -> Result<Vec<Filter>, Failure> {
@@ -75,14 +75,14 @@ fn filters(options: &Options) -> Result<Vec<Filter>, Failure> {
                 if text.is_empty() {
                     Ok(default)
                 } else {
-                    text.parse().map_err(|_| bad(rule))
+                    text.trim().parse().map_err(|_| bad(rule))
                 }
             };
             let (from, end) = match range.split_once('-') {
                 _ if range.is_empty() => (0, i32::MAX),
                 None => {
                     let one = number(range, 0)?;
-                    (one, one + 1)
+                    (one, one.saturating_add(1))
                 }
                 Some((from, end)) => (number(from, 0)?, number(end, i32::MAX)?),
             };
@@ -108,7 +108,7 @@ fn filters(options: &Options) -> Result<Vec<Filter>, Failure> {
         Ok(Filter {
             topics: whole(topics)?,
             from,
-            end: from + 1,
+            end: from.saturating_add(1),
         })
     });
     numbers.collect()
@@ -132,7 +132,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         }
         for p in &topic.partitions {
             let index = p.partition_index;
-            let meant = |f: &Filter| f.topics.is_match(name) && (f.from..f.end).contains(&index);
+            let meant = |f: &Filter| f.topics.includes(name) && (f.from..f.end).contains(&index);
             if filters.iter().any(meant) {
                 if p.leader_id.0 < 0 {
                     leaderless.push(format!("{name}-{index}"));

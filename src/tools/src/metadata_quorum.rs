@@ -12,7 +12,7 @@ use strandline_types::{base64_id, parse_base64_id};
 use strandline_wire::text;
 use uuid::Uuid;
 
-use crate::command::{Connect, Failure, Outcome, parse, properties_file};
+use crate::command::{Connect, Failure, Outcome, parse};
 use crate::properties::Properties;
 use crate::time::now_ms;
 
@@ -77,7 +77,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             )),
         },
         Command::AddController { dry_run } => {
-            let properties = properties_file(options.connect.command_config.as_deref())?;
+            let properties = Properties::of_client(options.connect.command_config.as_deref(), &[])?;
             add(&cluster, &properties, *dry_run).await
         }
         Command::RemoveController {

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use strandline_client::{ClientError, Cluster, Delivery, Producer};
+use strandline_client::{ClientError, Delivery, Producer};
 use strandline_types::base64_id;
 use strandline_wire::batch::RecordToWrite;
 use uuid::Uuid;
 
-use crate::command::{Failure, Outcome, options, parse, told};
-use crate::console_producer::producer_options;
+use crate::client_properties::ClientKind;
+use crate::client_settings;
+use crate::command::{Failure, Outcome, parse, told};
 use crate::properties::Properties;
 use crate::time::{log_stamp, now_ms};
 
@@ -33,7 +34,7 @@ pub(crate) struct Options {
     #[arg(long)]
     num_records: u64,
     /// Bytes of a record.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["payload_file", "payload_monotonic"])]
     record_size: Option<usize>,
     /// Values, one a line, chosen at random.
     #[arg(long)]
@@ -56,7 +57,7 @@ pub(crate) struct Options {
     /// A properties file with settings of the producer.
     #[arg(long, alias = "producer.config")]
     command_config: Option<PathBuf>,
-    /// Print metrics at the end.
+    /// No effect: this producer keeps no further metrics.
     #[arg(long)]
     print_metrics: bool,
     /// Milliseconds between lines.
@@ -281,31 +282,33 @@ fn millis_since(start: Instant) -> u64 {
 
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let given: Options = parse(tool, arguments)?;
-    let mut properties = match &given.command_config {
-        Some(path) => Properties::load(path)?,
-        None => Properties::default(),
-    };
-    properties.add(&given.producer_props)?;
-    properties.add(&given.command_property)?;
-    let connect = crate::command::Connect {
-        bootstrap_server: given
-            .bootstrap_server
-            .clone()
-            .or_else(|| properties.get("bootstrap.servers").map(str::to_owned)),
-        command_config: None,
-    };
-    let bootstrap = connect.address()?;
+    let pairs = [&given.producer_props[..], &given.command_property];
+    let mut properties = Properties::of_client(given.command_config.as_deref(), &pairs)?;
     let payloads = payloads(&given)?;
     let mut transactions = Transactions::new(&given, &mut properties)?;
-    let cluster = Cluster::new(&bootstrap, options(&properties, "perf-producer-client")?);
+    let bootstrap = given
+        .bootstrap_server
+        .as_deref()
+        .or(properties.get("bootstrap.servers"));
+    let cluster = client_settings::cluster(
+        bootstrap,
+        &properties,
+        "perf-producer-client",
+        ClientKind::Producer,
+    )?;
     let interval = Duration::from_millis(given.reporting_interval.max(1));
     let stats = Arc::new(Mutex::new(Stats::new(interval)));
     let (noting, start) = (stats.clone(), Instant::now());
-    let sizes: u64 = payloads.first().map_or(8, Bytes::len) as u64;
+    let sizes: u64 = payloads
+        .iter()
+        .map(Bytes::len)
+        .sum::<usize>()
+        .checked_div(payloads.len())
+        .unwrap_or(8) as u64;
     let warm = given.warmup_records;
-    let producer = Producer::new(cluster, producer_options(&properties)?, move |delivery| {
+    let producer = client_settings::producer(cluster, &properties, move |delivery| {
         note(&delivery, &noting, start, sizes);
-    });
+    })?;
     if transactions.is_some() {
         producer.init_transactions().await?;
     }

@@ -7,7 +7,12 @@ use std::time::Duration;
 use strandline_security::references::Providers;
 use strandline_types::{parse_properties, property_warning};
 
-use crate::command::Failure;
+use crate::command::{Failure, warn};
+
+#[cfg(test)]
+thread_local! {
+    pub static READ_KEYS: std::cell::RefCell<std::collections::BTreeSet<String>> = std::cell::RefCell::default();
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Properties(BTreeMap<String, String>);
@@ -26,11 +31,28 @@ impl Properties {
     }
 
     /// Settings of a reader or a formatter, in which white space is a value.
-    pub fn load_verbatim(path: &Path) -> Result<Self, Failure> {
+    fn load_verbatim(path: &Path) -> Result<Self, Failure> {
         let failed = |e: String| Failure::stderr(format!("{}: {e}", path.display()));
         let bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
         let pairs = parse_properties(&bytes).map_err(|e| failed(e.to_string()))?;
         Ok(Self(pairs.into_iter().collect()))
+    }
+
+    /// A client's file, and the pairs of its options over that.
+    pub fn of_client(file: Option<&Path>, pairs: &[&[String]]) -> Result<Self, Failure> {
+        let mut properties = file.map(Self::load).transpose()?.unwrap_or_default();
+        properties.add(&pairs.concat())?;
+        Ok(properties)
+    }
+
+    /// The same for a formatter or a reader.
+    pub fn verbatim(file: Option<&Path>, pairs: &[&[String]]) -> Result<Self, Failure> {
+        let mut properties = file
+            .map(Self::load_verbatim)
+            .transpose()?
+            .unwrap_or_default();
+        properties.add(&pairs.concat())?;
+        Ok(properties)
     }
 
     /// With the values of references such as `${file:/run/secrets/password}`.
@@ -54,7 +76,7 @@ impl Properties {
     }
 
     pub fn resolved_where(&self, wanted: impl Fn(&str) -> bool) -> Result<Self, String> {
-        let providers = Providers::from_properties(&|key| self.0.get(key).cloned())?;
+        let providers = Providers::from_properties(&|key| self.get(key).map(str::to_owned))?;
         let mut resolved = self.clone();
         for (key, value) in resolved.0.iter_mut().filter(|(key, _)| wanted(key)) {
             *value = providers
@@ -80,6 +102,8 @@ impl Properties {
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
+        #[cfg(test)]
+        READ_KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
         self.0.get(key).map(String::as_str)
     }
 
@@ -87,16 +111,61 @@ impl Properties {
         self.0.iter()
     }
 
+    /// Sets a property that the tool decides, as Kafka's does.
+    pub fn impose(&mut self, key: &str, value: &str) {
+        if self.get(key).is_some_and(|given| given != value) {
+            warn(&format!("{key} has no effect: this tool uses {value}"));
+        }
+        self.set(key, value);
+    }
+
+    /// For a formatter or a reader, which take any other word as `false`.
     pub fn is_true(&self, key: &str) -> bool {
-        self.get(key)
-            .is_some_and(|v| v.trim().eq_ignore_ascii_case("true"))
+        self.flag(key, false).unwrap_or_else(|_| {
+            warn(&format!(
+                "{key} is neither true nor false, and counts as false"
+            ));
+            false
+        })
+    }
+
+    pub fn flag(&self, key: &str, default: bool) -> Result<bool, Failure> {
+        self.choice(key, &[("true", true), ("false", false)])
+            .map(|found| found.unwrap_or(default))
+    }
+
+    /// The value that a word stands for, in either case.
+    pub fn choice<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Result<Option<T>, Failure> {
+        let Some(value) = self.get(key) else {
+            return Ok(None);
+        };
+        let found = words
+            .iter()
+            .find(|(word, _)| value.trim().eq_ignore_ascii_case(word));
+        found.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
+            let words: Vec<_> = words.iter().map(|(word, _)| *word).collect();
+            Failure::stderr(format!(
+                "Invalid value {value} for configuration {key}: String must be one of: {}",
+                words.join(", ")
+            ))
+        })
+    }
+
+    /// Warns of the properties of a formatter or a reader that are not among `known`.
+    pub fn warn_of_others(&self, known: &[&str]) {
+        for key in self.0.keys().filter(|key| !known.contains(&key.as_str())) {
+            warn(&format!(
+                "{key} has no effect; the properties are {}",
+                known.join(", ")
+            ));
+        }
     }
 
     pub fn number<T: std::str::FromStr>(&self, key: &str, default: T) -> Result<T, Failure> {
         let Some(value) = self.get(key) else {
             return Ok(default);
         };
-        value.parse().map_err(|_| {
+        value.trim().parse().map_err(|_| {
             Failure::stderr(format!(
                 "Invalid value {value} for configuration {key}: not a number of its type"
             ))

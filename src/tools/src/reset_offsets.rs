@@ -13,7 +13,7 @@ use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use crate::command::{Failure, told};
 use crate::consumer_groups::{group_names, named_partitions, state_with_members};
 use crate::group_options::Options;
-use crate::offsets_file::{self, Plan};
+use crate::offsets_file::{self, OffsetsFile, Plan};
 use crate::time::{now_ms, parse_date_time, parse_duration};
 use crate::{share_groups, streams_groups, table};
 
@@ -25,7 +25,7 @@ enum Target {
     Offset(i64),
     Shift(i64),
     Time(i64),
-    File(Plan),
+    File(OffsetsFile),
 }
 
 fn target(options: &Options) -> Result<Target, Failure> {
@@ -92,7 +92,7 @@ pub async fn run(
         );
     }
     let groups = group_names(cluster, options).await?;
-    if let Target::File(rows) = &target {
+    if let Target::File(OffsetsFile { plan: rows, places }) = &target {
         for other in rows.keys().filter(|group| !groups.contains(group)) {
             eprintln!(
                 "WARN The rows of the group '{other}' are ignored, because --group does not name it."
@@ -102,6 +102,27 @@ pub async fn run(
             return Err(Failure::stderr(
                 "The file has no offsets of the given groups.",
             ));
+        }
+        let topics = cluster.metadata(None).await?.topics;
+        let counts: HashMap<_, _> = topics
+            .iter()
+            .filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.partitions.len())))
+            .collect();
+        for key in groups
+            .iter()
+            .filter_map(|group| rows.get(group))
+            .flat_map(BTreeMap::keys)
+        {
+            let (topic, partition) = key;
+            let fault = match counts.get(&**topic) {
+                None => format!("the topic {topic} does not exist"),
+                Some(count) if usize::try_from(*partition).is_ok_and(|index| index < *count) => {
+                    continue;
+                }
+                Some(_) => format!("the partition {topic}-{partition} does not exist"),
+            };
+            let place = places.get(key).map_or("", String::as_str);
+            return Err(Failure::stderr(format!("{place}: {fault}")));
         }
     }
     let (mut plan, mut inactive) = (Plan::new(), Vec::new());
@@ -178,8 +199,9 @@ async fn plan_group(
             .map(|(key, committed)| (key, committed.offset))
             .collect()
     };
-    let partitions: BTreeSet<Key> = if let Target::File(plan) = target {
-        plan.get(group)
+    let partitions: BTreeSet<Key> = if let Target::File(file) = target {
+        file.plan
+            .get(group)
             .into_iter()
             .flat_map(BTreeMap::keys)
             .cloned()
@@ -236,7 +258,7 @@ async fn plan_group(
                 .map(|k| (k.clone(), known[k].saturating_add(*by)));
             moved.collect()
         }
-        Target::File(plan) => plan.get(group).cloned().unwrap_or_default(),
+        Target::File(file) => file.plan.get(group).cloned().unwrap_or_default(),
     };
     // Clamp to the offsets that exist.
     let (starts, ends) = (at(EARLIEST).await?, at(LATEST).await?);

@@ -20,14 +20,53 @@ pub fn log_stamp() -> String {
 
 /// The stamp of dates in tables.
 pub fn minute(ms: i64) -> String {
-    let at = Local.timestamp_millis_opt(ms).single().unwrap_or_default();
-    at.format("%Y-%m-%dT%H:%M").to_string()
+    local_time(ms, "%Y-%m-%dT%H:%M")
 }
 
-/// The stamp of the performance tools.
-pub fn perf_stamp(ms: i64) -> String {
+pub fn local_time(ms: i64, format: &str) -> String {
     let at = Local.timestamp_millis_opt(ms).single().unwrap_or_default();
-    at.format("%Y-%m-%d %H:%M:%S:%3f").to_string()
+    at.format(format).to_string()
+}
+
+/// The format of [`local_time`] for a pattern of Java's `SimpleDateFormat`.
+pub fn date_format(pattern: &str) -> Result<String, String> {
+    const FIELDS: [(&str, &str); 14] = [
+        ("yyyy", "%Y"),
+        ("yy", "%y"),
+        ("MMM", "%b"),
+        ("MM", "%m"),
+        ("dd", "%d"),
+        ("HH", "%H"),
+        ("hh", "%I"),
+        ("mm", "%M"),
+        ("ss", "%S"),
+        ("SSS", "%3f"),
+        ("a", "%p"),
+        ("EEE", "%a"),
+        ("Z", "%z"),
+        ("XXX", "%:z"),
+    ];
+    let mut format = String::new();
+    for (part, is_quoted) in pattern.split('\'').zip([false, true].into_iter().cycle()) {
+        let characters: Vec<_> = part.chars().collect();
+        for run in characters.chunk_by(PartialEq::eq).map(String::from_iter) {
+            if is_quoted || !run.starts_with(|c: char| c.is_ascii_alphabetic()) {
+                format.push_str(&run.replace('%', "%%"));
+            } else {
+                let (_, field) = FIELDS
+                    .iter()
+                    .find(|(letters, _)| *letters == run)
+                    .ok_or_else(|| {
+                        format!(
+                            "--date-format: {run} is not one of {}",
+                            FIELDS.map(|(letters, _)| letters).join(", ")
+                        )
+                    })?;
+                format.push_str(field);
+            }
+        }
+    }
+    Ok(format)
 }
 
 /// `YYYY-MM-DDTHH:mm:ss.sss`, with a zone or, without one, in UTC. Milliseconds since 1970.
@@ -35,7 +74,7 @@ pub fn parse_date_time(text: &str) -> Result<i64, String> {
     if let Ok(at) = DateTime::parse_from_rfc3339(text) {
         return Ok(at.timestamp_millis());
     }
-    let zoned = DateTime::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.f%z");
+    let zoned = DateTime::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.f%#z");
     if let Ok(at) = zoned {
         return Ok(at.timestamp_millis());
     }

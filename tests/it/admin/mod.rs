@@ -1,5 +1,6 @@
 //! Metrics and readiness.
 
 pub(crate) mod client_telemetry;
+mod metrics_reference;
 pub(crate) mod monitoring;
 pub(crate) mod readiness;

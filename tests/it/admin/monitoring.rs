@@ -57,10 +57,10 @@ fn queries() -> Vec<(PathBuf, String)> {
 
 /// Every runbook that an alert names is a heading of the manual.
 #[test]
-fn every_runbook_of_an_alert_is_a_heading_of_the_operations_manual() {
+fn every_runbook_of_an_alert_is_a_heading_of_the_manual() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let rules = std::fs::read_to_string(root.join("config/prometheus/rules.yml")).unwrap();
-    let manual = std::fs::read_to_string(root.join("docs/OPERATIONS.md")).unwrap();
+    let manual = std::fs::read_to_string(root.join("docs/RUNBOOKS.md")).unwrap();
     let runbooks: Vec<&str> = rules
         .lines()
         .filter_map(|l| l.trim().strip_prefix("runbook: "))
@@ -105,6 +105,7 @@ async fn every_metric_of_the_dashboards_and_alerts_is_in_a_scrape() {
             assert!(served.contains(name.as_str()), "{}: {name}", file.display());
         }
     }
+    super::metrics_reference::check(&broker).await;
     broker.stop().await;
 }
 

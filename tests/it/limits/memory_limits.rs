@@ -1,4 +1,4 @@
-//! Memory follows the configuration, not what clients ask for (`docs/LIMITS.md`); everybody is served.
+//! Memory follows the configuration, not what clients ask for (`docs/RESOURCE-LIMITS.md`); everybody is served.
 
 use std::time::Duration;
 

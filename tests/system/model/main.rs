@@ -1,7 +1,7 @@
 //! A seeded test that drives real broker processes through the Kafka protocol and compares every response with a model.
 //!
 //! This file runs the seeds and prints their results. Read `run` next for the life of one seed, `operations` for the
-//! table of operations, and `model` for the rules. `docs/MODEL.md` is the manual.
+//! table of operations, and `model` for the rules. `docs/TESTING.md` is the manual.
 
 mod audit;
 mod client;

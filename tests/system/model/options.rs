@@ -8,7 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use crate::disk::FileSystem;
 use crate::operations::OPERATIONS;
 
-/// Drives real brokers with random operations and compares every response with a model. See docs/MODEL.md.
+/// Drives real brokers with random operations and compares every response with a model. See docs/TESTING.md.
 #[derive(Parser, Debug)]
 pub struct Options {
     /// The broker's binary.

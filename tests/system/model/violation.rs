@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A rule that the cluster must keep. `docs/MODEL.md` describes each.
+/// A rule that the cluster must keep. `docs/TESTING.md` describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     WrongRecord,

@@ -73,8 +73,10 @@ def case(machine):
     wait_for("uploads", lambda: sum(cluster.offsets("expiring", "earliest")) > 0)
     passes = 0
     while passes < 10 or sum(cluster.offsets("expiring", "earliest")) < 500:
-        assert cluster.tier("scrub")["faults"] == cluster.tier("scrub --topic expiring")["faults"] == []
-        passes += 2
+        # While retention overtakes the uploads, the topic has no remote segment, and its scrub fails.
+        of_topic = cluster.tier("scrub --topic expiring", None)
+        assert cluster.tier("scrub")["faults"] == of_topic["faults"] == []
+        passes += 2 if of_topic["objects"] else 0
     assert sum(metric(node, 'strandline_remote_requests_total{op="delete"') for node in cluster.nodes) > 0
 
     logs, lost = plant(replicated, ".log", 100), plant(single, ".log", 12)

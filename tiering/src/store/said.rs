@@ -55,7 +55,7 @@ pub(super) fn describe_text(text: &str) -> String {
     }
     let of_store = error_of_s3(text).filter(|_| !is_of_token(text));
     let (said, hint) = of_store.map_or_else(
-        || (one_line(text), hint_without_answer(text)),
+        || (in_plain_words(text), hint_without_answer(text)),
         |(code, message)| {
             let said = format!("{} {}", one_line(code), one_line(message));
             (said, hint(code))
@@ -63,6 +63,18 @@ pub(super) fn describe_text(text: &str) -> String {
     );
     let hint = hint.map(|h| format!(" ({h})"));
     format!("{said}{}", hint.unwrap_or_default())
+}
+
+/// The client's text, which begins with the cause instead of "Generic S3 error".
+fn in_plain_words(text: &str) -> String {
+    let details = text
+        .strip_prefix("Generic ")
+        .and_then(|rest| rest.split_once(" error: "));
+    let details = one_line(details.map_or(text, |(_, details)| details));
+    if text.contains("error sending request") && !is_of_token(text) && !is_of_certificate(text) {
+        return format!("no response from the object store: {details}");
+    }
+    details
 }
 
 /// Where to look when no store has answered.
@@ -313,7 +325,7 @@ mod tests {
             ),
         ] {
             let said = describe_text(text);
-            assert!(said.contains(names), "{said}");
+            assert!(said.contains(names) && !said.contains("Generic"), "{said}");
         }
         assert_eq!(describe_text("something else"), "something else");
     }

@@ -91,7 +91,7 @@ function row(topic, { partition, leader, replicas, isr, layout, committed }, zon
       ["Local retention", layout && layout.local_deletion],
       ["Total retention", layout && layout.deletion],
       ["Groups", groups.length ? groups : null],
-      ["Replicas", replicas.map((id) => (isr.includes(id) ? id : `${id} (out of sync)`)).join(", ")],
+      ["On brokers", replicas.map((id) => (isr.includes(id) ? id : `${id} (out of sync)`)).join(", ")],
       ["Records", h("a", { href: href("topic", { name: topic, tab: "records", partition }) }, `Browse partition ${partition}`)],
     ),
   );

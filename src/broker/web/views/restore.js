@@ -72,7 +72,7 @@ function explorer(points, signal) {
   const draw = () => fill(timeline, svg("rect", { class: "track", y: 18, height: 4, width: "100%" }), points.map(dot));
   draw();
   return [
-    legend(["remote", "Complete"], ["pending", "Incomplete"], ["unstable", "Last before a topic's deletion"]),
+    legend(["remote", "Complete"], ["pending", "Partial"], ["unstable", "Last before a topic's deletion"]),
     h("div", { class: "card padded" }, timeline, axis(dateTime(start), dateTime(end))),
     h("div", { class: "toolbar", oninput }, field(`Restore point (${TIME_ZONE})`, chosen), field("Filter", filter)),
     topics.element,

@@ -1,4 +1,4 @@
-//! The founder of a dynamic quorum loses its disk and comes back, as `docs/OPERATIONS.md` describes.
+//! The founder of a dynamic quorum loses its disk and comes back, as `docs/RUNBOOKS.md` describes.
 
 use std::collections::BTreeMap;
 use std::fs;

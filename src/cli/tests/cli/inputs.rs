@@ -4,14 +4,16 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use strandline_tests::BrokerProcess;
 use tempfile::TempDir;
 
-use crate::dev::start;
+use crate::node::BINARY;
 
 /// A `dev` broker with the topic `t`, and a directory for input files.
 pub struct Scratch {
-    _dev: strandline_tests::BrokerProcess,
+    _dev: BrokerProcess,
     pub address: String,
+    pub http: String,
     pub directory: TempDir,
 }
 
@@ -40,18 +42,20 @@ impl Printed {
 }
 
 fn command(directory: &Path, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_strandline"));
-    command.args(line.split(' ')).current_dir(directory);
+    let mut command = Command::new(BINARY);
+    command.args(line.split(' ').map(|word| word.replace('␣', " ")));
+    command.current_dir(directory);
     command
 }
 
 impl Scratch {
     pub fn new() -> Self {
         let directory = TempDir::new().unwrap();
-        let (dev, address) = start(&directory.path().join("dev"));
+        let (dev, [address, http]) = BrokerProcess::dev(BINARY, &directory.path().join("dev"), &[]);
         let scratch = Self {
             _dev: dev,
             address,
+            http,
             directory,
         };
         scratch

@@ -23,4 +23,6 @@ mod storage;
 mod store_environment;
 mod store_responses;
 mod surface;
+mod throw_away;
+mod tool_options;
 mod whole_cluster;

@@ -30,6 +30,7 @@ struct Topic {
 
 pub(super) struct Accumulator {
     options: ProducerOptions,
+    pub max_retries: u32,
     topics: HashMap<Arc<str>, Topic>,
     /// Requests under way, by broker.
     requests: HashMap<i32, usize>,
@@ -48,6 +49,7 @@ impl Accumulator {
         let is_transactional = options.transactional_id.is_some();
         Self {
             options,
+            max_retries: u32::MAX,
             transaction: is_transactional.then(TransactionState::new),
             topics: HashMap::new(),
             requests: HashMap::new(),
@@ -211,7 +213,7 @@ impl Accumulator {
         // The previous transaction of the same producer is ending: the leader is the right one.
         let is_early = result.as_ref().err().and_then(ClientError::code)
             == Some(ErrorCode::ConcurrentTransactions);
-        let settled = queue.settle(&self.options, batch, result, now);
+        let settled = queue.settle(&self.options, self.max_retries, batch, result, now);
         self.stale |= settled.is_none() && !is_early;
         let (batch, result) = settled?;
         if let (Some(transaction), Err(error)) = (&mut self.transaction, &result) {

@@ -28,6 +28,7 @@ pub(super) struct Batch {
     pub since: Instant,
     /// The batch was sent at least once.
     pub sent: bool,
+    pub retries: u32,
     pub not_before: Instant,
 }
 
@@ -39,6 +40,7 @@ impl Batch {
             bytes: 0,
             since: now,
             sent: false,
+            retries: 0,
             not_before: now,
         }
     }

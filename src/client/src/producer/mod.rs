@@ -88,6 +88,11 @@ impl Producer {
         Self { shared, sender }
     }
 
+    /// `retries`. Without this limit, a batch is retried until `delivery.timeout.ms`.
+    pub fn limit_retries(&self, retries: u32) {
+        self.shared.lock().max_retries = retries;
+    }
+
     /// Takes a record into a batch, of the partition of its key where none is named. Waits for room and for metadata, at
     /// most `max.block.ms`. `token` comes back with the delivery.
     pub async fn send(

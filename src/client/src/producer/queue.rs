@@ -102,6 +102,7 @@ impl Queue {
     pub fn settle(
         &mut self,
         options: &ProducerOptions,
+        max_retries: u32,
         mut batch: Batch,
         result: Result<i64, ClientError>,
         now: Instant,
@@ -118,7 +119,8 @@ impl Queue {
             code,
             Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
         );
-        let expired = now.saturating_duration_since(batch.since) > options.delivery_timeout;
+        let expired = now.saturating_duration_since(batch.since) > options.delivery_timeout
+            || batch.retries >= max_retries;
         // A transaction cannot go on with a sequence missing, and has one identity for all its batches.
         let renews = options.transactional_id.is_none();
         let may_follow = renews || self.in_flight > 0 || self.has_before(&batch);
@@ -134,6 +136,7 @@ impl Queue {
                 }
                 batch.not_before = now + options.backoff(code);
                 batch.sent = true;
+                batch.retries += 1;
                 self.queue_again(batch);
                 None
             }

@@ -288,3 +288,17 @@ fn a_batch_that_meets_the_end_of_the_previous_transaction_is_sent_again_soon() {
     let (requests, _) = accumulator.take_ready(now + Duration::from_millis(20));
     assert_eq!(tokens(&requests), [[1]]);
 }
+
+#[test]
+fn a_batch_fails_after_its_retries() {
+    let (mut accumulator, mut now) = accumulator(Duration::ZERO);
+    accumulator.max_retries = 2;
+    take(&mut accumulator, 0, 1, now);
+    for expected in [&[][..], &[], &[1]] {
+        let requests = accumulator.take_ready(now).0;
+        let request = sent(&mut accumulator, requests);
+        let error = || refused(ErrorCode::NotEnoughReplicas);
+        assert_eq!(answer(&mut accumulator, request, now, error), expected);
+        now += Duration::from_secs(1);
+    }
+}

@@ -128,11 +128,11 @@ pub(super) fn rules() -> Vec<String> {
         Order::AtMost => format!("`{low}` above `{high}`: {why}"),
     });
     let others = [
-        "`log.retention.ms`, `.minutes` or `.hours` other than −1 and at least one millisecond, `log.retention.bytes=0`",
+        "`log.retention.ms`, `.minutes` or `.hours` that is neither −1 nor positive; `log.retention.bytes=0`",
         "`connections.max.idle.ms` that is not above `connection.failed.authentication.delay.ms`",
         "`broker.id` that is not `node.id`",
-        "`controller.quorum.voters` without the own `node.id` for a controller, or with it for a mere broker",
-        "a store in `memory://` but for `strandline dev`, and one in a relative directory that does not exist",
+        "`controller.quorum.voters` without the own `node.id` for a controller, or with it for a node that is only a broker",
+        "a store in `memory://`, except in `strandline dev`; a store in a relative directory that does not exist",
         "tiered storage turned off (`remote.log.storage.system.enable`) while topics use it",
         "of groups: a session's or heartbeat's default outside of its minimum and maximum, or a heartbeat that is not below \
          the session",
@@ -145,7 +145,7 @@ pub(super) fn rules() -> Vec<String> {
     limits
         .chain(ordered)
         .chain(others.map(str::to_owned))
-        .chain([protection::rule()])
+        .chain(protection::rules())
         .collect()
 }
 

@@ -107,9 +107,8 @@ pub(super) fn protections(config: &BrokerConfig, found: &mut Vec<Contradiction>)
 }
 
 /// The rule in words, for the document.
-pub(super) fn rule() -> String {
-    let keys: Vec<String> = KEYS
-        .iter()
+pub(super) fn rules() -> impl Iterator<Item = String> {
+    KEYS.iter()
         .map(|(key, asks, _)| match asks {
             Asks::Always => format!("`{key}`"),
             Asks::Unless(built_in) => {
@@ -119,11 +118,7 @@ pub(super) fn rule() -> String {
                 format!("`{key}` other than Kafka's `{}`", names.join("` or `"))
             }
         })
-        .collect();
-    format!(
-        "settings that require an unsupported protection, also with a listener prefix: {}",
-        keys.join(", ")
-    )
+        .map(|rule| format!("{rule}, also with a listener prefix: the protection is not supported"))
 }
 
 #[cfg(test)]

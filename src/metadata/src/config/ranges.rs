@@ -80,7 +80,7 @@ const MANY_PARTITIONS: &str = "a topic is created with at most 10000 partitions"
 const OPEN_FILES: &str = "each partition keeps files open on a broker";
 const LOCKED_OUT: &str = "an administrator needs a connection to change the value again";
 const SMALL_SEGMENTS: &str = "a topic's segments are not smaller (segment.bytes)";
-const NO_TIME: &str = "a time is needed";
+const NO_TIME: &str = "the duration must be positive";
 const NEGATIVE_TIME: &str = "a time is not negative";
 const NEGATIVE_SIZE: &str = "a size is not negative";
 

@@ -67,9 +67,9 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             "Option [{action}] takes one of these options: [all-groups], [group]"
         )));
     }
-    let mut connect = options.connect.clone();
-    connect.bootstrap_server = Some(connect.address()?);
-    let cluster = connect.cluster("adminclient-1")?;
+    let cluster = options
+        .connect
+        .cluster_within("adminclient-1", options.timeout)?;
     let done = if options.list {
         list(&cluster, &options).await
     } else if options.describe {

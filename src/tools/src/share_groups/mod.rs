@@ -76,7 +76,7 @@ pub(crate) struct Options {
     /// YYYY-MM-DDTHH:mm:ss.sss
     #[arg(long)]
     to_datetime: Option<String>,
-    /// Accepted for Kafka's scripts; set default.api.timeout.ms in --command-config.
+    /// How long a call may take, in milliseconds.
     #[arg(long)]
     timeout: Option<u64>,
 }
@@ -98,7 +98,9 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             "The action takes one of these options: [all-groups], [group]",
         ));
     }
-    let cluster = options.connect.cluster("adminclient-1")?;
+    let cluster = options
+        .connect
+        .cluster_within("adminclient-1", options.timeout)?;
     if options.list {
         return FAMILY.list(&cluster, options.state.as_deref()).await;
     } else if options.reset_offsets {

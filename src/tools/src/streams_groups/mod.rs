@@ -110,7 +110,7 @@ pub(crate) struct Options {
     /// To the offsets of a CSV file.
     #[arg(long)]
     from_file: Option<PathBuf>,
-    /// Accepted for Kafka's scripts; set default.api.timeout.ms in --command-config.
+    /// How long a call may take, in milliseconds.
     #[arg(long)]
     timeout: Option<u64>,
 }
@@ -138,7 +138,9 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             "The action takes one of these options: [all-input-topics], [input-topic]",
         ));
     }
-    let cluster = options.connect.cluster("adminclient-1")?;
+    let cluster = options
+        .connect
+        .cluster_within("adminclient-1", options.timeout)?;
     if options.list {
         return FAMILY.list(&cluster, options.state.as_deref()).await;
     }

@@ -14,7 +14,8 @@ use strandline_client::{ClientError, Cluster};
 use self::change::{alter, delete};
 use self::create::create;
 use self::describe::describe;
-use crate::command::{Failure, Outcome, exactly_one, include_pattern, parse, told};
+use crate::command::{Failure, Outcome, exactly_one, parse, told};
+use crate::include_list::IncludeList;
 
 pub(crate) use self::options::Options;
 
@@ -74,9 +75,7 @@ async fn matching(
     options: &Options,
 ) -> Result<BTreeMap<String, MetadataResponseTopic>, Failure> {
     let metadata = cluster.metadata(None).await.map_err(|e| of_client(&e))?;
-    let given = options.topic.as_deref();
-    let given = given.map(|t| t.trim().trim_matches(['"', '\'']).replace(' ', ""));
-    let pattern = given.as_deref().map(include_pattern).transpose();
+    let pattern = options.topic.as_deref().map(IncludeList::new).transpose();
     let pattern = pattern.map_err(|e| illegal(&e))?;
     let mut found = BTreeMap::new();
     for topic in metadata.topics {
@@ -86,7 +85,7 @@ async fn matching(
         if options.exclude_internal && topic.is_internal {
             continue;
         }
-        if pattern.as_ref().is_none_or(|p| p.is_match(&name)) {
+        if pattern.as_ref().is_none_or(|p| p.includes(&name)) {
             found.insert(name, topic);
         }
     }

@@ -23,8 +23,8 @@ use super::listener::Caller;
 use super::origin::{is_cross_origin, may_be_rebound};
 use super::{Pages, broker_only, not_yet};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Policy {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Policy {
     /// Probes and the console's assets, which name no topic, group or user.
     Public,
     /// Needs `Describe` on the cluster, or a principal in `strandline.http.readers`. Shows no records.
@@ -36,7 +36,7 @@ enum Policy {
 }
 
 impl Policy {
-    fn of(method: &Method, path: &str) -> Self {
+    pub fn of(method: &Method, path: &str) -> Self {
         match path {
             _ if path.starts_with("/console/api/") => Self::Console,
             _ if !method.is_safe() => Self::Change,

@@ -43,22 +43,27 @@ struct DecommissionQuery {
     broker: i32,
 }
 
+/// Brokers, controllers, replicas and faults of the whole cluster.
 async fn status(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, async |balancer| Ok(balancer.status().await)).await
 }
 
+/// The local and remote offsets and the upload lag of every tiered partition.
 async fn tier(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, async |balancer| Ok(balancer.tier_status().await)).await
 }
 
+/// The decommissions and the balance in progress.
 async fn operations(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, async |balancer| Ok(balancer.operations().await)).await
 }
 
+/// The moves that a balance would make.
 async fn preview(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, async |balancer| balancer.preview().await).await
 }
 
+/// POST starts a balance, and DELETE cancels it.
 async fn balance(
     State(pages): State<Arc<Pages>>,
     method: Method,
@@ -76,6 +81,7 @@ async fn balance(
     .await
 }
 
+/// POST starts the decommission of `?broker=ID`, and DELETE cancels it.
 async fn decommission(
     State(pages): State<Arc<Pages>>,
     method: Method,

@@ -9,6 +9,8 @@ mod console;
 mod listener;
 mod origin;
 mod recovery;
+#[cfg(test)]
+mod reference;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -143,7 +145,7 @@ pub(crate) async fn serve(
     let router = Router::new()
         .route("/", get(home_page))
         .route("/metrics", get(page))
-        .route("/livez", get(|| async { Json(json!({"status": "alive"})) }))
+        .route("/livez", get(alive))
         .route("/readyz", get(ready))
         .route("/tier/status", get(tier_status))
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
@@ -183,6 +185,7 @@ async fn follow_files(control: &Arc<AccessControl>) {
     }
 }
 
+/// A page with the state of the process, and links.
 async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<String> {
     let broker = pages.services();
     let image = pages.quorum.get().map(|quorum| quorum.image());
@@ -198,6 +201,12 @@ async fn home_page(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Html<
     }))
 }
 
+/// 200 while the process runs.
+async fn alive() -> Response {
+    Json(json!({"status": "alive"})).into_response()
+}
+
+/// Metrics in Prometheus' text format.
 async fn page(State(pages): State<Arc<Pages>>) -> Response {
     let text = if let Some(broker) = pages.broker.get() {
         metrics::render(broker.handler.services(), &broker.cleaner).await
@@ -209,7 +218,7 @@ async fn page(State(pages): State<Arc<Pages>>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
-/// With `?in_sync=true`, a broker is ready only while its replicas are in sync.
+/// 200 while the node serves clients, or else 503 with the reasons. With `?in_sync=true`, its replicas must be in sync too.
 async fn ready(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
     let mut parameters = query.as_deref().unwrap_or_default().split('&');
     if parameters.any(|parameter| parameter == "in_sync=true")
@@ -250,13 +259,14 @@ fn broker_only(pages: &Pages) -> Result<&RequestHandler, Box<Response>> {
     handler.ok_or_else(|| not_yet(pages).into())
 }
 
-/// The replicas of this broker; `/cluster/tier` has all partitions.
+/// The uploads of the replicas of this broker; `/cluster/tier` has all partitions.
 async fn tier_status(State(pages): State<Arc<Pages>>) -> Response {
     let own = pages.services().map(|b| b.balancer.own_tier_status());
     let scope = [("strandline-scope", "broker")];
     (scope, Json(own.unwrap_or_default())).into_response()
 }
 
+/// The release of each node, and the obstacles to the next `strandline.version`.
 async fn upgrade(State(pages): State<Arc<Pages>>) -> Response {
     if let Some(quorum) = pages.quorum.get()
         && let Some(status) = upgrade_status(quorum).await
@@ -266,12 +276,12 @@ async fn upgrade(State(pages): State<Arc<Pages>>) -> Response {
     not_yet(&pages)
 }
 
-/// The objects that no metadata name. Lists the bucket; removes nothing.
+/// Lists the bucket for orphans: objects that no metadata names.
 async fn tier_orphans(State(pages): State<Arc<Pages>>) -> Response {
     orphans(&pages, OrphanRequest::Report).await
 }
 
-/// Deletes these objects; with `?force=true` also if they are most of the bucket.
+/// Deletes the orphans; with `?force=true` also if they are most of the bucket, or include restore points.
 async fn delete_orphans(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
     match query.as_deref() {
         None | Some("" | "force=false") => orphans(&pages, OrphanRequest::Remove).await,

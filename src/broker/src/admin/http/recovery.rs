@@ -43,6 +43,7 @@ struct VerifyQuery {
     topic: Option<String>,
 }
 
+/// Compares the metadata with the bucket, for all topics or `?topic=NAME`.
 async fn verify(State(pages): State<Arc<Pages>>, Query(query): Query<VerifyQuery>) -> Response {
     run(&pages, |recovery| async move {
         recovery.verify(query.topic.as_deref()).await
@@ -50,10 +51,12 @@ async fn verify(State(pages): State<Arc<Pages>>, Query(query): Query<VerifyQuery
     .await
 }
 
+/// The restore points of the cluster.
 async fn list(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move { Ok(recovery.list_points()) }).await
 }
 
+/// The bytes, requests and prices behind the cost report.
 async fn usage(State(pages): State<Arc<Pages>>) -> Response {
     let broker = pages.services();
     let address = broker.and_then(|broker| broker.listeners.address_for_clients());
@@ -65,6 +68,7 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
     .await
 }
 
+/// Takes a restore point, and waits for it.
 async fn create(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
         let point = recovery.fresh_point(PointRequest::Incremental).await?;
@@ -73,6 +77,7 @@ async fn create(State(pages): State<Arc<Pages>>) -> Response {
     .await
 }
 
+/// Ends a restore: retention resumes.
 async fn finish(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
         let deleted = recovery.finish_restore().await?;
@@ -84,6 +89,7 @@ async fn finish(State(pages): State<Arc<Pages>>) -> Response {
     .await
 }
 
+/// Clones `?topic=NAME&to=NAME`. Further parameters are `point`, `topic_id` and `retention_ms`.
 async fn clone(
     State(pages): State<Arc<Pages>>,
     Extension(peer): Extension<Peer>,
@@ -98,6 +104,7 @@ async fn clone(
     .await
 }
 
+/// Undeletes `?topic=NAME`, with the parameters of a clone.
 async fn undelete(
     State(pages): State<Arc<Pages>>,
     Extension(peer): Extension<Peer>,
@@ -122,6 +129,7 @@ fn check_source(pages: &Pages, peer: Peer, request: &CloneRequest) -> Result<(),
     Ok(checked.map_err(IntoResponse::into_response)?)
 }
 
+/// GET checks one batch of objects, and POST also repairs them. `?topic=NAME` limits the scrub, and `?cursor=` continues it.
 async fn scrub(
     State(pages): State<Arc<Pages>>,
     method: Method,

@@ -53,11 +53,11 @@ pub(super) async fn run(
     let (program, arguments) = words.split_first().ok_or("no command")?;
     let failed = |error: &io::Error| format!("{}: {error}", program.display());
     let mut exits = unix::signal(SignalKind::child()).map_err(|e| failed(&e))?;
-    let mut child = match Command::new(program)
-        .args(arguments)
-        .envs(variables)
-        .spawn()
-    {
+    let mut command = Command::new(program);
+    for name in super::security::VARIABLES {
+        command.env_remove(name);
+    }
+    let mut child = match command.args(arguments).envs(variables).spawn() {
         Ok(child) => child,
         Err(error) => {
             eprintln!("strandline: {}", failed(&error));

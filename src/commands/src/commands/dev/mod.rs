@@ -53,7 +53,7 @@ pub struct Dev {
     /// A topic to create. Several are separated by commas, or repeat the option.
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = parse_topic)]
     topics: Vec<(String, Option<i32>)>,
-    /// Runs this command with BOOTSTRAP_SERVERS and STRANDLINE_HTTP set, and exits with its status. --secure also sets
+    /// Runs this command with BOOTSTRAP_SERVERS, STRANDLINE_BOOTSTRAP_SERVER and STRANDLINE_HTTP set, and exits with its status. --secure also sets
     /// CLIENT_PROPERTIES, SSL_CA_LOCATION, SASL_USERNAME and SASL_PASSWORD.
     #[arg(last = true)]
     command: Vec<OsString>,
@@ -104,6 +104,13 @@ impl Dev {
     pub async fn run(&self, signal: Option<StopSignal>) -> Result<ExitCode, String> {
         if self.has_command() {
             return self.run_command().await;
+        }
+        // An unset variable in a CI script must not leave a broker running.
+        if std::env::args_os()
+            .next_back()
+            .is_some_and(|last| last == "--")
+        {
+            return Err("no command follows --".into());
         }
         let (prepared, settings) = self.prepare(Path::new(".strandline"))?;
         let remote = settings.file().get("strandline.remote.store.url");
@@ -216,7 +223,7 @@ impl Dev {
                     if wanted.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) =>
                 {
                     return Err(format!(
-                        "--topic {name}: the topic exists with {count} partition(s)"
+                        "--topic {name}: the topic exists with {count} partition(s), from an earlier start or another --topic"
                     ));
                 }
                 Some(_) => {}

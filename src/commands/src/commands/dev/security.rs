@@ -11,6 +11,14 @@ use strandline_types::escape_property;
 /// The name of the only user, who may do everything.
 pub(super) const USER: &str = "dev";
 
+/// A command has these exactly if the broker is secured.
+pub(super) const VARIABLES: [&str; 4] = [
+    "CLIENT_PROPERTIES",
+    "SSL_CA_LOCATION",
+    "SASL_USERNAME",
+    "SASL_PASSWORD",
+];
+
 pub(super) struct Secured {
     /// The broker's.
     pub properties: Vec<(&'static str, String)>,
@@ -77,17 +85,14 @@ impl Secured {
         })
     }
 
-    /// The environment of a command.
-    pub fn variables(&self) -> [(&'static str, String); 4] {
-        [
-            (
-                "CLIENT_PROPERTIES",
-                self.client_config.display().to_string(),
-            ),
-            ("SSL_CA_LOCATION", self.trusted.display().to_string()),
-            ("SASL_USERNAME", USER.to_owned()),
-            ("SASL_PASSWORD", self.password.clone()),
-        ]
+    /// The values of [`VARIABLES`].
+    pub fn variables(&self) -> impl Iterator<Item = (&'static str, String)> {
+        VARIABLES.into_iter().zip([
+            self.client_config.display().to_string(),
+            self.trusted.display().to_string(),
+            USER.to_owned(),
+            self.password.clone(),
+        ])
     }
 }
 

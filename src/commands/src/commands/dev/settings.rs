@@ -68,9 +68,11 @@ impl Given {
     pub fn read(dev: &Dev) -> Result<Self, String> {
         let mut given = Self::default();
         for (name, value) in environment() {
-            // A name of one word, such as KAFKA_OPTS, is a switch of Kafka's scripts.
+            // KAFKA_OPTS, KAFKA_HEAP_OPTS and other names of one word are switches of Kafka's scripts.
             let key = key_of_variable(&name).filter(|key| key.contains('.') || key == "listeners");
-            let Some(key) = key else { continue };
+            let Some(key) = key.filter(|_| !name.ends_with("_OPTS")) else {
+                continue;
+            };
             if let Some(reason) = objection(&key, &value) {
                 given.ignored.entry(reason).or_default().push(name);
             } else {

@@ -1,4 +1,4 @@
-//! The memory that clients can make the broker use for requests and answers, in bytes. `docs/LIMITS.md` lists these
+//! The memory that clients can make the broker use for requests and answers, in bytes. `docs/RESOURCE-LIMITS.md` lists these
 //! budgets with every other bound.
 //!
 //! A [`Budget`] counts bytes; [`Held`] is a part of it that returns when the value, or the buffer that owns it, is

@@ -50,10 +50,12 @@ static INDEX: LazyLock<String> = LazyLock::new(|| {
     include_str!("../../../../web/index.html").replace("<!-- modules -->", &links)
 });
 
+/// The web console.
 pub(super) async fn index() -> Html<&'static str> {
     Html(&INDEX)
 }
 
+/// The console's scripts and styles.
 pub(super) async fn asset(Path(path): Path<String>, request: HeaderMap) -> Response {
     let Some((_, text)) = ASSETS.iter().find(|(known, _)| *known == path) else {
         return StatusCode::NOT_FOUND.into_response();

@@ -82,15 +82,17 @@ pub(super) fn routes(control: Arc<AccessControl>) -> Router {
     };
     Router::new()
         .route("/console", get(assets::index))
-        .route(
-            "/console/",
-            get(|| async { Redirect::permanent("/console") }),
-        )
+        .route("/console/", get(redirect))
         .route("/console/assets/{*path}", get(assets::asset))
         .route("/console/api/{operation}", post(api))
         .layer(from_fn_with_state(state.control.clone(), admit))
         .layer(map_response(add_headers))
         .with_state(Arc::new(state))
+}
+
+/// Redirects to `/console`.
+async fn redirect() -> Redirect {
+    Redirect::permanent("/console")
 }
 
 async fn add_headers(mut response: Response) -> Response {
@@ -103,6 +105,7 @@ async fn add_headers(mut response: Response) -> Response {
     response
 }
 
+/// The console's own operations, which may change between releases.
 async fn api(
     State(state): State<Arc<ConsoleState>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
