@@ -11,6 +11,7 @@
 //! * [`formats`]: a name that is part of a format stands in one file.
 //! * [`sizes`]: files stay small.
 //! * [`limits`]: each bound of `limits.tsv` names a test that exists.
+//! * [`links`]: the links of the documents lead somewhere.
 //! * [`prose`]: a sentence of a comment or a document names its subject.
 //! * [`vocabulary`]: messages use Kafka's terms.
 //!
@@ -35,6 +36,8 @@ mod formats;
 mod layers;
 #[cfg(test)]
 mod limits;
+#[cfg(test)]
+mod links;
 #[cfg(test)]
 mod listing;
 #[cfg(test)]

@@ -3,28 +3,27 @@
 //! One fetch is under way to each leader; its answer is handed out by [`Consumer::poll`], which sends the next one first.
 //! How it is a member of a group is in `group_member`.
 
+mod fetches;
+
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages as m;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use strandline_wire::batch::{Record, Records, TimestampType, split_batches, verify_crc};
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::Record;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
-use strandline_wire::{ErrorCode, text};
 use tokio::task::JoinSet;
 
+use self::fetches::Fetched;
 use crate::aborted::AbortedTransactions;
 use crate::cluster::Cluster;
-use crate::error::{ClientError, check};
+use crate::error::ClientError;
 use crate::group_member::{GroupMember, GroupOptions, GroupProtocol};
 use crate::heartbeat_membership::HeartbeatMembership;
 use crate::membership::{MemberTimes, Membership};
 use crate::offsets::{Key, list_offsets_of};
 use crate::producer::GroupMetadata;
 
-/// Newest version that names topics, not ids.
-const FETCH_VERSION: i16 = 12;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Where to begin without a committed offset (`auto.offset.reset`).
@@ -96,17 +95,12 @@ struct Position {
     /// Or the follower that the leader has named (KIP-392).
     leader: i32,
     is_on_follower: bool,
+    /// Of the topic that `offset` belongs to, once it is known.
+    topic_id: Option<u128>,
     /// Where `offset` is not known: the timestamp to look it up by.
     begin: i64,
     busy: bool,
     not_before: Instant,
-}
-
-struct Fetched {
-    leader: i32,
-    assignment: u64,
-    asked: Vec<Key>,
-    answer: Result<m::FetchResponse, ClientError>,
 }
 
 pub struct Consumer {
@@ -223,16 +217,17 @@ impl Consumer {
         consumer
     }
 
-    fn place(&mut self, key: Key, offset: Option<i64>, begin: i64) {
+    fn place(&mut self, key: Key, offset: Option<i64>, begin: i64) -> &mut Position {
         let position = Position {
             offset,
             leader: -1,
             is_on_follower: false,
+            topic_id: None,
             begin,
             busy: false,
             not_before: Instant::now(),
         };
-        self.positions.insert(key, position);
+        self.positions.entry(key).insert_entry(position).into_mut()
     }
 
     /// This member of its group, for the offsets of a transaction; `None` without a group.
@@ -297,7 +292,11 @@ impl Consumer {
             return Ok(());
         };
         if !self.consumed.is_empty() && membership.is_joined() {
-            membership.commit(&self.consumed).await?;
+            match membership.commit(&self.consumed).await {
+                // A topic was deleted. The offsets of the others are committed.
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                committed => committed?,
+            }
             self.consumed.clear();
         }
         Ok(())
@@ -362,7 +361,8 @@ impl Consumer {
                     )),
                 });
             }
-            self.place(key, offset, begin);
+            let topic_id = before.get(&key).and_then(|position| position.topic_id);
+            self.place(key, offset, begin).topic_id = topic_id;
         }
         self.joining += began.elapsed();
         Ok(())
@@ -401,6 +401,19 @@ impl Consumer {
                 if let Some(position) = self.positions.get_mut(&key) {
                     position.leader = p.leader_id.0;
                     position.is_on_follower = false;
+                    let id = topic.topic_id.as_u128();
+                    // All records of a topic that was created again are new to this consumer.
+                    if position
+                        .topic_id
+                        .replace(id)
+                        .is_some_and(|known| known != id)
+                    {
+                        position.offset = None;
+                        position.begin = EARLIEST;
+                        self.consumed.remove(&key);
+                        self.aborted.remove(&key);
+                        self.epochs.remove(&key);
+                    }
                 }
             }
         }
@@ -431,190 +444,6 @@ impl Consumer {
                 && !error.is_retriable()
             {
                 return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends a fetch to every leader that has none outstanding.
-    fn send_fetches(&mut self) {
-        let now = Instant::now();
-        let mut by_leader: BTreeMap<i32, Vec<Key>> = BTreeMap::new();
-        for (key, position) in &self.positions {
-            let idle = !position.busy && position.not_before <= now;
-            if idle && position.offset.is_some() && position.leader >= 0 {
-                by_leader
-                    .entry(position.leader)
-                    .or_default()
-                    .push(key.clone());
-            }
-        }
-        for (leader, keys) in by_leader {
-            if self.busy.contains(&leader) {
-                continue;
-            }
-            let mut topics: BTreeMap<Arc<str>, Vec<FetchPartition>> = BTreeMap::new();
-            for key in &keys {
-                let position = self.positions.get_mut(key).expect("it is known");
-                position.busy = true;
-                let asked = FetchPartition::default()
-                    .with_partition(key.1)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(position.offset.unwrap_or(0))
-                    .with_partition_max_bytes(self.options.max_partition_bytes);
-                topics.entry(key.0.clone()).or_default().push(asked);
-            }
-            let topics = topics.into_iter().map(|(name, partitions)| {
-                FetchTopic::default()
-                    .with_topic(m::TopicName(text(&*name)))
-                    .with_partitions(partitions)
-            });
-            let request = m::FetchRequest::default()
-                .with_replica_id(m::BrokerId(-1))
-                .with_max_wait_ms(self.options.max_wait.as_millis() as i32)
-                .with_min_bytes(self.options.min_bytes)
-                .with_max_bytes(self.options.max_bytes)
-                .with_isolation_level(i8::from(self.options.read_committed))
-                .with_session_epoch(-1)
-                .with_topics(topics.collect())
-                .with_rack_id(text(&self.options.rack));
-            let cluster = self.cluster.clone();
-            let limit = self.options.max_wait + cluster.options.request_timeout;
-            let assignment = self.assignment;
-            self.busy.insert(leader);
-            self.fetches.spawn(async move {
-                let asking = async {
-                    let channel = cluster.broker(leader).await?;
-                    let version = channel.version_of::<m::FetchRequest>()?.min(FETCH_VERSION);
-                    channel.call_version(&request, version, limit).await
-                };
-                Fetched {
-                    leader,
-                    assignment,
-                    answer: asking.await,
-                    asked: keys,
-                }
-            });
-        }
-    }
-
-    async fn take(&mut self, fetched: Fetched) -> Result<(), ClientError> {
-        self.busy.remove(&fetched.leader);
-        if fetched.assignment != self.assignment {
-            return Ok(());
-        }
-        let later = Instant::now() + RETRY;
-        for key in &fetched.asked {
-            if let Some(position) = self.positions.get_mut(key) {
-                position.busy = false;
-            }
-        }
-        let answer = match fetched.answer {
-            Ok(answer) if answer.error_code == 0 => answer,
-            Ok(answer) => {
-                check("fetch", answer.error_code, None)?;
-                return Ok(());
-            }
-            Err(error) if error.is_retriable() => {
-                for key in &fetched.asked {
-                    if let Some(position) = self.positions.get_mut(key) {
-                        position.leader = -1;
-                        position.not_before = later;
-                    }
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        };
-        for topic in answer.responses {
-            let name: Arc<str> = topic.topic.as_str().into();
-            for data in topic.partitions {
-                let key = (name.clone(), data.partition_index);
-                let Some(position) = self.positions.get_mut(&key) else {
-                    continue;
-                };
-                match ErrorCode::from_code(data.error_code) {
-                    Some(ErrorCode::None) if data.preferred_read_replica.0 >= 0 => {
-                        position.leader = data.preferred_read_replica.0;
-                        position.is_on_follower = true;
-                    }
-                    // Only the leader knows whether the offset exists.
-                    Some(ErrorCode::OffsetOutOfRange) if position.is_on_follower => {
-                        position.leader = -1;
-                        position.not_before = later;
-                    }
-                    Some(ErrorCode::None) => self.take_records(&key, data)?,
-                    Some(ErrorCode::OffsetOutOfRange) => {
-                        let reset = self.options.reset;
-                        if reset == OffsetReset::None {
-                            check(&format!("{}-{}", key.0, key.1), data.error_code, None)?;
-                        }
-                        position.begin = if reset == OffsetReset::Earliest {
-                            EARLIEST
-                        } else {
-                            LATEST
-                        };
-                        position.offset = None;
-                    }
-                    Some(code) if code.is_retriable() => {
-                        position.leader = -1;
-                        position.not_before = later;
-                    }
-                    _ => check(&format!("{}-{}", key.0, key.1), data.error_code, None)?,
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn take_records(
-        &mut self,
-        key: &Key,
-        data: m::fetch_response::PartitionData,
-    ) -> Result<(), ClientError> {
-        let position = self.positions.get_mut(key).expect("it is known");
-        let from = position.offset.unwrap_or(0);
-        let bytes = data.records.unwrap_or_default();
-        let damaged = |e: &dyn std::fmt::Display| ClientError::Decode {
-            address: format!("{}-{}", key.0, key.1),
-            reason: e.to_string(),
-        };
-        if self.options.read_committed {
-            let aborted = self.aborted.entry(key.clone()).or_default();
-            aborted.learn(&data.aborted_transactions.unwrap_or_default());
-        }
-        for found in split_batches(&bytes) {
-            let (at, header) = found.map_err(|e| damaged(&e))?;
-            let batch = &bytes[at..at + header.size()];
-            if self.options.check_crcs {
-                verify_crc(&header, batch).map_err(|e| damaged(&e))?;
-            }
-            let end = header.end_offset().max(position.offset.unwrap_or(0));
-            position.offset = Some(end);
-            self.passed.insert(key.clone(), end);
-            let epochs = self.epochs.entry(key.clone()).or_default();
-            let known = epochs.range(..=header.base_offset).next_back();
-            if known.is_none_or(|(_, epoch)| *epoch != header.partition_leader_epoch) {
-                epochs.insert(header.base_offset, header.partition_leader_epoch);
-            }
-            let mut records = Records::new(header, batch).map_err(|e| damaged(&e))?;
-            let hidden = self
-                .aborted
-                .get_mut(key)
-                .is_some_and(|aborted| aborted.hides(&header, &mut records));
-            if hidden || header.is_control() {
-                continue;
-            }
-            let log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-            while let Some(record) = records.next_record().map_err(|e| damaged(&e))? {
-                if record.offset >= from {
-                    self.ready.push_back(Consumed {
-                        topic: key.0.clone(),
-                        partition: key.1,
-                        log_append_time,
-                        record,
-                    });
-                }
             }
         }
         Ok(())

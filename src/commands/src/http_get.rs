@@ -205,7 +205,9 @@ impl Pages {
         let failed = |error: reqwest::Error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
             let cause = causes.last().map(ToString::to_string).unwrap_or_default();
-            if error.is_connect() || error.is_builder() {
+            if cause.contains("UnknownIssuer") {
+                format!("{url}: {cause} (name the cluster's CA in the file of --command-config)")
+            } else if error.is_connect() || error.is_builder() {
                 format!(
                     "{url}: {cause} (--http is the broker's strandline.http.listener, and the broker must run)"
                 )

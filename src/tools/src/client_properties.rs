@@ -37,7 +37,7 @@ pub fn review(properties: &Properties, kind: ClientKind) -> Result<(), Failure> 
         match verdict(key, value, kind, &protocol) {
             Verdict::Warning(reason) if !is_of_node => warn(&format!("{key} {reason}")),
             Verdict::Rejected => {
-                return Err(Failure::stderr(format!(
+                return Err(properties.error(key, &format!(
                     "{key}: the built-in tools do not support this value; remove it, or use Kafka's own tool"
                 )));
             }
@@ -59,6 +59,11 @@ fn verdict(key: &str, value: &str, kind: ClientKind, protocol: &str) -> Verdict 
         || key.starts_with("sasl.") && !protocol.contains("SASL")
     {
         return Verdict::Warning("has no effect with this security.protocol");
+    }
+    if key == "partition.assignment.strategy" && kind == ClientKind::Consumer {
+        return Verdict::Warning(
+            "has no effect: this tool assigns by range, and cannot join a group that does not",
+        );
     }
     let treatment = row.next();
     let name = format!("{kind:?}").to_lowercase();
@@ -106,7 +111,7 @@ mod tests {
                 drop(client_settings::ConsumerSettings::new(&cluster, &properties).unwrap());
             }
             ClientKind::Share => {
-                drop(console_share_consumer::ShareSettings::new(None, &properties).unwrap());
+                drop(console_share_consumer::ShareSettings::new(&properties).unwrap());
             }
         }
         READ_KEYS.take()

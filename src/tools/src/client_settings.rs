@@ -35,7 +35,10 @@ pub fn options(
         client_id: properties.get("client.id").unwrap_or(client_id).to_owned(),
         request_timeout: properties.millis("request.timeout.ms", defaults.request_timeout)?,
         api_timeout: properties.millis("default.api.timeout.ms", defaults.api_timeout)?,
-        security: security.map_err(|error| Failure::stderr(error.to_string()))?,
+        security: security.map_err(|error| {
+            let text = error.to_string();
+            properties.error(text.split(':').next().unwrap_or_default(), &text)
+        })?,
         on_trouble: |trouble| eprintln!("{trouble}"),
     })
 }

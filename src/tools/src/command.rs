@@ -90,9 +90,11 @@ pub fn parse<T: Parser>(tool: &'static str, arguments: Vec<OsString>) -> Result<
     let command = described::<T>(tool);
     let arguments = crate::spelling::respell(&command, arguments).map_err(Failure::stderr)?;
     let all = std::iter::once(OsString::from(tool)).chain(arguments);
-    let parsed = command
-        .try_get_matches_from(all)
-        .and_then(|mut matches| T::from_arg_matches_mut(&mut matches));
+    let matches = command.clone().try_get_matches_from(all);
+    if let Ok(matches) = &matches {
+        crate::option_rules::check(&command, matches).map_err(Failure::stderr)?;
+    }
+    let parsed = matches.and_then(|mut matches| T::from_arg_matches_mut(&mut matches));
     parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             let _ = error.print();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,8 +12,8 @@ use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
 use crate::client_properties::ClientKind;
 use crate::client_settings::{self, ConsumerSettings};
-use crate::command::{Failure, Outcome, POLL, interrupted, parse, told};
-use crate::formatter::{Formatter, FormatterOptions};
+use crate::command::{Failure, Outcome, POLL, interrupted, parse, told, warn};
+use crate::formatter::{Formatter, FormatterOptions, print};
 use crate::include_list::Subscription;
 use crate::properties::Properties;
 use crate::time::log_stamp;
@@ -128,6 +127,9 @@ fn settings(given: &Options) -> Result<Properties, Failure> {
     if let Some(group) = &given.group {
         properties.impose("group.id", group);
     }
+    if given.partition.is_some() && properties.get("group.id").is_some() {
+        warn("group.id has no effect with --partition: no offset is committed");
+    }
     if properties.get("group.id").is_none() {
         let number = rand::rng().random_range(0..100_000);
         properties.set("group.id", &format!("console-consumer-{number}"));
@@ -238,7 +240,7 @@ async fn consume(
     let mut out = Vec::new();
     let interrupted = interrupted();
     tokio::pin!(interrupted);
-    'reading: while result.is_ok() && given.max_messages.is_none_or(|max| count < max) {
+    while result.is_ok() && given.max_messages.is_none_or(|max| count < max) {
         let polling = async {
             if let Some(watch) = &mut watch {
                 watch.update(&mut consumer).await?;
@@ -274,6 +276,7 @@ async fn consume(
         }
         heard = Instant::now();
         out.clear();
+        let before = count;
         for one in &records {
             if result.is_err() || given.max_messages.is_some_and(|max| count >= max) {
                 // A record that is not printed is not consumed.
@@ -290,16 +293,22 @@ async fn consume(
             }
             count += 1;
         }
-        let mut stdout = std::io::stdout().lock();
-        if stdout
-            .write_all(&out)
-            .and_then(|()| stdout.flush())
-            .is_err()
-        {
-            // The reader of standard output has gone.
-            break 'reading;
+        if let Err(error) = print(&out) {
+            for one in &records {
+                consumer.consumed_until(&one.topic, one.partition, one.record.offset);
+            }
+            return close(
+                consumer,
+                before,
+                result.and(error.map_or(Ok(()), |reason| Err(Failure::stderr(reason)))),
+            )
+            .await;
         }
     }
+    close(consumer, count, result).await
+}
+
+async fn close(consumer: Consumer, count: u64, result: Outcome) -> (u64, Outcome) {
     if let Err(error) = consumer.close().await {
         eprintln!("{}", told(&error));
     }

@@ -15,7 +15,7 @@ use crate::client_properties::ClientKind;
 use crate::client_settings;
 use crate::command::{Failure, Outcome, interrupted, parse, told};
 use crate::properties::Properties;
-use crate::text_input::Lines;
+use crate::text_input::{Lines, Separator};
 use crate::time::{log_stamp, now_ms};
 
 #[derive(clap::Parser)]
@@ -96,7 +96,7 @@ struct LineReader {
     key_separator: String,
     parses_headers: bool,
     headers_delimiter: String,
-    headers_separator: String,
+    headers_separator: Separator,
     headers_key_separator: String,
     ignores_errors: bool,
     null_marker: Option<String>,
@@ -121,7 +121,7 @@ impl LineReader {
             key_separator: text("key.separator", "\t"),
             parses_headers: properties.is_true("parse.headers"),
             headers_delimiter: text("headers.delimiter", "\t"),
-            headers_separator: text("headers.separator", ","),
+            headers_separator: Separator::new(&text("headers.separator", ",")),
             headers_key_separator: text("headers.key.separator", ":"),
             ignores_errors: properties.is_true("ignore.error"),
             null_marker: properties.get("null.marker").map(str::to_owned),
@@ -178,7 +178,7 @@ impl LineReader {
 
     fn parse_headers(&self, text: &str, number: u64) -> Result<Vec<RecordHeader>, String> {
         let mut headers = Vec::new();
-        for pair in text.split(&self.headers_separator) {
+        for pair in self.headers_separator.split(text) {
             match pair.split_once(&self.headers_key_separator) {
                 Some((key, value)) => headers.push(RecordHeader {
                     key: Bytes::copy_from_slice(key.as_bytes()),
@@ -200,11 +200,12 @@ impl LineReader {
 }
 
 fn settings(given: &Options) -> Result<Properties, Failure> {
-    let mut properties = Properties::of_client(given.command_config.as_deref(), &[])?;
+    let pairs = [&given.producer_property[..], &given.command_property];
+    let mut properties = Properties::of_client(given.command_config.as_deref(), &pairs)?;
     // Options that are not given say nothing where the file does.
     let mut put = |key: &str, value: Option<String>, default: Option<&str>| {
         if let Some(value) = value {
-            properties.set(key, &value);
+            properties.impose(key, &value);
         } else if let Some(default) = default.filter(|_| properties.get(key).is_none()) {
             properties.set(key, default);
         }
@@ -238,8 +239,6 @@ fn settings(given: &Options) -> Result<Properties, Failure> {
         None,
     );
     put("send.buffer.bytes", size(given.socket_buffer_size), None);
-    properties.add(&given.producer_property)?;
-    properties.add(&given.command_property)?;
     Ok(properties)
 }
 

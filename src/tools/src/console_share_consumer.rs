@@ -1,7 +1,6 @@
 //! `kafka-console-share-consumer`. A record is acknowledged only after it has been printed.
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use strandline_wire::share::AcknowledgeType;
 use crate::client_properties::ClientKind;
 use crate::client_settings;
 use crate::command::{Failure, Outcome, interrupted, parse, told};
-use crate::formatter::{Formatter, FormatterOptions};
+use crate::formatter::{Formatter, FormatterOptions, print};
 use crate::properties::Properties;
 use crate::time::log_stamp;
 
@@ -60,8 +59,8 @@ pub struct ShareSettings {
 }
 
 impl ShareSettings {
-    pub fn new(group: Option<&str>, properties: &Properties) -> Result<Self, Failure> {
-        let group = group.or(properties.get("group.id"));
+    pub fn new(properties: &Properties) -> Result<Self, Failure> {
+        let group = properties.get("group.id");
         Ok(Self {
             group: group.unwrap_or("console-share-consumer").to_owned(),
             max_records: properties.number("max.poll.records", 500)?,
@@ -72,8 +71,11 @@ impl ShareSettings {
 
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let given: Options = parse(tool, arguments)?;
-    let properties =
+    let mut properties =
         Properties::of_client(given.command_config.as_deref(), &[&given.command_property])?;
+    if let Some(group) = &given.group {
+        properties.impose("group.id", group);
+    }
     let bootstrap = given.bootstrap_server.as_deref();
     let cluster = client_settings::cluster(
         bootstrap,
@@ -82,7 +84,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         ClientKind::Share,
     )?;
     let formatter = given.printing.formatter()?;
-    let settings = ShareSettings::new(given.group.as_deref(), &properties)?;
+    let settings = ShareSettings::new(&properties)?;
     strandline_types::validate_topic_name(&given.topic)
         .map_err(|error| Failure::stderr(error.to_string()))?;
     let member_id = BASE64_URL_SAFE_NO_PAD.encode(uuid::Uuid::new_v4());
@@ -155,12 +157,8 @@ async fn consume(
                 }
             }
         }
-        if std::io::stdout()
-            .write_all(&out)
-            .and_then(|()| std::io::stdout().flush())
-            .is_err()
-        {
-            break;
+        if let Err(reason) = print(&out) {
+            return reason.map_or(Ok(()), Err);
         }
         *count += kinds.len() as u64;
         for (record, kind) in records.iter().zip(kinds) {

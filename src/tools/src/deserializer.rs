@@ -103,7 +103,8 @@ fn as_java(number: impl Into<f64> + std::fmt::Display + std::fmt::UpperExp + Cop
     } else {
         format!("{number:E}")
     };
-    let (digits, exponent) = text.split_at(text.find('E').unwrap_or(text.len()));
+    let digits = text.split('E').next().unwrap_or_default();
+    let exponent = text.strip_prefix(digits).unwrap_or_default();
     let fraction = if digits.contains('.') { "" } else { ".0" };
     format!("{digits}{fraction}{exponent}")
 }

@@ -1,5 +1,6 @@
 //! How the console consumers print a record.
 
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 
 use strandline_client::Consumed;
@@ -64,7 +65,7 @@ impl FormatterOptions {
             ("key.deserializer", &self.key_deserializer),
             ("value.deserializer", &self.value_deserializer),
         ] {
-            if let Some(class) = class {
+            if let Some(class) = class.as_ref().filter(|_| properties.get(key).is_none()) {
                 properties.set(key, class);
             }
         }
@@ -87,6 +88,16 @@ impl FormatterOptions {
             println!("shutdown_complete");
         }
     }
+}
+
+/// Writes to standard output. The error has no reason if the reader has gone, as `head` does.
+pub fn print(bytes: &[u8]) -> Result<(), Option<String>> {
+    let mut stdout = std::io::stdout().lock();
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    written.map_err(|error| {
+        (error.kind() != ErrorKind::BrokenPipe)
+            .then(|| format!("Unable to write to standard out: {error}"))
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -223,8 +234,10 @@ impl Formatter {
         if self.value {
             fields.push(self.show(self.values, record.value.as_deref())?);
         }
-        out.extend(fields.join(&self.key_separator[..]));
-        out.extend_from_slice(&self.line_separator);
+        if !fields.is_empty() {
+            out.extend(fields.join(&self.key_separator[..]));
+            out.extend_from_slice(&self.line_separator);
+        }
         Ok(())
     }
 

@@ -69,7 +69,7 @@ fn filters(options: &Options) -> Result<Vec<Filter>, Failure> {
                 "Error occurred: --topic-partitions cannot be used with --topic or --partitions",
             ));
         }
-        let rules = given.split(',').map(|rule| {
+        let rules = given.trim_end_matches([',', ' ']).split(',').map(|rule| {
             let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
             let number = |text: &str, default: i32| {
                 if text.is_empty() {
@@ -96,7 +96,11 @@ fn filters(options: &Options) -> Result<Vec<Filter>, Failure> {
         return rules.collect();
     }
     let topics = options.topic.as_deref().unwrap_or(".*");
-    let Some(given) = &options.partitions else {
+    let Some(given) = options
+        .partitions
+        .as_ref()
+        .filter(|given| !given.is_empty())
+    else {
         return Ok(vec![Filter {
             topics: whole(topics)?,
             from: 0,

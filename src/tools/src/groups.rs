@@ -45,11 +45,32 @@ pub struct Listing {
     pub protocol: String,
 }
 
+/// Fails unless each of the words between the commas is `valid`, in either case.
+pub fn check_list(noun: &str, given: Option<&str>, valid: &[&str]) -> Outcome {
+    let given = given.unwrap_or_default();
+    let mut words = given
+        .split(',')
+        .map(str::trim)
+        .filter(|word| !word.is_empty());
+    if words.all(|word| valid.iter().any(|each| each.eq_ignore_ascii_case(word))) {
+        return Ok(());
+    }
+    Err(Failure::stderr(format!(
+        "Invalid {noun} list '{given}'. Valid {noun}s are: {}",
+        valid.join(", ")
+    )))
+}
+
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let options: Options = parse(tool, arguments)?;
     exactly_one(
         &[options.list],
         "Command must include exactly one action: --list.",
+    )?;
+    check_list(
+        "type",
+        options.group_type.as_deref(),
+        &["Classic", "Consumer", "Share", "Streams"],
     )?;
     let mut groups = listings(&*options.connect.cluster("adminclient-1")?).await?;
     groups.retain(|each| {
@@ -161,12 +182,7 @@ impl Family {
             .collect();
         let is_among =
             |state: &str, all: &[&str]| all.iter().any(|each| each.eq_ignore_ascii_case(state));
-        if !wanted.iter().all(|state| is_among(state, self.states)) {
-            let (given, valid) = (states.unwrap_or_default(), self.states.join(", "));
-            return Err(Failure::stderr(format!(
-                "Invalid state list '{given}'. Valid states are: {valid}"
-            )));
-        }
+        check_list("state", states, self.states)?;
         let mut groups = self.listings(cluster).await?;
         groups.retain(|each| wanted.is_empty() || is_among(&each.state, &wanted));
         if states.is_none() {

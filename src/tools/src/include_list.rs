@@ -65,7 +65,11 @@ impl Subscription {
                     .await?
                     .topics
             }
-            Self::Pattern { .. } => cluster.metadata(None).await?.topics,
+            Self::Pattern { .. } => {
+                // A topic that is deleted must not come back because the pattern has matched it.
+                cluster.forbid_topic_creation();
+                cluster.metadata(None).await?.topics
+            }
         };
         if let Self::Pattern {
             list,

@@ -34,6 +34,7 @@ mod log_dirs;
 mod metadata_quorum;
 pub mod migrate_groups;
 mod offsets_file;
+mod option_rules;
 mod producer_perf;
 mod properties;
 mod purpose;
@@ -59,6 +60,7 @@ use std::process::ExitCode;
 use futures::future::LocalBoxFuture;
 
 pub use command::{BOOTSTRAP_VARIABLE, Failure, Outcome, client_options};
+pub use properties::place_of_property;
 pub use scram::{first_user, set_scram_password};
 
 /// Every tool, by the name that Kafka's script has without its `.sh`.

@@ -17,6 +17,7 @@ use crate::client_properties::ClientKind;
 use crate::client_settings;
 use crate::command::{Failure, Outcome, parse, told};
 use crate::properties::Properties;
+use crate::text_input::Separator;
 use crate::time::{log_stamp, now_ms};
 
 const MEBIBYTE: f64 = 1024.0 * 1024.0;
@@ -37,7 +38,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["payload_file", "payload_monotonic"])]
     record_size: Option<usize>,
     /// Values, one a line, chosen at random.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "payload_monotonic")]
     payload_file: Option<PathBuf>,
     /// The separator of the payloads of a file.
     #[arg(long, default_value = "\\n")]
@@ -45,7 +46,7 @@ pub(crate) struct Options {
     /// Values are numbers that rise.
     #[arg(long)]
     payload_monotonic: bool,
-    /// Records per second at most; −1: as many as go.
+    /// Records per second at most; −1 and 0 are unlimited.
     #[arg(long, allow_negative_numbers = true)]
     throughput: f64,
     /// Settings of the producer: NAME=VALUE …
@@ -232,13 +233,10 @@ fn payloads(given: &Options) -> Result<Vec<Bytes>, Failure> {
         let shown = path.display();
         println!("Reading payloads from: {shown}");
         let text = std::fs::read(path).map_err(|e| Failure::stderr(format!("{shown}: {e}")))?;
-        let delimiter = given
-            .payload_delimiter
-            .replace("\\n", "\n")
-            .replace("\\t", "\t");
         let text = String::from_utf8_lossy(&text).into_owned();
-        let all: Vec<Bytes> = text
-            .split(&delimiter)
+        let all: Vec<Bytes> = Separator::new(&given.payload_delimiter)
+            .split(&text)
+            .into_iter()
             .filter(|p| !p.is_empty())
             .map(|p| Bytes::copy_from_slice(p.as_bytes()))
             .collect();
@@ -284,6 +282,11 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let given: Options = parse(tool, arguments)?;
     let pairs = [&given.producer_props[..], &given.command_property];
     let mut properties = Properties::of_client(given.command_config.as_deref(), &pairs)?;
+    if given.warmup_records > 0 && given.warmup_records >= given.num_records {
+        return Err(Failure::stderr(
+            "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.",
+        ));
+    }
     let payloads = payloads(&given)?;
     let mut transactions = Transactions::new(&given, &mut properties)?;
     let bootstrap = given

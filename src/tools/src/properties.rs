@@ -1,7 +1,7 @@
 //! `key=value` settings: from a file, from options, the later ones first.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use strandline_security::references::Providers;
@@ -11,17 +11,36 @@ use crate::command::{Failure, warn};
 
 #[cfg(test)]
 thread_local! {
-    pub static READ_KEYS: std::cell::RefCell<std::collections::BTreeSet<String>> = std::cell::RefCell::default();
+    pub static READ_KEYS: std::cell::Cell<BTreeSet<String>> = std::cell::Cell::default();
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Properties(BTreeMap<String, String>);
+pub struct Properties {
+    values: BTreeMap<String, String>,
+    file: Option<PathBuf>,
+    /// The keys whose values are not those of the file.
+    replaced: BTreeSet<String>,
+}
+
+/// The file and the last line that sets a key, for an error.
+pub fn place_of_property(path: &Path, key: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(&std::fs::read(path).ok()?).replace("\r\n", "\n");
+    let sets_key = |line: &str| {
+        let mut words = line
+            .trim_start_matches(['\u{feff}', ' ', '\t'])
+            .split(['=', ':', ' ', '\t']);
+        words.next() == Some(key)
+    };
+    let lines = text.split(['\n', '\r']).zip(1..);
+    let (_, number) = lines.filter(|(line, _)| sets_key(line)).last()?;
+    Some(format!("{}, line {number}", path.display()))
+}
 
 impl Properties {
     /// Settings of a client or a node: values are trimmed, and doubtful ones are reported.
     pub fn load(path: &Path) -> Result<Self, Failure> {
         let mut properties = Self::load_verbatim(path)?;
-        for (key, value) in &mut properties.0 {
+        for (key, value) in &mut properties.values {
             if let Some(warning) = property_warning(key, value) {
                 eprintln!("WARN {}: {warning}", path.display());
             }
@@ -35,7 +54,11 @@ impl Properties {
         let failed = |e: String| Failure::stderr(format!("{}: {e}", path.display()));
         let bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
         let pairs = parse_properties(&bytes).map_err(|e| failed(e.to_string()))?;
-        Ok(Self(pairs.into_iter().collect()))
+        Ok(Self {
+            values: pairs.into_iter().collect(),
+            file: Some(path.to_owned()),
+            replaced: BTreeSet::new(),
+        })
     }
 
     /// A client's file, and the pairs of its options over that.
@@ -78,7 +101,7 @@ impl Properties {
     pub fn resolved_where(&self, wanted: impl Fn(&str) -> bool) -> Result<Self, String> {
         let providers = Providers::from_properties(&|key| self.get(key).map(str::to_owned))?;
         let mut resolved = self.clone();
-        for (key, value) in resolved.0.iter_mut().filter(|(key, _)| wanted(key)) {
+        for (key, value) in resolved.values.iter_mut().filter(|(key, _)| wanted(key)) {
             *value = providers
                 .resolve(value)
                 .map_err(|reason| format!("{key}: {reason}"))?;
@@ -87,28 +110,42 @@ impl Properties {
     }
 
     /// Adds `key=value` pairs as options give them.
-    pub fn add(&mut self, pairs: &[String]) -> Result<(), Failure> {
+    fn add(&mut self, pairs: &[String]) -> Result<(), Failure> {
         for pair in pairs {
             let (key, value) = pair
                 .split_once('=')
                 .ok_or_else(|| Failure::stderr(format!("Invalid property: {pair}")))?;
-            self.0.insert(key.trim().to_owned(), value.to_owned());
+            self.set(key.trim(), value);
         }
         Ok(())
     }
 
     pub fn set(&mut self, key: &str, value: &str) {
-        self.0.insert(key.to_owned(), value.to_owned());
+        self.values.insert(key.to_owned(), value.to_owned());
+        self.replaced.insert(key.to_owned());
+    }
+
+    /// An error about a key, with its place in the file.
+    pub fn error(&self, key: &str, text: &str) -> Failure {
+        let file = self.file.as_ref().filter(|_| !self.replaced.contains(key));
+        let place = file.and_then(|file| place_of_property(file, key));
+        Failure::stderr(place.map_or_else(|| text.to_owned(), |place| format!("{text} ({place})")))
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
         #[cfg(test)]
-        READ_KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
-        self.0.get(key).map(String::as_str)
+        READ_KEYS.set(
+            READ_KEYS
+                .take()
+                .into_iter()
+                .chain([key.to_owned()])
+                .collect(),
+        );
+        self.values.get(key).map(String::as_str)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.0.iter()
+        self.values.iter()
     }
 
     /// Sets a property that the tool decides, as Kafka's does.
@@ -144,16 +181,23 @@ impl Properties {
             .find(|(word, _)| value.trim().eq_ignore_ascii_case(word));
         found.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
             let words: Vec<_> = words.iter().map(|(word, _)| *word).collect();
-            Failure::stderr(format!(
-                "Invalid value {value} for configuration {key}: String must be one of: {}",
-                words.join(", ")
-            ))
+            self.error(
+                key,
+                &format!(
+                    "Invalid value {value} for configuration {key}: String must be one of: {}",
+                    words.join(", ")
+                ),
+            )
         })
     }
 
     /// Warns of the properties of a formatter or a reader that are not among `known`.
     pub fn warn_of_others(&self, known: &[&str]) {
-        for key in self.0.keys().filter(|key| !known.contains(&key.as_str())) {
+        for key in self
+            .values
+            .keys()
+            .filter(|key| !known.contains(&key.as_str()))
+        {
             warn(&format!(
                 "{key} has no effect; the properties are {}",
                 known.join(", ")
@@ -166,9 +210,10 @@ impl Properties {
             return Ok(default);
         };
         value.trim().parse().map_err(|_| {
-            Failure::stderr(format!(
-                "Invalid value {value} for configuration {key}: not a number of its type"
-            ))
+            self.error(
+                key,
+                &format!("Invalid value {value} for configuration {key}: not a number of its type"),
+            )
         })
     }
 

@@ -85,7 +85,8 @@ pub fn respell(
         let Some(text) = argument.to_str() else {
             continue;
         };
-        let (name, value) = text.split_at(text.find('=').unwrap_or(text.len()));
+        let name = text.split('=').next().unwrap_or_default();
+        let value = text.strip_prefix(name).unwrap_or_default();
         let word = name.trim_start_matches('-');
         let synonym = SYNONYMS
             .iter()

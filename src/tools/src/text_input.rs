@@ -3,6 +3,7 @@
 use std::io::{self, BufRead};
 use std::path::Path;
 
+use regex::Regex;
 use strandline_types::is_utf16;
 
 /// A file in UTF-8, without its byte order mark. An error names the file.
@@ -25,6 +26,30 @@ pub fn line_at(text: &[u8], position: usize) -> usize {
         **byte == b'\n' || **byte == b'\r' && text.get(at + 1) != Some(&b'\n')
     });
     ends.count() + 1
+}
+
+/// A separator that Kafka reads as a regular expression. One without a backslash or a bracket is
+/// literal here, so that `|` and `.` mean themselves.
+pub enum Separator {
+    Literal(String),
+    Pattern(Regex),
+}
+
+impl Separator {
+    pub fn new(text: &str) -> Self {
+        let pattern = Regex::new(text).ok().filter(|_| text.contains(['\\', '[']));
+        pattern.map_or_else(|| Self::Literal(text.to_owned()), Self::Pattern)
+    }
+
+    /// Without empty parts at the end, as in Java.
+    pub fn split<'a>(&self, text: &'a str) -> Vec<&'a str> {
+        let mut parts: Vec<_> = match self {
+            Self::Literal(separator) => text.split(separator).collect(),
+            Self::Pattern(pattern) => pattern.split(text).collect(),
+        };
+        while parts.pop_if(|part| part.is_empty()).is_some() {}
+        parts
+    }
 }
 
 /// Lines as Java reads them: LF, CR or CRLF ends a line, and U+FFFD replaces bytes that are not UTF-8.

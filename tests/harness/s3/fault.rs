@@ -162,7 +162,15 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
     let request = match fault {
         Some(Fault::DeleteHalf(_)) => match half_of(request).await {
             Ok(half) => half,
-            Err(small) => return serve(store, small, &path).await,
+            Err(small) => {
+                // The fault has not happened, so it waits for a larger request.
+                for injected in &mut store.lock().expect("no holder panics").faults {
+                    if matches!(injected.fault, Fault::DeleteHalf(_)) {
+                        injected.times = injected.times.saturating_add(1);
+                    }
+                }
+                return serve(store, small, &path).await;
+            }
         },
         Some(Fault::FlipBitUp) => flipped(request).await,
         _ => request,

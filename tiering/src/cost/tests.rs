@@ -239,7 +239,7 @@ fn an_error_names_the_line_or_the_key() {
         }
     );
     for (text, named) in [
-        ("retention.ms=7d", "retention.ms"),
+        ("retention.ms=7m", "retention.ms"),
         ("colour=red", "colour"),
         ("retention.ms", "KEY=VALUE"),
         ("retention.ms=1,retention.ms=2", "twice"),

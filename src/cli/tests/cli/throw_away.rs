@@ -187,3 +187,31 @@ fn tools_install_names_the_links_that_it_replaces() {
         assert_eq!(printed(&output).lines().count(), replaced + 1);
     }
 }
+
+#[test]
+fn an_override_beats_a_variable_of_another_unit_and_the_users_files_stay() {
+    let directory = TempDir::new().unwrap();
+    let options = "--listen 0.0.0.0:0 --topic t --override log.retention.hours=1 --override message.max.bytes=1kB";
+    let mut command = dev(
+        directory.path(),
+        options,
+        "echo $BOOTSTRAP_SERVERS; $0 kafka-configs --describe --all --topic t",
+    );
+    let text = printed(&command.env("KAFKA_LOG_RETENTION_MS", "5").output().unwrap());
+    for part in [
+        "127.0.0.1:",
+        " retention.ms=3600000 ",
+        "max.message.bytes=1000 ",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+    fs::write(directory.path().join("ca.pem"), "mine").unwrap();
+    assert!(
+        !dev(directory.path(), "--secure --data .", ":")
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert_eq!(fs::read(directory.path().join("ca.pem")).unwrap(), b"mine");
+}

@@ -320,6 +320,108 @@ const ROWS: &[(&str, &str, bool, &str)] = &[
     ),
     ("demo --http HTTP --bytes 1G", "", false, "1GB or 1GiB"),
     ("health --http ADDRESS", "", false, "not its Kafka port"),
+    (
+        "kafka-consumer-groups --delete --group modern --all-groups",
+        "",
+        false,
+        "--all-groups",
+    ),
+    (
+        "kafka-consumer-groups --delete --group modern --topic a",
+        "",
+        false,
+        "--topic can only",
+    ),
+    (
+        "kafka-consumer-groups --delete --group modern --dry-run",
+        "",
+        false,
+        "--dry-run",
+    ),
+    (
+        "kafka-consumer-groups --delete-offsets --group modern",
+        "",
+        false,
+        "with --topic",
+    ),
+    (
+        "kafka-consumer-groups --list --state Stabel",
+        "",
+        false,
+        "Valid states",
+    ),
+    (
+        "kafka-consumer-groups --describe --all-groups --all-topics",
+        "",
+        true,
+        "WARN --all-topics has no effect",
+    ),
+    (
+        "kafka-topics --alter --topic t --partitions 3 --config retention.ms=1",
+        "",
+        false,
+        "--config can only",
+    ),
+    (
+        "kafka-topics --delete --topic t --partitions 1",
+        "",
+        false,
+        "--partitions can only",
+    ),
+    (
+        "kafka-configs --alter --entity-type topics --entity-name a --entity-name n --add-config retention.ms=1",
+        "",
+        false,
+        "of its own",
+    ),
+    (
+        "kafka-configs --alter --topic a --broker 1 --add-config retention.ms=1",
+        "",
+        false,
+        "together",
+    ),
+    (
+        "kafka-acls --add --allow-principal User:p --producer --topic t --operation Read",
+        "",
+        false,
+        "--operation",
+    ),
+    (
+        "kafka-acls --remove --allow-host a --topic t --force",
+        "",
+        false,
+        "--allow-principal",
+    ),
+    (
+        "kafka-get-offsets --topic-partitions n:0, --exclude-internal-topics",
+        "",
+        true,
+        "n:0:1",
+    ),
+    (
+        "kafka-console-producer --topic t --compression-codec gzip --command-property compression.type=lz4",
+        "",
+        true,
+        "this tool uses gzip",
+    ),
+    (
+        "kafka-topics --list --command-config in",
+        "\nrequest.timeout.ms=soon",
+        false,
+        "(in, line 2)",
+    ),
+    (
+        r"kafka-console-producer --topic h --reader-property parse.headers=true --reader-property headers.separator=\|",
+        "a:1|b:2|\tv",
+        true,
+        "",
+    ),
+    (
+        "READ --topic h --formatter-property print.headers=true",
+        "",
+        true,
+        "a:1,b:2\tv",
+    ),
 ];
 
 #[test]
@@ -372,7 +474,7 @@ impl Member {
         std::thread::spawn(move || {
             output
                 .lines()
-                .for_each(|line| shared.lock().unwrap().push(line.unwrap()))
+                .for_each(|line| shared.lock().unwrap().push(line.unwrap()));
         });
         Self(child, lines)
     }
@@ -459,4 +561,67 @@ fn a_jaas_file_may_have_any_line_ends_and_needs_its_section() {
             .unwrap_err()
             .contains("jaas.conf has no section KafkaClient")
     );
+}
+
+#[test]
+fn records_that_cannot_be_printed_are_not_committed() {
+    let scratch = Scratch::new();
+    scratch
+        .run("kafka-console-producer --topic a", b"word")
+        .ok();
+    let line = format!("{READ} --topic a --group g");
+    let mut command = Command::new(BINARY);
+    command
+        .args(line.split(' '))
+        .args(["--bootstrap-server", &scratch.address]);
+    let output = command
+        .stdout(std::fs::File::create("/dev/full").unwrap())
+        .output()
+        .unwrap();
+    assert!(
+        !output.status.success()
+            && String::from_utf8_lossy(&output.stderr).contains("Unable to write")
+    );
+    assert_eq!(
+        scratch.run(&format!("{line} --timeout-ms 60000"), b"").ok(),
+        "word\n"
+    );
+}
+
+#[test]
+fn a_pattern_creates_no_topic_and_reads_one_that_is_created_again_from_its_start() {
+    let scratch = Scratch::new();
+    for protocol in ["consumer", "classic"] {
+        let member = Member::start(&scratch, protocol);
+        for (round, records) in [(1, "a\nb"), (2, "c\nd\ne")] {
+            scratch
+                .run(&format!("kafka-topics --create --topic {protocol}"), b"")
+                .ok();
+            scratch
+                .run(
+                    &format!("kafka-console-producer --topic {protocol}"),
+                    records.as_bytes(),
+                )
+                .ok();
+            eventually("the records are read", || {
+                (member.lines().last()? == &records[records.len() - 1..]).then_some(())
+            });
+            scratch
+                .run(&format!("kafka-topics --delete --topic {protocol}"), b"")
+                .ok();
+            // The member has polled again once it has a record of another topic.
+            scratch
+                .run(
+                    &format!("kafka-console-producer --topic {protocol}-{round}"),
+                    b"-",
+                )
+                .ok();
+            eventually("the other topic is read", || {
+                (member.lines().last()? == "-").then_some(())
+            });
+        }
+        let mut read = member.lines();
+        read.retain(|line| line != "-");
+        assert_eq!(read.concat(), "abcde");
+    }
 }

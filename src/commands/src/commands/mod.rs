@@ -69,17 +69,8 @@ fn resolve(properties: &Properties, config: &Path) -> Result<Settings, String> {
 /// Adds the place in the file to an error that begins with a key.
 fn with_line(error: String, config: &Path, is_from_file: impl Fn(&str) -> bool) -> String {
     let key = error.split(": ").next().filter(|key| is_from_file(key));
-    let text = std::fs::read(config).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text).replace("\r\n", "\n");
-    let sets_key = |line: &str| {
-        line.trim_start_matches(['\u{feff}', ' ', '\t'])
-            .split(['=', ':', ' ', '\t'])
-            .next()
-            == key
-    };
-    let lines = text.split(['\n', '\r']).zip(1..);
-    match lines.filter(|(line, _)| sets_key(line)).last() {
-        Some((_, number)) => format!("{error} ({}, line {number})", config.display()),
+    match key.and_then(|key| strandline_tools::place_of_property(config, key)) {
+        Some(place) => format!("{error} ({place})"),
         None => error,
     }
 }

@@ -13,6 +13,10 @@ pub fn parse_millis(text: &str) -> Result<i64, String> {
                 &format!("{number}months"),
             ));
         }
+        let mut units = text.split(|c: char| !c.is_ascii_alphabetic());
+        if units.any(|unit| unit == "M" || unit == "m" && text.contains(['y', 'Y'])) {
+            return Err(ambiguous(text, "min", "months"));
+        }
         let duration = humantime::parse_duration(&text.to_lowercase()).map_err(|error| {
             format!("{text:?} is neither milliseconds nor a duration such as 90s or 7d: {error}")
         })?;
@@ -88,6 +92,7 @@ mod tests {
             ("retention.ms", "250ms", Ok(250)),
             ("retention.ms", "3m", Err("3min or 3months")),
             ("retention.ms", "3M", Err("3min or 3months")),
+            ("retention.ms", "1y6M", Err("min or months")),
             ("retention.ms", "1,500", Err("1500 or 1.500")),
             ("retention.ms", "1GB", Err("neither")),
             ("retention.ms", "-7d", Err("neither")),

@@ -67,6 +67,18 @@ pub(super) fn entities(options: &Options) -> Result<Vec<Entity>, Failure> {
             name,
         });
     }
+    if names.any(|name| !name.is_empty() || options.entity_type.is_empty()) {
+        return Err(Failure::stderr(
+            "Each --entity-name and --entity-default needs an --entity-type of its own",
+        ));
+    }
+    let mut kinds: Vec<_> = entities.iter().map(|entity| entity.kind.as_str()).collect();
+    kinds.sort_unstable();
+    if kinds.len() > 1 && kinds != ["clients", "users"] {
+        return Err(Failure::stderr(
+            "Only 'users' and 'clients' entity types may be specified together",
+        ));
+    }
     if entities.is_empty() {
         return Err(Failure::stderr(
             "At least one of --entity-type, --topic, --client, --user, --broker, --broker-logger, --ip, --client-metrics or --group must be specified",

@@ -15,6 +15,7 @@ use self::describe::describe;
 use self::listing::list;
 use crate::command::{Failure, Outcome, exactly_one, parse, told};
 use crate::group_options::Options;
+use crate::groups::check_list;
 use crate::reset_offsets;
 
 pub use self::delete::{delete_committed, named_partitions};
@@ -27,6 +28,15 @@ const GROUP_PADDING: usize = 10;
 const COORDINATOR_COLUMN: usize = 25;
 const STRATEGY_COLUMN: usize = 20;
 const STATE_COLUMN: usize = 20;
+const STATES: [&str; 7] = [
+    "Dead",
+    "CompletingRebalance",
+    "Empty",
+    "Stable",
+    "Assigning",
+    "Reconciling",
+    "PreparingRebalance",
+];
 const NOTHING: &str = "-";
 
 pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
@@ -66,6 +76,15 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         return Err(Failure::stderr(format!(
             "Option [{action}] takes one of these options: [all-groups], [group]"
         )));
+    }
+    if options.delete_offsets && options.group.len() > 1 {
+        return Err(Failure::stderr(
+            "Option --delete-offsets takes a single --group",
+        ));
+    }
+    if options.list {
+        check_list("state", options.state.as_deref(), &STATES)?;
+        check_list("type", options.kind.as_deref(), &["Classic", "Consumer"])?;
     }
     let cluster = options
         .connect

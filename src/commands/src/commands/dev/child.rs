@@ -21,7 +21,9 @@ pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 impl Signals {
     pub fn install() -> io::Result<Self> {
         let hangup = (!strandline_platform::ignores_hangup()).then_some(Signal::HUP);
-        let all = [Signal::INT, Signal::TERM].into_iter().chain(hangup);
+        let all = [Signal::INT, Signal::TERM, Signal::QUIT]
+            .into_iter()
+            .chain(hangup);
         let listen =
             |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         all.map(listen).collect::<io::Result<_>>().map(Self)
@@ -71,6 +73,8 @@ pub(super) async fn run(
         }
     };
     let mut failure = None;
+    // A terminal sends Ctrl+C to the command too, and a second one would abort its clean-up.
+    let mut has_terminal_interrupt = io::stdin().is_terminal() || io::stderr().is_terminal();
     let status = loop {
         if let Some(status) = child.try_wait().map_err(|e| failed(&e))? {
             break status;
@@ -83,8 +87,7 @@ pub(super) async fn run(
                 Signal::TERM
             }
         };
-        // A terminal sends Ctrl+C to the command too, and a second one would abort its clean-up.
-        if signal != Signal::INT || !io::stdin().is_terminal() && !io::stderr().is_terminal() {
+        if signal != Signal::INT || !std::mem::take(&mut has_terminal_interrupt) {
             // The command may have exited just now.
             let _ = kill_process(Pid::from_child(&child), signal);
         }

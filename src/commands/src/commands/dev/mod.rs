@@ -7,7 +7,7 @@ mod welcome;
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -41,7 +41,8 @@ pub struct Dev {
     #[arg(long)]
     data: Option<PathBuf>,
     /// The remote store: s3://bucket/prefix, file:///dir or memory://. Default: a directory below --data. S3 takes its endpoint
-    /// and credentials from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    /// and credentials from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from KAFKA_STRANDLINE_REMOTE_STORE_… variables.
+    /// Each new data directory needs a prefix of its own.
     #[arg(long)]
     remote: Option<String>,
     /// TLS, a user with a password for PLAIN and SCRAM, and ACLs: all of it made for this start.
@@ -117,11 +118,14 @@ impl Dev {
         let Some((broker, stop)) = super::start(settings, signal).await? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let address = match self.populate(&broker, &prepared).await {
-            Ok(address) => address,
-            Err(error) => {
+        let address = match stop
+            .run_until_cancelled(self.populate(&broker, &prepared))
+            .await
+        {
+            Some(Ok(address)) => address,
+            ended => {
                 broker.shutdown().await;
-                return Err(error);
+                return ended.transpose().map(|_| ExitCode::SUCCESS);
             }
         };
         let binary = std::env::current_exe().map_err(|e| format!("where this binary is: {e}"))?;
@@ -162,7 +166,11 @@ impl Dev {
             .map_err(|e| e.to_string())?
             .ok_or("the start was cancelled")?;
         let status = async {
-            let address = reachable(self.populate(&broker, &prepared).await?).to_string();
+            let address = tokio::select! {
+                biased;
+                signal = signals.next() => return Ok(child::status_after(signal.as_raw())),
+                address = self.populate(&broker, &prepared) => reachable(address?).to_string(),
+            };
             let mut variables = vec![
                 ("BOOTSTRAP_SERVERS", address.clone()),
                 (BOOTSTRAP_VARIABLE, address),
@@ -247,11 +255,11 @@ impl Prepared {
     }
 }
 
-/// A client on this machine reaches a wildcard address over loopback.
+/// A client on this machine reaches a wildcard address over loopback. Such a listener accepts IPv4 too,
+/// and a container may have no `::1`.
 fn reachable(address: SocketAddr) -> SocketAddr {
-    match address {
-        _ if !address.ip().is_unspecified() => address,
-        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    if address.ip().is_unspecified() {
+        return (Ipv4Addr::LOCALHOST, address.port()).into();
     }
+    address
 }

@@ -44,8 +44,17 @@ impl Secured {
         let at = |name: &str| data.join(name);
         let (trusted, key, client_config) =
             (at("ca.pem"), at("broker.pem"), at("client.properties"));
-        write(&trusted, authority.certificate())?;
-        write(&key, &issued.key_store())?;
+        let earlier = std::fs::read_to_string(&client_config).unwrap_or_default();
+        let is_own = earlier.contains(&format!("PlainLoginModule required username=\"{USER}\""));
+        if let Some(path) = [&trusted, &key, &client_config]
+            .iter()
+            .find(|path| !is_own && path.exists())
+        {
+            return Err(format!(
+                "--secure: {} is not from an earlier start, and would be replaced; give another --data",
+                path.display()
+            ));
+        }
         let client = format!(
             "security.protocol=SASL_SSL\n\
              ssl.truststore.type=PEM\n\
@@ -56,6 +65,8 @@ impl Secured {
             escape_property(&trusted.to_string_lossy())
         );
         write(&client_config, &client)?;
+        write(&trusted, authority.certificate())?;
+        write(&key, &issued.key_store())?;
         let users = format!(
             "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{USER}\" password=\"{password}\" \
              user_{USER}=\"{password}\";"

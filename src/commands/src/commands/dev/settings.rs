@@ -6,6 +6,7 @@ use std::path::Path;
 use strandline_broker::settings::{Properties, Settings, key_of_variable};
 use strandline_metadata::METADATA_TOPIC;
 use strandline_metadata::config::broker_or_listener_def;
+use strandline_metadata::config::quantity::parse_for_key;
 
 use super::Dev;
 use super::security::Secured;
@@ -73,13 +74,23 @@ impl Given {
             let Some(key) = key.filter(|_| !name.ends_with("_OPTS")) else {
                 continue;
             };
+            let value = in_base_unit(&key, value);
             if let Some(reason) = objection(&key, &value) {
                 given.ignored.entry(reason).or_default().push(name);
             } else {
                 given.values.insert(key, value);
             }
         }
-        given.values.extend(parse_overrides(&dev.overrides)?);
+        let overrides = parse_overrides(&dev.overrides)?;
+        given.values.retain(|key, _| {
+            !overrides
+                .iter()
+                .any(|(other, _)| without_unit(key) == without_unit(other))
+        });
+        for (key, value) in overrides {
+            let value = in_base_unit(&key, value);
+            given.values.insert(key, value);
+        }
         Ok(given)
     }
 
@@ -137,6 +148,21 @@ impl Given {
         tell_oddities(&properties);
         Settings::resolve_with_log_dir(&properties, log_dir).map_err(|e| e.to_string())
     }
+}
+
+/// `log.retention.ms` and `log.retention.hours` are one setting.
+fn without_unit(key: &str) -> &str {
+    let stripped = [".ms", ".minutes", ".hours"]
+        .iter()
+        .find_map(|unit| key.strip_suffix(unit));
+    stripped.unwrap_or(key)
+}
+
+/// `7d` as milliseconds, and `1GB` as bytes. The setting's own check reports any other value.
+fn in_base_unit(key: &str, value: String) -> String {
+    parse_for_key(key, &value)
+        .and_then(Result::ok)
+        .map_or(value, |number| number.to_string())
 }
 
 /// The reason why a variable is not applied.
