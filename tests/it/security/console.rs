@@ -51,13 +51,14 @@ async fn without_authentication_only_the_own_page_on_this_machine_is_served() {
 
     broker.stop().await;
     broker.set_property("strandline.console.anonymous.enable", "true");
-    broker.set_property("strandline.console.allowed.hosts", "other, Console.Example");
+    let hosts = "other, Console.Example, https://url.example/console";
+    broker.set_property("strandline.console.allowed.hosts", hosts);
     broker.resume().await;
     let proxied = Browser::at(broker.http_address()).with("x-forwarded-for", "192.0.2.1");
-    proxied
-        .with("host", "console.example:9644")
-        .ok("describe_topic", topic.clone())
-        .await;
+    for host in ["console.example:9644", "url.example"] {
+        let browser = proxied.with("host", host);
+        browser.ok("describe_topic", topic.clone()).await;
+    }
     proxied
         .with("host", "site.example")
         .fails("describe_topic", topic.clone(), "403")

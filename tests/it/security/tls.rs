@@ -199,7 +199,10 @@ async fn either_side_that_does_not_speak_tls_is_named_in_the_log() {
     ]);
     let plain = &broker.addresses()[1];
     assert!(Client::connect_secured(plain, &tls).await.is_err());
+    let mut browser = tokio::net::TcpStream::connect(plain).await.unwrap();
+    browser.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     for reason in [
+        "the client speaks HTTP",
         "does not speak TLS",
         "speaks TLS, and this listener does not",
     ] {
