@@ -107,6 +107,7 @@ pub struct Consumer {
     cluster: Arc<Cluster>,
     options: ConsumerOptions,
     membership: Option<GroupMember>,
+    keeps_positions: bool,
     joining: Duration,
     positions: BTreeMap<Key, Position>,
     /// Which assignment of the group the positions belong to. A fetch of an earlier one began elsewhere.
@@ -131,6 +132,7 @@ impl Consumer {
             cluster,
             options,
             membership: None,
+            keeps_positions: false,
             joining: Duration::ZERO,
             positions: BTreeMap::new(),
             assignment: 0,
@@ -183,6 +185,7 @@ impl Consumer {
                 member,
             )),
         });
+        consumer.keeps_positions = member.keeps_positions;
         consumer.resubscribe(topics);
         consumer
     }
@@ -333,7 +336,8 @@ impl Consumer {
             // The next owner of these partitions begins at the offsets that are committed here.
             self.commit().await?;
         }
-        let before = std::mem::take(&mut self.positions);
+        let mut before = std::mem::take(&mut self.positions);
+        before.retain(|_, _| self.keeps_positions);
         self.assignment += 1;
         self.aborted.clear();
         self.consumed.clear();
@@ -348,7 +352,6 @@ impl Consumer {
             OffsetReset::Latest | OffsetReset::None => LATEST,
         };
         for key in assignment {
-            // A partition that stays continues at its position, also without commits.
             let own = before.get(&key).and_then(|position| position.offset);
             let offset = offsets.get(&key).copied().max(own);
             if offset.is_none() && self.options.reset == OffsetReset::None {

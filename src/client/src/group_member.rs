@@ -26,6 +26,9 @@ pub struct GroupOptions {
     pub instance_id: Option<String>,
     /// `group.remote.assignor`
     pub remote_assignor: Option<String>,
+    /// A partition that stays through a rebalance continues at its position. Otherwise it returns to
+    /// the committed offset, as a caller needs who aborts its transaction at a rebalance.
+    pub keeps_positions: bool,
 }
 
 pub(crate) enum GroupMember {

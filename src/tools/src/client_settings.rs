@@ -162,6 +162,7 @@ fn group_options(properties: &Properties) -> Result<GroupOptions, Failure> {
         ("classic", GroupProtocol::Classic),
     ];
     let mut member = GroupOptions::default();
+    member.keeps_positions = true;
     member.protocol = properties
         .choice("group.protocol", &protocols)?
         .unwrap_or_default();
