@@ -6,7 +6,7 @@
 
 use strandline_security::jaas::JAAS_LOCATION;
 
-use crate::command::{Failure, warn};
+use crate::failure::{Failure, warn};
 use crate::properties::Properties;
 
 const TABLE: &str = include_str!("../data/client-properties.tsv");

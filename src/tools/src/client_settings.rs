@@ -12,8 +12,11 @@ use strandline_security::jaas::{JAAS_LOCATION, location_in_java_options};
 use strandline_wire::compression::Compression;
 
 use crate::client_properties::{ClientKind, review};
-use crate::command::{BOOTSTRAP_VARIABLE, Failure, warn};
+use crate::failure::{Failure, warn};
 use crate::properties::Properties;
+
+/// Replaces `--bootstrap-server` where the option is not given.
+pub const BOOTSTRAP_VARIABLE: &str = "STRANDLINE_BOOTSTRAP_SERVER";
 
 /// The client's settings of a properties file.
 pub fn options(

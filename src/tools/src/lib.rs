@@ -22,6 +22,7 @@ mod delegation_tokens;
 mod delete_records;
 mod deserializer;
 mod dump_log;
+mod failure;
 mod features;
 mod formatter;
 mod get_offsets;
@@ -59,7 +60,8 @@ use std::process::ExitCode;
 
 use futures::future::LocalBoxFuture;
 
-pub use command::{BOOTSTRAP_VARIABLE, Failure, Outcome, client_options};
+pub use client_settings::BOOTSTRAP_VARIABLE;
+pub use command::{Failure, Outcome, client_options};
 pub use properties::place_of_property;
 pub use scram::{first_user, set_scram_password};
 

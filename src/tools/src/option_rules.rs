@@ -11,7 +11,7 @@
 
 use clap::parser::ValueSource;
 
-use crate::command::warn;
+use crate::failure::warn;
 
 const TABLE: &str = include_str!("../data/option-rules.tsv");
 

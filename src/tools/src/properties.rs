@@ -7,7 +7,7 @@ use std::time::Duration;
 use strandline_security::references::Providers;
 use strandline_types::{parse_properties, property_warning};
 
-use crate::command::{Failure, warn};
+use crate::failure::{Failure, warn};
 
 #[cfg(test)]
 thread_local! {
