@@ -295,11 +295,7 @@ impl Consumer {
             return Ok(());
         };
         if !self.consumed.is_empty() && membership.is_joined() {
-            match membership.commit(&self.consumed).await {
-                // A topic was deleted. The offsets of the others are committed.
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-                committed => committed?,
-            }
+            membership.commit(&self.consumed).await?;
             self.consumed.clear();
         }
         Ok(())
@@ -308,7 +304,7 @@ impl Consumer {
     /// Commits, if it commits by itself, and leaves its group.
     pub async fn close(mut self) -> Result<(), ClientError> {
         if self.options.auto_commit.is_some() {
-            self.commit().await?;
+            self.auto_commit().await?;
         }
         match &mut self.membership {
             Some(membership) => membership.leave().await,
@@ -316,9 +312,20 @@ impl Consumer {
         }
     }
 
+    /// An automatic commit leaves out the offsets of a deleted topic, which would end the consumer.
+    async fn auto_commit(&mut self) -> Result<(), ClientError> {
+        match self.commit().await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                self.consumed.clear();
+                Ok(())
+            }
+            committed => committed,
+        }
+    }
+
     async fn commit_if_due(&mut self) -> Result<(), ClientError> {
         match self.options.auto_commit {
-            Some(interval) if self.committed_at.elapsed() >= interval => self.commit().await,
+            Some(interval) if self.committed_at.elapsed() >= interval => self.auto_commit().await,
             _ => Ok(()),
         }
     }
@@ -334,7 +341,7 @@ impl Consumer {
         }
         if self.options.auto_commit.is_some() {
             // The next owner of these partitions begins at the offsets that are committed here.
-            self.commit().await?;
+            self.auto_commit().await?;
         }
         let mut before = std::mem::take(&mut self.positions);
         before.retain(|_, _| self.keeps_positions);
