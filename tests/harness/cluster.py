@@ -58,7 +58,8 @@ class Cluster:
     def tier(self, arguments, status=0):
         command = [STRANDLINE, "tier", *arguments.split(), "--json", "--http", "127.0.0.1:9641"]
         done = subprocess.run(command, capture_output=True, check=False)
-        assert status in (None, done.returncode), (arguments, done.stdout[-3000:], done.stderr[-1000:])
+        expected = status(json.loads(done.stdout)) if callable(status) else status
+        assert done.returncode == expected, (arguments, done.stdout[-3000:], done.stderr[-1000:])
         return json.loads(done.stdout)
 
     def restore_command(self, *options):

@@ -32,6 +32,7 @@ fn each_bound_has_a_test_that_exists() {
     for folder in ["src", "tiering", "tests"] {
         functions(&root.join(folder), &mut known);
     }
+    assert!(table.lines().count() > 20, "the table was not read");
     let mut wrong = Vec::new();
     for line in table.lines() {
         let [subject, _, tests] = line.split('\t').collect::<Vec<_>>()[..] else {

@@ -74,7 +74,7 @@ def case(machine):
     passes = 0
     while passes < 10 or sum(cluster.offsets("expiring", "earliest")) < 500:
         # While retention overtakes the uploads, the topic has no remote segment, and its scrub fails.
-        of_topic = cluster.tier("scrub --topic expiring", None)
+        of_topic = cluster.tier("scrub --topic expiring", lambda report: 0 if report["objects"] else 1)
         assert cluster.tier("scrub")["faults"] == of_topic["faults"] == []
         passes += 2 if of_topic["objects"] else 0
     assert sum(metric(node, 'strandline_remote_requests_total{op="delete"') for node in cluster.nodes) > 0
