@@ -137,8 +137,8 @@ pub async fn open_tier(
     Ok((Some(Arc::new(tier)), keepers))
 }
 
-/// Whether the store is a directory beside the logs, in a directory that no other user can enter. No
-/// rival writes a marker there, as in the temporary directory of `strandline dev`.
+/// Whether the store is a directory beside the logs, in a directory that no other user can enter, as
+/// with `strandline dev -- COMMAND`. A rival of the same user is then noticed only by a later check.
 fn is_private(url: &str, settings: &Settings) -> bool {
     let parent = url
         .strip_prefix("file://")

@@ -297,18 +297,11 @@ async fn consume(
             for one in &records {
                 consumer.consumed_until(&one.topic, one.partition, one.record.offset);
             }
-            return close(
-                consumer,
-                before,
-                result.and(error.map_or(Ok(()), |reason| Err(Failure::stderr(reason)))),
-            )
-            .await;
+            count = before;
+            result = result.and(error.map_or(Ok(()), |reason| Err(Failure::stderr(reason))));
+            break;
         }
     }
-    close(consumer, count, result).await
-}
-
-async fn close(consumer: Consumer, count: u64, result: Outcome) -> (u64, Outcome) {
     if let Err(error) = consumer.close().await {
         eprintln!("{}", told(&error));
     }

@@ -2,8 +2,8 @@
 //! own, [`migrate_groups`], for migrations from Kafka.
 //!
 //! One file a tool. [`run`] finds a tool by its name, with or without `.sh`; each tool's options are a `clap`
-//! structure, and the parts that all tools share are in `command`. Output that scripts read is Kafka 4.3's to the
-//! letter.
+//! structure. `command` parses them under the rules of `spelling` and `option_rules`, and `client_settings` makes the
+//! clients under those of `client_properties`. Output that scripts read is Kafka 4.3's to the letter.
 
 mod acls;
 mod broker_api_versions;
