@@ -8,8 +8,11 @@ use object_store::ObjectMeta;
 use strandline_metadata::recovery::RecoveryImage;
 
 use super::format::{BUNDLES, POINTS, PointKey, TailBundleId};
-use super::objects::read_point_object;
+use super::objects::{ObjectError, read_point_object};
 use crate::store::RemoteStore;
+
+/// A listing is repeated if one of its restore points expires before it is read.
+const LISTINGS: usize = 5;
 
 /// The bundles that some restore points name.
 #[derive(Default)]
@@ -17,6 +20,8 @@ struct Named {
     bundles: BTreeSet<TailBundleId>,
     /// A restore point that cannot be read may name any earlier bundle.
     unread: Option<u64>,
+    /// A listed restore point was deleted, so the listing may lack its successor.
+    is_outdated: bool,
 }
 
 impl Named {
@@ -25,7 +30,10 @@ impl Named {
         for key in keys {
             match read_point_object(store, *key).await {
                 Ok((_, point)) => named.bundles.extend(point.bundles.into_keys()),
-                Err(_) => named.unread = named.unread.max(Some(key.id)),
+                Err(error) => {
+                    named.unread = named.unread.max(Some(key.id));
+                    named.is_outdated |= matches!(error, ObjectError::Missing(_));
+                }
             }
         }
         named
@@ -43,6 +51,26 @@ pub(crate) async fn list_unknown(
     recovery: &RecoveryImage,
     is_young: impl Fn(&ObjectMeta) -> bool,
 ) -> object_store::Result<Vec<(ObjectMeta, bool)>> {
+    for _ in 1..LISTINGS {
+        let listing = list_once(store, recovery, &is_young).await?;
+        if !listing.is_outdated {
+            return Ok(listing.objects);
+        }
+    }
+    Ok(list_once(store, recovery, &is_young).await?.objects)
+}
+
+struct Listing {
+    objects: Vec<(ObjectMeta, bool)>,
+    /// Unknown bundles may count as known.
+    is_outdated: bool,
+}
+
+async fn list_once(
+    store: &RemoteStore,
+    recovery: &RecoveryImage,
+    is_young: &impl Fn(&ObjectMeta) -> bool,
+) -> object_store::Result<Listing> {
     let list = |folder| {
         store
             .reads
@@ -81,5 +109,67 @@ pub(crate) async fn list_unknown(
         });
         listed.push((object, is_unknown));
     }
-    Ok(listed)
+    Ok(Listing {
+        objects: listed,
+        is_outdated: of_kept.is_some_and(|kept| kept.is_outdated),
+    })
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "stands in for an expiry")]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use futures::FutureExt;
+    use object_store::ObjectStoreExt;
+
+    use super::*;
+    use crate::orphans::tests::store_with;
+    use crate::restore_point::format::{PointObject, RestorePoint};
+
+    #[tokio::test]
+    async fn a_restore_point_that_expires_during_the_listing_hides_no_unknown_bundle() {
+        let (store, _) = store_with(0).await;
+        let bundle = TailBundleId::fresh(1, 7);
+        let path = store.keys.object(&bundle.object().key);
+        store.uploads.put(&path, "x".into()).await.unwrap();
+        let mut paths = Vec::new();
+        for id in [1, 2] {
+            let point = RestorePoint {
+                key: PointKey {
+                    id,
+                    time_ms: 1,
+                    is_complete: true,
+                },
+                image: Vec::new(),
+                tails: BTreeMap::new(),
+                bundles: BTreeMap::from([(bundle, 1)]),
+                unavailable: BTreeSet::new(),
+            };
+            let path = store.keys.object(&point.key.object().key);
+            let bytes = PointObject::new(&point).encode();
+            store.uploads.put(&path, bytes.into()).await.unwrap();
+            paths.push(path);
+        }
+        // The second restore point is kept, and deleted as soon as it is listed.
+        let is_young = |object: &ObjectMeta| {
+            let expires = object.location == paths[1];
+            if expires {
+                store
+                    .uploads
+                    .delete(&paths[1])
+                    .now_or_never()
+                    .unwrap()
+                    .unwrap();
+            }
+            expires
+        };
+        let listed = list_unknown(&store, &RecoveryImage::default(), is_young).await;
+        let listed: Vec<_> = listed
+            .unwrap()
+            .into_iter()
+            .map(|(o, is)| (o.location, is))
+            .collect();
+        assert_eq!(listed, [(paths[0].clone(), true), (path, true)]);
+    }
 }
