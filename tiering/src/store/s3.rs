@@ -23,6 +23,23 @@ pub(super) const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL_S3";
 /// The signature of a URL is good for this long.
 const SIGNED_FOR: Duration = Duration::from_secs(60);
 
+/// The prefixes of regions whose AWS partition is not under `amazonaws.com`, with its domain.
+const PARTITIONS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+];
+
+/// `None` where the default of `object_store` is right.
+fn partition_endpoint(region: &str) -> Option<String> {
+    let mut partitions = PARTITIONS.iter();
+    let (_, domain) = partitions.find(|(prefix, _)| region.starts_with(prefix))?;
+    Some(format!("https://s3.{region}.{domain}"))
+}
+
 /// The options of the `AWS_…` variables, less those that the properties replace.
 fn configure(config: &RemoteStoreConfig, environment: &Environment) -> AmazonS3Builder {
     use AmazonS3ConfigKey as Key;
@@ -68,6 +85,11 @@ pub(super) async fn connect(
     // The order in which the builder chooses.
     let endpoint = common.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
     let endpoint = endpoint.or_else(|| common.get_config_value(&AmazonS3ConfigKey::Endpoint));
+    if let (None, Some(own)) = (&endpoint, partition_endpoint(&region)) {
+        common = common
+            .with_endpoint(own)
+            .with_virtual_hosted_style_request(false);
+    }
     let bundle = environment
         .get(CaBundle::VARIABLE)
         .map(CaBundle::read)
@@ -172,6 +194,34 @@ fn location_constraint(region: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_region_has_the_endpoint_of_its_partition() {
+        for (region, endpoint, expected) in [
+            ("eu-west-1", None, "s3.eu-west-1.amazonaws.com"),
+            ("us-gov-west-1", None, "s3.us-gov-west-1.amazonaws.com"),
+            ("cn-north-1", None, "s3.cn-north-1.amazonaws.com.cn"),
+            ("eusc-de-east-1", None, "s3.eusc-de-east-1.amazonaws.eu"),
+            ("us-isob-east-1", None, "s3.us-isob-east-1.sc2s.sgov.gov"),
+            ("cn-north-1", Some("https://store.test"), "store.test"),
+        ] {
+            let config = RemoteStoreConfig {
+                url: "s3://bucket".into(),
+                endpoint: endpoint.map(str::to_owned),
+                region: Some(region.into()),
+                access_key_id: Some("id".into()),
+                secret_access_key: Some(strandline_types::Secret::new("secret")),
+                create_bucket: false,
+            };
+            let clients = connect(&config, "bucket", &Environment::of(&[]), None).await;
+            let BucketApi::S3(bucket) = clients.unwrap().api else {
+                panic!("not S3");
+            };
+            // The request is only signed.
+            let request = bucket.creation().await.unwrap();
+            assert_eq!(request.uri().host(), Some(expected));
+        }
+    }
 
     #[test]
     fn a_bucket_outside_the_default_region_names_its_location() {
