@@ -15,6 +15,10 @@ pub(super) struct BrokerIndex(usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PartitionIndex(usize);
 
+/// A position in the topics of an [`Assignment`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct TopicIndex(usize);
+
 /// Brokers without a rack share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Rack(usize);
@@ -27,13 +31,21 @@ pub(super) struct Broker {
     pub is_registered: bool,
     pub free_bytes: u64,
     pub replicas: usize,
+    topic_replicas: HashMap<TopicIndex, usize>,
     pub bytes: u64,
     /// The replicas that may move, with their bytes. Their order is unrelated to their topics, so
     /// any part of the list has a share of each topic.
     pub movable: Vec<(PartitionIndex, u64)>,
 }
 
+impl Broker {
+    pub fn replicas_of(&self, topic: TopicIndex) -> usize {
+        self.topic_replicas.get(&topic).copied().unwrap_or(0)
+    }
+}
+
 pub(super) struct Partition {
+    pub topic: TopicIndex,
     pub replicas: Vec<BrokerIndex>,
     pub bytes: u64,
     pub is_movable: bool,
@@ -57,6 +69,7 @@ impl Assignment {
                 is_registered: true,
                 free_bytes,
                 replicas: 0,
+                topic_replicas: HashMap::new(),
                 bytes: 0,
                 movable: Vec::new(),
             }
@@ -76,7 +89,13 @@ impl Assignment {
                 index
             })
         };
+        let mut topics = HashMap::new();
+        let mut topic_of = |id| {
+            let next = TopicIndex(topics.len());
+            *topics.entry(id).or_insert(next)
+        };
         let partitions = layout.partitions.iter().map(|partition| Partition {
+            topic: topic_of(partition.id.topic_id),
             replicas: partition.replicas.iter().map(&mut index_of).collect(),
             bytes: partition.bytes,
             is_movable: partition.is_movable,
@@ -125,6 +144,34 @@ impl Assignment {
         (0..self.partitions.len()).map(PartitionIndex)
     }
 
+    /// The topics that have several partitions, with these. Any other topic is even.
+    pub fn divided_topics(&self) -> Vec<(TopicIndex, Vec<PartitionIndex>)> {
+        let mut topics = BTreeMap::<usize, Vec<_>>::new();
+        for partition in self.partitions() {
+            topics
+                .entry(self.partition(partition).topic.0)
+                .or_default()
+                .push(partition);
+        }
+        let divided = topics
+            .into_iter()
+            .filter(|(_, partitions)| partitions.len() > 1);
+        divided
+            .map(|(topic, partitions)| (TopicIndex(topic), partitions))
+            .collect()
+    }
+
+    /// Whether a move leaves the partition's topic spread at least as evenly.
+    pub fn keeps_topic(
+        &self,
+        partition: PartitionIndex,
+        from: BrokerIndex,
+        to: BrokerIndex,
+    ) -> bool {
+        let topic = self.partition(partition).topic;
+        self.broker(from).replicas_of(topic) > self.broker(to).replicas_of(topic)
+    }
+
     /// The replicas in `rack` that stay when the one on `leaving` and those on draining brokers go.
     pub fn neighbours(&self, partition: PartitionIndex, leaving: BrokerIndex, rack: Rack) -> usize {
         let others = self
@@ -162,11 +209,16 @@ impl Assignment {
         let moved = self.partition_mut(partition);
         moved.is_changed = true;
         let bytes = moved.bytes;
+        let topic = moved.topic;
         if let Some(replica) = moved.replicas.iter_mut().find(|b| **b == from) {
             *replica = to;
         }
         let source = self.broker_mut(from);
         source.replicas = source.replicas.saturating_sub(1);
+        source
+            .topic_replicas
+            .entry(topic)
+            .and_modify(|count| *count = count.saturating_sub(1));
         source.bytes = source.bytes.saturating_sub(bytes);
         self.count(partition, to);
         let target = self.broker_mut(to);
@@ -180,11 +232,10 @@ impl Assignment {
         self.broker_mut(to).movable.push(replica);
     }
 
-    /// Fills each broker's list of movable replicas.
-    pub fn list_movable(&mut self) {
+    /// Fills each broker's list of movable replicas with those of `partitions`.
+    pub fn list_movable(&mut self, partitions: impl Iterator<Item = PartitionIndex>) {
         self.brokers.iter_mut().for_each(|b| b.movable.clear());
-        let mut movable: Vec<_> = self
-            .partitions()
+        let mut movable: Vec<_> = partitions
             .filter(|p| self.partition(*p).is_movable)
             .collect();
         movable.sort_unstable_by_key(|partition| scramble(partition.0));
@@ -216,8 +267,10 @@ impl Assignment {
     }
 
     fn count(&mut self, partition: PartitionIndex, broker: BrokerIndex) {
-        let bytes = self.partition(partition).bytes;
+        let Partition { topic, bytes, .. } = *self.partition(partition);
         let broker = self.broker_mut(broker);
+        let of_topic = broker.topic_replicas.entry(topic).or_default();
+        *of_topic = of_topic.saturating_add(1);
         broker.replicas = broker.replicas.saturating_add(1);
         broker.bytes = broker.bytes.saturating_add(bytes);
     }

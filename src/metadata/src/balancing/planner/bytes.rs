@@ -1,6 +1,9 @@
 //! Swaps of a large replica for a small one, which even out local bytes and keep the numbers.
+//! A swap leaves each topic as even as it was.
 
-use super::assignment::{Assignment, BrokerIndex};
+use std::collections::HashMap;
+
+use super::assignment::{Assignment, BrokerIndex, TopicIndex};
 
 /// A broker within this fraction of the mean needs no swap.
 const TOLERANCE_DIVISOR: u64 = 10;
@@ -48,31 +51,58 @@ fn best_swap(
     light: BrokerIndex,
 ) -> Option<(usize, usize)> {
     let gap = (assignment.broker(heavy).bytes).saturating_sub(assignment.broker(light).bytes);
-    let (small, small_bytes) = cheapest(assignment, light, heavy, Some)?;
-    let (large, _) = cheapest(assignment, heavy, light, |bytes| {
-        let shifted = bytes.checked_sub(small_bytes)?;
-        let gain = shifted.min(gap.checked_sub(shifted)?);
-        (shifted >= small_bytes && gain >= LEAST_GAIN_BYTES).then(|| gap.saturating_sub(gain))
-    })?;
-    Some((large, small))
+    let smallest = smallest_replicas(assignment, light, heavy);
+    let mut best = None;
+    for (large, (partition, bytes)) in assignment.broker(heavy).movable.iter().enumerate() {
+        let of_topic = smallest
+            .of_topic
+            .get(&assignment.partition(*partition).topic);
+        let of_any = smallest
+            .of_any
+            .iter()
+            .filter(|_| assignment.keeps_topic(*partition, heavy, light));
+        for (small, small_bytes) in of_any.chain(of_topic) {
+            let shifted = bytes.saturating_sub(*small_bytes);
+            let gain = shifted.min(gap.saturating_sub(shifted));
+            // The gain comes first, because the rules take longer to check.
+            if shifted >= *small_bytes
+                && gain >= LEAST_GAIN_BYTES
+                && best.is_none_or(|(_, most)| gain > most)
+                && assignment.may_move(*partition, heavy, light)
+            {
+                best = Some(((large, *small), gain));
+            }
+        }
+    }
+    best.map(|(positions, _)| positions)
 }
 
-/// The position and the cost of the replica that may move at the least `cost` of its bytes.
-fn cheapest(
+/// The positions and the bytes of the smallest replicas that may move to another broker.
+#[derive(Default)]
+struct SmallestReplicas {
+    /// In exchange for a replica of the same topic.
+    of_topic: HashMap<TopicIndex, (usize, u64)>,
+    /// In exchange for a replica of any topic.
+    of_any: Option<(usize, u64)>,
+}
+
+fn smallest_replicas(
     assignment: &Assignment,
     from: BrokerIndex,
     to: BrokerIndex,
-    cost: impl Fn(u64) -> Option<u64>,
-) -> Option<(usize, u64)> {
-    let mut best = None;
+) -> SmallestReplicas {
+    let mut smallest = SmallestReplicas::default();
     for (position, (partition, bytes)) in assignment.broker(from).movable.iter().enumerate() {
-        // The cost comes first, because the rules take longer to check.
-        if let Some(cost) = cost(*bytes)
-            && best.is_none_or(|(_, least)| cost < least)
-            && assignment.may_move(*partition, from, to)
-        {
-            best = Some((position, cost));
+        let topic = assignment.partition(*partition).topic;
+        let is_smaller =
+            |known: Option<&(usize, u64)>| known.is_none_or(|(_, least)| bytes < least);
+        if is_smaller(smallest.of_topic.get(&topic)) && assignment.may_move(*partition, from, to) {
+            smallest.of_topic.insert(topic, (position, *bytes));
+            if is_smaller(smallest.of_any.as_ref()) && assignment.keeps_topic(*partition, from, to)
+            {
+                smallest.of_any = Some((position, *bytes));
+            }
         }
     }
-    best
+    smallest
 }

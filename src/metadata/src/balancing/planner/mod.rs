@@ -1,7 +1,8 @@
 //! Plans replica moves. The same layout always gives the same plan.
 //!
 //! The goals, in order of priority: no replicas on draining brokers, replicas in different racks,
-//! equal numbers of replicas, similar local bytes, equal numbers of preferred leaders. Each step
+//! equal numbers of replicas, similar local bytes, equal numbers of preferred leaders. Numbers are
+//! evened out within each topic before their totals, because traffic differs by topic. Each step
 //! improves one goal and worsens none before it, so planning ends, and a second plan is empty.
 
 mod assignment;
@@ -51,7 +52,8 @@ pub fn plan(layout: &Layout, goal: Goal) -> Vec<PlannedMove> {
         Goal::Balance => {
             // A swap can make a move of an earlier step possible.
             while replicas::spread_over_racks(&mut assignment)
-                | replicas::even_out(&mut assignment)
+                | replicas::even_out_topics(&mut assignment)
+                | replicas::even_out_totals(&mut assignment)
                 | bytes::even_out(&mut assignment)
             {}
         }

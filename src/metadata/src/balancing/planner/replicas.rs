@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::assignment::{Assignment, BrokerIndex, PartitionIndex, Rack, scramble};
+use super::assignment::{Assignment, Broker, BrokerIndex, PartitionIndex, Rack, scramble};
 use crate::balancing::BrokerRole;
 
 /// A move takes the replica of the best size among so many.
@@ -85,7 +85,8 @@ fn best_target(
     targets.min_by_key(|broker| {
         let broker = assignment.broker(*broker);
         let neighbours = assignment.neighbours(partition, from, broker.rack);
-        (neighbours, broker.replicas, broker.bytes)
+        let of_topic = broker.replicas_of(assignment.partition(partition).topic);
+        (neighbours, of_topic, broker.replicas, broker.bytes)
     })
 }
 
@@ -112,21 +113,36 @@ pub(super) fn spread_over_racks(assignment: &mut Assignment) -> bool {
     has_moved
 }
 
-/// Moves replicas from brokers with the most to brokers with at least two fewer. Returns whether
-/// any moved.
-pub(super) fn even_out(assignment: &mut Assignment) -> bool {
-    assignment.list_movable();
+/// Evens out the replicas of each topic. Returns whether any moved.
+pub(super) fn even_out_topics(assignment: &mut Assignment) -> bool {
+    let mut has_moved = false;
+    for (topic, partitions) in assignment.divided_topics() {
+        assignment.list_movable(partitions.into_iter());
+        has_moved |= even_out(assignment, |broker| broker.replicas_of(topic));
+    }
+    has_moved
+}
+
+/// Evens out the replicas of all topics together. Returns whether any moved.
+pub(super) fn even_out_totals(assignment: &mut Assignment) -> bool {
+    assignment.list_movable(assignment.partitions());
+    even_out(assignment, |broker| broker.replicas)
+}
+
+/// Moves listed replicas from brokers with the highest `count` to brokers with at least two fewer.
+fn even_out(assignment: &mut Assignment, count: impl Fn(&Broker) -> usize) -> bool {
+    let load = |broker: &Broker| (count(broker), broker.replicas);
     let mut targets = assignment.active_brokers();
     let mut sources = targets.clone();
+    sources.retain(|broker| count(assignment.broker(*broker)) > 1);
     // No replica of the broker may go to the rack.
     let mut closed = HashSet::new();
     let mut moves = 0;
-    while let Some(from) = (sources.iter().copied()).max_by_key(|b| assignment.broker(*b).replicas)
-    {
-        targets.sort_by_key(|broker| assignment.broker(*broker).replicas);
+    while let Some(from) = (sources.iter().copied()).max_by_key(|b| load(assignment.broker(*b))) {
+        targets.sort_by_key(|broker| load(assignment.broker(*broker)));
         let source = assignment.broker(from);
         let fewer =
-            |to: &BrokerIndex| assignment.broker(*to).replicas < source.replicas.saturating_sub(1);
+            |to: &BrokerIndex| count(assignment.broker(*to)) < count(source).saturating_sub(1);
         let found = targets.iter().copied().take_while(fewer).find_map(|to| {
             let rack = assignment.broker(to).rack;
             if closed.contains(&(from, rack)) {
@@ -159,7 +175,7 @@ fn best_replica(
     round: usize,
 ) -> Option<usize> {
     let (source, target) = (assignment.broker(from), assignment.broker(to));
-    let surplus = source.replicas.saturating_sub(target.replicas) as u64;
+    let surplus = source.replicas.saturating_sub(target.replicas).max(2) as u64;
     let ideal = source
         .bytes
         .saturating_sub(target.bytes)
@@ -167,7 +183,10 @@ fn best_replica(
     let start = scramble(round).checked_rem(source.movable.len() as u64)? as usize;
     let replicas = || source.movable.iter().enumerate();
     (replicas().skip(start).chain(replicas().take(start)))
-        .filter(|(_, (partition, _))| assignment.may_move(*partition, from, to))
+        .filter(|(_, (partition, _))| {
+            assignment.may_move(*partition, from, to)
+                && assignment.keeps_topic(*partition, from, to)
+        })
         .take(CANDIDATES)
         .min_by_key(|(_, (_, bytes))| bytes.abs_diff(ideal))
         .map(|(position, _)| position)

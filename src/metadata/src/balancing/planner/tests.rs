@@ -32,6 +32,22 @@ fn partition(number: usize, replicas: &[i32], bytes: u64) -> PartitionLayout {
     }
 }
 
+fn of_topic(topic: u128, mut partition: PartitionLayout) -> PartitionLayout {
+    partition.id.topic_id = TopicId(Uuid::from_u128(topic));
+    partition
+}
+
+/// A layout for each topic.
+fn topics(layout: &Layout) -> Vec<Layout> {
+    let ids: BTreeSet<_> = layout.partitions.iter().map(|p| p.id.topic_id).collect();
+    let only = |id| {
+        let mut topic = layout.clone();
+        topic.partitions.retain(|p| p.id.topic_id == id);
+        topic
+    };
+    ids.into_iter().map(only).collect()
+}
+
 /// Three topics of 100 partitions on the first three of `brokers`, which have no racks.
 fn grown(brokers: i32) -> Layout {
     let striped = |n: usize| [0, 1, 2].map(|replica| (n as i32 + replica) % 3);
@@ -107,17 +123,21 @@ fn layouts(
             prop::sample::subsequence(ids[..old].to_vec(), 1..=old.min(4)).prop_shuffle()
         });
         let bytes = prop_oneof![Just(0), 0..100 * MIB, 0..10_000 * MIB];
-        let one = (replicas, bytes, prop::bool::weighted(movable));
-        prop::collection::vec(one, 0..80).prop_map(move |partitions| Layout {
-            brokers: (brokers.iter().zip(0..))
-                .map(|((rack, role), id)| broker(id, Some(*rack).filter(|r| *r > 0), *role))
-                .collect(),
-            partitions: (partitions.iter().enumerate())
-                .map(|(number, (replicas, bytes, is_movable))| PartitionLayout {
-                    is_movable: *is_movable,
-                    ..partition(number, replicas, *bytes)
-                })
-                .collect(),
+        let one = (replicas, bytes, prop::bool::weighted(movable), 0..60_u128);
+        (prop::collection::vec(one, 0..80), 1..20_u128).prop_map(move |(partitions, topics)| {
+            Layout {
+                brokers: (brokers.iter().zip(0..))
+                    .map(|((rack, role), id)| broker(id, Some(*rack).filter(|r| *r > 0), *role))
+                    .collect(),
+                partitions: (partitions.iter().enumerate())
+                    .map(
+                        |(number, (replicas, bytes, is_movable, topic))| PartitionLayout {
+                            is_movable: *is_movable,
+                            ..of_topic(topic % topics, partition(number, replicas, *bytes))
+                        },
+                    )
+                    .collect(),
+            }
         })
     })
 }
@@ -191,14 +211,36 @@ proptest! {
     fn without_racks_the_fewest_moves_make_the_numbers_differ_by_one_at_most(
         mut layout in layouts(1, &[BrokerRole::Active], 1.0),
     ) {
-        prop_assert!(spread(&replicas(&apply(&layout, &plan(&layout, Goal::Balance)))) <= 1);
-        layout.partitions.iter_mut().for_each(|partition| partition.bytes = 0);
+        let after = apply(&layout, &plan(&layout, Goal::Balance));
+        for part in topics(&after).iter().chain([&after]) {
+            prop_assert!(spread(&replicas(part)) <= 1, "{:?}", replicas(part));
+        }
+        for partition in &mut layout.partitions {
+            partition.bytes = 0;
+            partition.id.topic_id = TopicId(Uuid::nil());
+        }
         let moves = plan(&layout, Goal::Balance);
         let (mut before, mut after) = (replicas(&layout), replicas(&apply(&layout, &moves)));
         before.sort_unstable();
         after.sort_unstable();
         let least: u64 = after.iter().zip(before).map(|(a, b)| a.saturating_sub(b)).sum();
         prop_assert_eq!(copies(&moves), least);
+    }
+
+    #[test]
+    fn a_grown_cluster_has_even_leaders_in_each_topic(
+        sizes in prop::collection::vec(1..40_usize, 1..12),
+        brokers in 3..13,
+    ) {
+        let mut layout = grown(brokers);
+        let of_partitions = sizes.iter().zip(0..).flat_map(|(size, topic)| vec![topic; *size]);
+        let partitions = layout.partitions.into_iter().zip(of_partitions);
+        layout.partitions = partitions.map(|(partition, topic)| of_topic(topic, partition)).collect();
+        let after = apply(&layout, &plan(&layout, Goal::Balance));
+        for topic in topics(&after) {
+            prop_assert!(spread(&leaders(&topic)) <= 1, "{:?}", leaders(&topic));
+        }
+        prop_assert!(spread(&leaders(&after)) <= 2, "{:?}", leaders(&after));
     }
 
     #[test]
@@ -220,15 +262,36 @@ fn new_brokers_get_their_share_of_each_topic_and_give_it_back() {
     let mut layout = apply(&before, &moves);
     assert_eq!((replicas(&layout), copies(&moves)), (vec![180; 5], 360));
     assert_eq!(leaders(&layout), [60; 5]);
-    for topic in 0..3 {
-        let shares = totals(&layout, |p, _| u64::from(p.id.partition / 100 == topic));
-        assert!(spread(&shares) <= 25, "{shares:?}");
+    for topic in topics(&layout) {
+        assert_eq!(
+            (replicas(&topic), leaders(&topic)),
+            (vec![60; 5], vec![20; 5])
+        );
     }
     for leaving in [4, 3] {
         layout.brokers[leaving].role = BrokerRole::Draining;
         layout = apply(&layout, &plan(&layout, Goal::Drain));
         assert!(spread(&replicas(&layout)) <= 4, "{:?}", replicas(&layout));
         assert!(spread(&leaders(&layout)) <= 1, "{:?}", leaders(&layout));
+    }
+}
+
+#[test]
+fn topics_are_evened_out_even_if_the_totals_are_even() {
+    let mut layout = grown(6);
+    for (rack, broker) in (0..3).cycle().zip(&mut layout.brokers) {
+        broker.rack = Some(rack.to_string());
+    }
+    let striped = |n: usize| [0, 1, 2].map(|replica| (n as i32 + replica) % 3 + n as i32 / 12 * 3);
+    let one = |n: usize| of_topic(n as u128 / 12, partition(n, &striped(n), MIB));
+    layout.partitions = (0..24).map(one).collect();
+    let moves = plan(&layout, Goal::Balance);
+    assert_eq!(copies(&moves), 36);
+    for topic in topics(&apply(&layout, &moves)) {
+        assert_eq!(
+            (replicas(&topic), leaders(&topic)),
+            (vec![6; 6], vec![2; 6])
+        );
     }
 }
 
