@@ -42,7 +42,8 @@ pub mod operations {
     pub use strandline_remote::ScrubCoverage;
     pub use strandline_services::balancing::{
         BalancePlan, BrokerChange, BrokerStatus, ClusterHealth, ClusterStatus, ClusterTierStatus,
-        DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, VoterStatus,
+        DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, StopVerdict,
+        VoterStatus,
     };
 }
 

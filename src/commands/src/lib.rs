@@ -83,7 +83,7 @@ enum Command {
         #[command(subcommand)]
         command: TierCommand,
     },
-    /// The whole cluster: status, decommission of a broker, balance.
+    /// The whole cluster: status, the check before a stop, decommission of a broker, balance.
     Cluster {
         #[command(subcommand)]
         command: commands::cluster::ClusterCommand,

@@ -1,7 +1,9 @@
-//! Sizes and times on the command line. An ambiguous value is an error that names its readings.
+//! Sizes, durations and times on the command line. An ambiguous value is an error that names its readings.
+
+use std::time::Duration;
 
 use chrono::{DateTime, Datelike, NaiveDateTime};
-use strandline_metadata::config::quantity::parse_bytes;
+use strandline_metadata::config::quantity::{parse_bytes, parse_millis};
 
 const EXAMPLES: &str =
     "give a time with its zone, such as 2026-05-01T12:00:00Z, or milliseconds since 1970";
@@ -10,6 +12,15 @@ const LIKELY_YEARS: std::ops::Range<i32> = 2001..2100;
 
 pub fn size(text: &str) -> Result<u64, String> {
     u64::try_from(parse_bytes(text)?).map_err(|_| format!("{text} is negative"))
+}
+
+/// A plain number is an error, because tools disagree about its unit.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    if text.trim().parse::<u64>().is_ok_and(|number| number > 0) {
+        return Err(format!("{text} needs a unit: {text}s or {text}ms"));
+    }
+    let ms = u64::try_from(parse_millis(text)?).map_err(|_| format!("{text} is negative"))?;
+    Ok(Duration::from_millis(ms))
 }
 
 /// Milliseconds since 1970.

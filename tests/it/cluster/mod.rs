@@ -5,5 +5,6 @@ mod cordon;
 pub(crate) mod internal_topic_creation;
 pub(crate) mod peer_identity;
 mod replication_targets;
+mod rolling_restart;
 pub(crate) mod second_process;
 pub(crate) mod three_brokers;

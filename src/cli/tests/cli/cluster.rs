@@ -32,6 +32,7 @@ fn a_broker_is_added_missed_and_decommissioned() {
         })
     };
     assert_eq!(cluster(&["status"]).0, 1);
+    assert_eq!(cluster(&["can-stop", "1"]).0, 1);
     first.launch();
     status_is(0, "is healthy");
     let bootstrap = format!("{}:9092", first.host);
@@ -59,6 +60,18 @@ fn a_broker_is_added_missed_and_decommissioned() {
     let status: Value = serde_json::from_str(&cluster(&["status", "--json"]).1).unwrap();
     assert_eq!(status["brokers"][1]["leaders"], 2, "{status}");
 
+    let (code, text) = cluster(&["can-stop", "1", "--wait"]);
+    assert!(
+        code == 0
+            && text.contains("warning: the only controller")
+            && text.contains("go offline: t-"),
+        "{text}"
+    );
+    let (code, text) = cluster(&["can-stop", "7", "--wait"]);
+    assert!(code == 1 && text.contains("has no node 7"), "{text}");
+    let (code, text) = cluster(&["can-stop", "1", "--wait", "--timeout", "30"]);
+    assert!(code == 2 && text.contains("30s or 30ms"), "{text}");
+
     let (code, text) = cluster(&["decommission", "1"]);
     assert!(code == 1 && text.contains("would have no voter"), "{text}");
     let (code, text) = cluster(&["decommission", "2"]);
@@ -69,5 +82,10 @@ fn a_broker_is_added_missed_and_decommissioned() {
     assert_eq!(cluster(&["decommission", "2", "--cancel"]).0, 0);
     status_is(0, "2        up");
     drop(second);
+    let (code, text) = cluster(&["can-stop", "1", "--alone", "--wait", "--timeout", "1s"]);
+    assert!(
+        code == 3 && text.contains("cannot stop now.\n  brokers that are down or not in sync: 2"),
+        "{text}"
+    );
     status_is(3, "broker 2 is down");
 }

@@ -9,6 +9,7 @@
 //! | `progress` | how far the operations have come, and what they wait for |
 //! | `report` | the sizes and the upload lag that each broker reports |
 //! | `status`, `tier_status` | the whole cluster's status |
+//! | `stop_check` | whether a node can stop now |
 //! | `voters` | whether the quorum can lose a voter |
 
 mod driver;
@@ -17,6 +18,7 @@ mod report;
 mod requests;
 mod schedule;
 mod status;
+mod stop_check;
 mod tier_status;
 mod voters;
 
@@ -33,6 +35,7 @@ pub use progress::{DecommissionProgress, Operations};
 pub use report::ReportRequest;
 pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share};
 pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};
+pub use stop_check::{StopRule, StopVerdict};
 pub use tier_status::ClusterTierStatus;
 
 /// Every broker has one, and serves operators' requests with it.

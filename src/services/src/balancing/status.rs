@@ -211,9 +211,7 @@ impl ClusterStatus {
 
     fn add_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig) {
         for topic in image.topics() {
-            let overrides = image.topic_configs(&topic.name);
-            let min_isr = topic_value("min.insync.replicas", overrides, config);
-            let min_isr: usize = min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1));
+            let min_isr = min_isr_of(image, &topic.name, config);
             for state in topic.partitions.values() {
                 let replicas = state.replicas.iter();
                 let settled = replicas
@@ -250,6 +248,11 @@ impl ClusterStatus {
             }
         }
     }
+}
+
+pub(super) fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {
+    let min_isr = topic_value("min.insync.replicas", image.topic_configs(topic), config);
+    min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1))
 }
 
 fn state_of(image: &ClusterImage, broker: &BrokerImage) -> &'static str {

@@ -4,6 +4,7 @@ use anyhow::Result;
 use rustix::process::Signal;
 
 use super::Worker;
+use crate::client::Unavailable;
 use crate::cluster::NodeId;
 use crate::random::{pause, pick};
 
@@ -13,6 +14,22 @@ impl Worker<'_> {
         self.event(format!("stop node {node}"));
         self.run.cluster.stop(node)?;
         self.restart(&[node])
+    }
+
+    /// Restarts every node as soon as the cluster says that it can stop.
+    pub(super) fn restart_in_turn(&mut self) -> Result<()> {
+        for node in self.run.cluster.nodes() {
+            let route = format!("/cluster/can-stop?node={node}");
+            self.client.retry(&route, |client| {
+                let verdict = client.call_route("GET", &route)?;
+                let can_stop = (verdict["can_stop"] == true).then_some(());
+                Ok(can_stop.ok_or_else(|| Unavailable(verdict.to_string()))?)
+            })?;
+            self.event(format!("stop node {node}"));
+            self.run.cluster.stop(node)?;
+            self.start_nodes(&[node])?;
+        }
+        Ok(())
     }
 
     pub(super) fn kill(&mut self) -> Result<()> {

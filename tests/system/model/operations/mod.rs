@@ -143,6 +143,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Admin, 4, disable_and_enable_tiering),
     operation!(Admin, 4, enable_tiering),
     operation!(Faults, 4, restart_cleanly),
+    operation!(Faults, 1, restart_in_turn),
     operation!(Faults, 4, kill),
     operation!(Faults, 2, kill_while_starting),
     operation!(Faults, 1, kill_all),

@@ -1,4 +1,4 @@
-//! The routes of the cluster's status, decommissions and balances. POST starts an operation and
+//! The routes of the cluster's status, stops, decommissions and balances. POST starts an operation and
 //! DELETE cancels it. Both respond at once, with the state of all operations.
 
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use strandline_types::BrokerId;
 
 use super::access::refused;
 use super::{Pages, broker_only, not_yet};
-use strandline_services::balancing::{Balancer, BalancingError};
+use strandline_services::balancing::{Balancer, BalancingError, StopRule};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()
         .route("/cluster/status", get(status))
+        .route("/cluster/can-stop", get(can_stop))
         .route("/cluster/tier", get(tier))
         .route("/cluster/operations", get(operations))
         .route(
@@ -41,6 +42,29 @@ struct BalanceQuery {}
 #[serde(deny_unknown_fields)]
 struct DecommissionQuery {
     broker: i32,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StopQuery {
+    node: i32,
+    #[serde(default)]
+    alone: bool,
+}
+
+/// Whether `?node=ID` can stop now, with the obstacles. With `alone=true`, every other node must be in sync.
+async fn can_stop(State(pages): State<Arc<Pages>>, Query(query): Query<StopQuery>) -> Response {
+    let rule = if query.alone {
+        StopRule::Alone
+    } else {
+        StopRule::Available
+    };
+    let node = BrokerId(query.node);
+    run(&pages, async move |balancer| {
+        let unknown = || SubmitError::Refused(Refusal::BrokerIdNotRegistered(node)).into();
+        balancer.check_stop(node, rule).await.ok_or_else(unknown)
+    })
+    .await
 }
 
 /// Brokers, controllers, replicas and faults of the whole cluster.

@@ -10,7 +10,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// The least time between two lines of progress.
 const LINE_PAUSE: Duration = Duration::from_secs(2);
 /// The wait ends when no broker has responded for so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Prints each new `progress` to standard error, and returns the first state that has none.
 pub async fn follow(

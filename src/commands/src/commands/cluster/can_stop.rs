@@ -1,0 +1,171 @@
+//! `strandline cluster can-stop`.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use strandline_broker::operations::{ClusterStatus, StopVerdict};
+
+use super::waiting::PATIENCE;
+use crate::commands::print;
+use crate::http_get::{Pages, body_of_success};
+
+const POLL: Duration = Duration::from_millis(500);
+/// 1 is an error of the command, and 2 one of its arguments.
+const HAS_OBSTACLES: u8 = 3;
+
+#[derive(clap::Args)]
+pub struct CanStop {
+    /// The node.id of a broker or a controller.
+    id: i32,
+    /// Wait until the node can stop. Fails when no broker has responded for a minute.
+    #[arg(long)]
+    wait: bool,
+    /// The longest wait.
+    #[arg(long, requires = "wait", default_value = "1h", value_parser = crate::values::duration)]
+    timeout: Duration,
+    /// Also require that every other node is up and in sync, so that only this one is down.
+    #[arg(long)]
+    alone: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pages: Pages,
+}
+
+enum Failure {
+    /// Another broker, or the same one later, may respond.
+    Unavailable(String),
+    Rejected(String),
+}
+
+pub async fn run(arguments: CanStop) -> Result<ExitCode, String> {
+    let verdict = arguments.final_verdict().await?;
+    print(&verdict, arguments.json, |verdict| {
+        let can = if verdict.can_stop { "can" } else { "cannot" };
+        println!("Node {} {can} stop now.", verdict.node);
+        for obstacle in &verdict.obstacles {
+            println!("  {obstacle}");
+        }
+        for warning in &verdict.warnings {
+            println!("warning: {warning}");
+        }
+    })?;
+    Ok(ExitCode::from(if verdict.can_stop {
+        0
+    } else {
+        HAS_OBSTACLES
+    }))
+}
+
+impl CanStop {
+    async fn final_verdict(&self) -> Result<StopVerdict, String> {
+        let began = Instant::now();
+        let mut heard_at = began;
+        let mut printed = String::new();
+        let mut addresses: Vec<_> = self.pages.addresses().collect();
+        loop {
+            let asked = self.ask_any(&mut addresses).await;
+            let is_last = !self.wait || began.elapsed() >= self.timeout;
+            let reason = match asked {
+                Ok(verdict) if verdict.can_stop || is_last => return Ok(verdict),
+                Ok(verdict) => {
+                    heard_at = Instant::now();
+                    verdict.obstacles.join("; ")
+                }
+                Err(Failure::Unavailable(error)) if !is_last && heard_at.elapsed() < PATIENCE => {
+                    error
+                }
+                Err(Failure::Unavailable(error) | Failure::Rejected(error)) => return Err(error),
+            };
+            if reason != printed {
+                eprintln!("waiting: {reason}");
+                printed = reason;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Moves the addresses that do not respond to the end.
+    async fn ask_any(&self, addresses: &mut [&str]) -> Result<StopVerdict, Failure> {
+        let mut errors = Vec::new();
+        for _ in 0..addresses.len() {
+            match self
+                .ask(addresses.first().copied().unwrap_or_default())
+                .await
+            {
+                Err(Failure::Unavailable(error)) => errors.push(error),
+                result => return result,
+            }
+            addresses.rotate_left(1);
+        }
+        if errors.is_empty() {
+            return Err(Failure::Rejected("--http has no address".to_owned()));
+        }
+        Err(Failure::Unavailable(errors.join("; ")))
+    }
+
+    async fn ask(&self, address: &str) -> Result<StopVerdict, Failure> {
+        let path = format!("/cluster/can-stop?node={}&alone={}", self.id, self.alone);
+        let response = self.pages.get(address, &path).await;
+        let (status, body) = response.map_err(Failure::Unavailable)?;
+        let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default();
+        match (
+            status,
+            error.get("reason").and_then(|reason| reason.as_str()),
+        ) {
+            (404, None) => {
+                let status = self.pages.call_at(address, "GET", "/cluster/status", &[]);
+                from_status(&status.await.map_err(Failure::Unavailable)?, self.id)
+            }
+            (404, Some(reason)) if reason.contains("controller only") => {
+                Err(Failure::Unavailable(format!("{address}: {reason}")))
+            }
+            (404, Some(_)) => Err(unknown_node(self.id)),
+            (400..500, Some(reason)) => Err(Failure::Rejected(format!(
+                "{address}: {reason} (HTTP status {status})"
+            ))),
+            (_, Some(reason)) => Err(Failure::Unavailable(format!("{address}: {reason}"))),
+            _ => {
+                let body = body_of_success(address, &path, (status, body))
+                    .map_err(Failure::Unavailable)?;
+                serde_json::from_str(&body)
+                    .map_err(|e| Failure::Rejected(format!("{address}{path}: {e}")))
+            }
+        }
+    }
+}
+
+fn unknown_node(id: i32) -> Failure {
+    Failure::Rejected(format!(
+        "the cluster has no node {id}; `strandline cluster status` lists its brokers and voters"
+    ))
+}
+
+/// A broker of release 0.1.2 lacks the route. Its status allows a stop only if nothing is missing.
+fn from_status(status: &ClusterStatus, id: i32) -> Result<StopVerdict, Failure> {
+    let voters = status
+        .quorum
+        .as_ref()
+        .map_or(&[][..], |quorum| &quorum.voters);
+    let votes = voters.iter().any(|voter| voter.id == id);
+    if status.quorum.is_some() && !votes && !status.brokers.iter().any(|broker| broker.id == id) {
+        return Err(unknown_node(id));
+    }
+    let is_missing_one = voters.iter().any(|voter| !voter.reachable)
+        || (status.brokers.iter())
+            .any(|broker| broker.local_bytes.is_none() || broker.state == "stopping");
+    let mut obstacles = Vec::new();
+    if voters.is_empty() || is_missing_one || status.under_replicated_partitions > 0 {
+        let problems = status.problems.iter().map(|problem| format!("; {problem}"));
+        let problems = problems.fold(String::new(), |all, problem| all + &problem);
+        obstacles.push(format!(
+            "release 0.1.2 allows a stop only while every node is up and in sync{problems}"
+        ));
+    } else if votes && voters.len() == 2 {
+        obstacles.push("the metadata quorum would lose its majority: it has two voters".to_owned());
+    }
+    let warning =
+        "release 0.1.2 does not report a sole controller or partitions without a spare replica";
+    Ok(StopVerdict::new(id, obstacles, vec![warning.to_owned()]))
+}
