@@ -20,6 +20,10 @@ COPY target/package/strandline-* /strandline
 
 FROM ${BINARY} AS binary
 
+# The binary alone, for config/linux/package on a machine with a newer C library.
+FROM scratch AS export
+COPY --from=binary /strandline /strandline
+
 # For S3: root certificates, without the tools that keep them.
 FROM debian:bookworm-slim AS certificates
 RUN [ -e /etc/ssl/certs/ca-certificates.crt ] || { apt-get update \
