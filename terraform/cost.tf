@@ -2,8 +2,9 @@ locals {
   brokers       = var.number_of_broker_nodes
   replication   = min(3, local.brokers)
   hours         = 730
-  gb_in         = var.expected_load.produced_mb_per_second * 3600 * local.hours / 1000
-  gb_cold       = var.expected_load.produced_mb_per_second * 86400 * var.expected_load.retention_days / 1000
+  mb_per_second = coalesce(var.expected_load.produced_mb_per_second, 5)
+  gb_in         = local.mb_per_second * 3600 * local.hours / 1000
+  gb_cold       = local.mb_per_second * 86400 * var.expected_load.retention_days / 1000
   gb_read_cold  = local.gb_in * var.expected_load.share_of_reads_cold
   several_zones = var.number_of_availability_zones > 1 && local.brokers > 1
 
@@ -17,7 +18,7 @@ locals {
   restore_point_gb   = local.gb_in / local.hours * 25
 
   # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/FIGURES.md).
-  puts_per_gb = 49
+  puts_per_gb = 50
   gets_per_gb = 46
 
   monthly_cost = {

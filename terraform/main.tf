@@ -36,11 +36,12 @@ module "network" {
 module "bucket" {
   source = "./modules/bucket"
 
-  bucket_name        = var.bucket_name
-  force_destroy      = var.bucket_force_destroy
-  kms_key_arn        = var.bucket_kms_key_arn
-  versioning_enabled = var.bucket_versioning_enabled
-  tags               = local.tags
+  bucket_name             = var.bucket_name
+  force_destroy           = var.bucket_force_destroy
+  kms_key_arn             = var.bucket_kms_key_arn
+  versioning_enabled      = var.bucket_versioning_enabled
+  noncurrent_version_days = var.bucket_noncurrent_version_days
+  tags                    = local.tags
 }
 
 module "brokers" {
@@ -51,6 +52,7 @@ module "brokers" {
   partition                       = data.aws_partition.current.partition
   vpc_id                          = local.vpc_id
   subnet_ids                      = local.subnet_ids
+  subnet_index_of_broker          = var.subnet_index_of_broker
   number_of_broker_nodes          = var.number_of_broker_nodes
   number_of_controllers           = var.number_of_controllers
   broker_node_instance_type       = var.broker_node_instance_type

@@ -42,3 +42,8 @@ output "estimated_monthly_cost" {
   description = "US dollars a month by part, from expected_load and prices."
   value       = merge({ for part, cost in local.monthly_cost : part => floor(cost * 100 + 0.5) / 100 }, { total = floor(sum(values(local.monthly_cost)) * 100 + 0.5) / 100 })
 }
+
+output "outdated_brokers" {
+  description = "Ids of the brokers that `operate roll` would replace."
+  value       = module.brokers.outdated_brokers
+}

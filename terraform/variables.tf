@@ -75,6 +75,12 @@ variable "number_of_broker_nodes" {
   default     = 3
 }
 
+variable "subnet_index_of_broker" {
+  description = "The subnet of a new broker, by its id, as an index from 0: { 5 = 2 }. Without an entry, the subnets take turns."
+  type        = map(number)
+  default     = {}
+}
+
 variable "number_of_controllers" {
   description = "How many of the first brokers are controllers too: 1, 3 or 5. null: 3, or 1 with fewer than three brokers."
   type        = number
@@ -111,13 +117,13 @@ variable "broker_node_storage_info" {
 }
 
 variable "protect_data_volumes" {
-  description = "Terraform refuses to delete the data disks. Set it before the first apply: changing it replaces them."
+  description = "Terraform refuses to delete the data disks. Set it before the first apply: it cannot change."
   type        = bool
   default     = true
 }
 
 variable "ebs_kms_key_arn" {
-  description = "KMS key for the data disks; null: the account's default key."
+  description = "KMS key for new data disks; null: the account's default key."
   type        = string
   default     = null
 }
@@ -234,12 +240,18 @@ variable "bucket_versioning_enabled" {
   default     = false
 }
 
+variable "bucket_noncurrent_version_days" {
+  description = "Days after which the old version of a deleted object expires. null: never, so with versioning nothing is erased and the bill grows."
+  type        = number
+  default     = null
+}
+
 # --- Cost
 
 variable "expected_load" {
-  description = "For estimated_monthly_cost: MB/s written by producers as compressed by them, days of retention, and the share of it that is read from remote storage."
+  description = "For estimated_monthly_cost and the check of the disks: MB/s written by producers as compressed by them (5 for the estimate), days of retention, and the share of it that is read from remote storage."
   type = object({
-    produced_mb_per_second = optional(number, 5)
+    produced_mb_per_second = optional(number)
     retention_days         = optional(number, 30)
     share_of_reads_cold    = optional(number, 0.1)
   })

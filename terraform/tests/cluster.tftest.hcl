@@ -10,6 +10,9 @@ mock_provider "aws" {
   mock_data "aws_partition" {
     defaults = { partition = "aws" }
   }
+  mock_data "aws_ec2_instance_type" {
+    defaults = { supported_architectures = ["x86_64"] }
+  }
   mock_data "aws_ami" {
     defaults = { id = "ami-0123456789abcdef0" }
   }
@@ -25,17 +28,17 @@ mock_provider "aws" {
 }
 
 override_data {
-  target = module.brokers.data.aws_subnet.broker[0]
+  target = module.brokers.data.aws_subnet.broker["1"]
   values = { availability_zone = "eu-west-1a" }
 }
 
 override_data {
-  target = module.brokers.data.aws_subnet.broker[1]
+  target = module.brokers.data.aws_subnet.broker["2"]
   values = { availability_zone = "eu-west-1b" }
 }
 
 override_data {
-  target = module.brokers.data.aws_subnet.broker[2]
+  target = module.brokers.data.aws_subnet.broker["3"]
   values = { availability_zone = "eu-west-1c" }
 }
 
@@ -126,8 +129,37 @@ run "a_retention_below_one_day" {
   }
 }
 
+run "the_disks_of_the_production_example_fit_its_load" {
+  command   = plan
+  state_key = "empty"
+
+  variables {
+    number_of_broker_nodes          = 6
+    broker_node_storage_info        = { volume_size = 500 }
+    configuration_server_properties = { "log.local.retention.ms" = regex("local.retention.ms\" = \"(\\d+)", file("examples/production/main.tf"))[0] }
+    expected_load                   = { produced_mb_per_second = 30 }
+  }
+
+  assert {
+    condition     = local.needed_disk_gib == 413
+    error_message = "324 GB of records, a third more, and the cache."
+  }
+}
+
+run "small_disks_are_a_warning" {
+  command   = plan
+  state_key = "empty"
+
+  variables {
+    expected_load = { produced_mb_per_second = 5 }
+  }
+
+  expect_failures = [check.disks_fit_the_load]
+}
+
 run "a_vpc_of_ones_own_makes_none" {
-  command = plan
+  command   = plan
+  state_key = "empty"
 
   variables {
     create_vpc = false

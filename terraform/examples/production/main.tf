@@ -76,7 +76,7 @@ module "strandline" {
 
   configuration_server_properties = {
     "log.retention.hours"    = "720"
-    "log.local.retention.ms" = "43200000"
+    "log.local.retention.ms" = "21600000"
   }
 
   expected_load = { produced_mb_per_second = 30, retention_days = 30 }

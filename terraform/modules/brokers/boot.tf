@@ -1,7 +1,15 @@
 # The package, and the files with which an instance boots.
 
 locals {
-  s3_endpoint    = "https://s3.${var.region}.amazonaws.com${var.partition == "aws-cn" ? ".cn" : ""}"
+  domains = {
+    aws-cn    = "amazonaws.com.cn"
+    aws-eusc  = "amazonaws.eu"
+    aws-iso   = "c2s.ic.gov"
+    aws-iso-b = "sc2s.sgov.gov"
+    aws-iso-e = "cloud.adc-e.uk"
+    aws-iso-f = "csp.hci.ic.gov"
+  }
+  s3_endpoint    = "https://s3.${var.region}.${lookup(local.domains, var.partition, "amazonaws.com")}"
   package_sha256 = var.package_file == null ? var.package_sha256 : filesha256(var.package_file)
   # Outside the cluster's prefix, so that brokers cannot replace it.
   package_prefix = "${var.bucket_prefix}-packages"
@@ -35,6 +43,7 @@ locals {
         "/usr/local/sbin/strandline-boot"              = { permissions = "0755", content = file("${path.module}/boot/strandline-boot") }
         "/usr/local/sbin/strandline-fetch"             = { permissions = "0755", content = file("${path.module}/boot/strandline-fetch") }
         "/etc/systemd/system/strandline-boot@.service" = { permissions = "0644", content = file("${path.module}/boot/strandline-boot@.service") }
+        "/etc/systemd/system/strandline-boot@.timer"   = { permissions = "0644", content = file("${path.module}/boot/strandline-boot@.timer") }
       }
     })
   }
@@ -48,8 +57,7 @@ resource "aws_s3_object" "package" {
   source = var.package_file
 }
 
-# Only instances wait for the routes. A depends_on of the whole module would make the subnets'
-# zones unknown in a plan, and that would replace the data disks.
+# Only instances wait for the routes. A depends_on of the whole module would defer its data sources and checks to the apply.
 resource "terraform_data" "network" {
   input = var.network_dependencies
 }

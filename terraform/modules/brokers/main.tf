@@ -3,8 +3,7 @@ locals {
   brokers = {
     for index in range(var.number_of_broker_nodes) : tostring(index + 1) => {
       node_id   = index + 1
-      subnet_id = var.subnet_ids[index % length(var.subnet_ids)]
-      zone      = data.aws_subnet.broker[index % length(var.subnet_ids)].availability_zone
+      subnet_id = element(var.subnet_ids, lookup(var.subnet_index_of_broker, tostring(index + 1), index))
     }
   }
   number_of_controllers = coalesce(var.number_of_controllers, var.number_of_broker_nodes >= 3 ? 3 : 1)
@@ -35,12 +34,19 @@ locals {
   )
   local_retention = local.retention_ms < 0 || local.retention_ms >= 86400000 ? { "log.local.retention.ms" = "86400000" } : {}
 
+  # -2 means the total retention, whose default is a week.
+  configured_local_ms = try(tonumber(merge(local.local_retention, var.configuration_server_properties)["log.local.retention.ms"]), -2)
+  has_retention       = length(setintersection(keys(var.configuration_server_properties), ["log.retention.ms", "log.retention.minutes", "log.retention.hours"])) > 0
+  effective_local_ms  = local.configured_local_ms != -2 ? local.configured_local_ms : local.has_retention ? local.retention_ms : 604800000
+  limits_bytes        = try(tonumber(var.configuration_server_properties["log.local.retention.bytes"]) >= 0, false)
+  local_retention_ms  = local.effective_local_ms < 0 || local.limits_bytes ? null : local.effective_local_ms
+
   server_properties = {
     for id, broker in local.brokers : id => join("\n", [
       for key, value in merge(local.defaults, local.local_retention, local.security, var.configuration_server_properties, {
         "process.roles"                         = broker.node_id <= local.number_of_controllers ? "broker,controller" : "broker"
         "node.id"                               = tostring(broker.node_id)
-        "broker.rack"                           = broker.zone
+        "broker.rack"                           = local.volumes[id].availability_zone
         "listeners"                             = broker.node_id <= local.number_of_controllers ? "SASL_SSL://:9092,INTERNAL://:9094,CONTROLLER://:9093" : "SASL_SSL://:9092,INTERNAL://:9094"
         "advertised.listeners"                  = "SASL_SSL://${local.addresses[id]}:9092,INTERNAL://${local.addresses[id]}:9094"
         "controller.listener.names"             = "CONTROLLER"
@@ -55,16 +61,16 @@ locals {
     ])
   }
 
-  volume_ids = merge(
-    { for id, volume in aws_ebs_volume.protected : id => volume.id },
-    { for id, volume in aws_ebs_volume.disposable : id => volume.id },
-  )
+  volumes    = merge(aws_ebs_volume.protected, aws_ebs_volume.disposable)
+  volume_ids = { for id, volume in local.volumes : id => volume.id }
+  # An existing broker stays in the subnet of its interface.
+  subnet_ids = { for id, interface in aws_network_interface.broker : id => interface.subnet_id }
 }
 
 data "aws_subnet" "broker" {
-  count = length(var.subnet_ids)
+  for_each = local.brokers
 
-  id = var.subnet_ids[count.index]
+  id = local.subnet_ids[each.key]
 }
 
 data "aws_ami" "debian" {
@@ -77,6 +83,27 @@ data "aws_ami" "debian" {
     name   = "name"
     values = ["debian-12-${var.architecture}-*"]
   }
+
+  lifecycle {
+    precondition {
+      condition     = var.partition == "aws"
+      error_message = "Set ami_id: the module knows Debian's account only in the partition aws."
+    }
+  }
+}
+
+# Without this check, a replacement would destroy the old instance, and then fail.
+data "aws_ec2_instance_type" "broker" {
+  count = var.ami_id == null ? 1 : 0
+
+  instance_type = var.broker_node_instance_type
+
+  lifecycle {
+    postcondition {
+      condition     = contains(self.supported_architectures, var.architecture == "amd64" ? "x86_64" : "arm64")
+      error_message = "broker_node_instance_type ${var.broker_node_instance_type} does not have the architecture ${var.architecture}."
+    }
+  }
 }
 
 resource "aws_network_interface" "broker" {
@@ -86,13 +113,24 @@ resource "aws_network_interface" "broker" {
   security_groups = [aws_security_group.brokers.id]
   description     = "${var.name} broker ${each.key}"
   tags            = merge(var.tags, { Name = "${var.name}-broker-${each.key}" })
+
+  lifecycle {
+    ignore_changes = [subnet_id]
+    # Another VPC or name makes another cluster.
+    replace_triggered_by = [aws_security_group.brokers.id]
+
+    postcondition {
+      condition     = contains(var.subnet_ids, self.subnet_id)
+      error_message = "Broker ${each.key} is in ${self.subnet_id}, which must stay among the subnets: a broker cannot change its zone."
+    }
+  }
 }
 
 # Records outlive instances. Twice, because Terraform takes no variable for prevent_destroy.
 resource "aws_ebs_volume" "protected" {
   for_each = var.protect_data_volumes ? local.brokers : {}
 
-  availability_zone = each.value.zone
+  availability_zone = data.aws_subnet.broker[each.key].availability_zone
   size              = var.broker_node_storage_info.volume_size
   type              = var.broker_node_storage_info.type
   iops              = var.broker_node_storage_info.iops
@@ -102,14 +140,16 @@ resource "aws_ebs_volume" "protected" {
   tags              = merge(var.tags, { Name = "${var.name}-broker-${each.key}-data" })
 
   lifecycle {
-    prevent_destroy = true
+    prevent_destroy      = true
+    ignore_changes       = [availability_zone, kms_key_id]
+    replace_triggered_by = [aws_security_group.brokers.id]
   }
 }
 
 resource "aws_ebs_volume" "disposable" {
   for_each = var.protect_data_volumes ? {} : local.brokers
 
-  availability_zone = each.value.zone
+  availability_zone = data.aws_subnet.broker[each.key].availability_zone
   size              = var.broker_node_storage_info.volume_size
   type              = var.broker_node_storage_info.type
   iops              = var.broker_node_storage_info.iops
@@ -117,6 +157,11 @@ resource "aws_ebs_volume" "disposable" {
   encrypted         = true
   kms_key_id        = var.ebs_kms_key_arn
   tags              = merge(var.tags, { Name = "${var.name}-broker-${each.key}-data" })
+
+  lifecycle {
+    ignore_changes       = [availability_zone, kms_key_id]
+    replace_triggered_by = [aws_security_group.brokers.id]
+  }
 }
 
 resource "aws_instance" "broker" {
@@ -153,12 +198,12 @@ resource "aws_instance" "broker" {
     aws_iam_role_policy_attachment.ssm,
     aws_vpc_security_group_egress_rule.https,
     aws_s3_object.package,
+    data.aws_ec2_instance_type.broker,
   ]
 
   lifecycle {
-    # A new configuration or image must not replace every broker in one apply: they are replaced one by one, by
-    # terraform apply -replace, and take then what is current.
-    ignore_changes = [ami, user_data]
+    # Each of these would stop all brokers in one apply. An instance takes them when `operate roll` replaces it.
+    ignore_changes = [ami, instance_type, user_data]
   }
 }
 

@@ -37,3 +37,13 @@ output "iam_policy" {
   description = "The permissions of the role in the bucket, as JSON."
   value       = data.aws_iam_policy_document.bucket.json
 }
+
+output "outdated_brokers" {
+  description = "Ids of the brokers that `operate roll` would replace."
+  value       = local.outdated_brokers
+}
+
+output "local_retention_ms" {
+  description = "How long a broker keeps a segment on its disk, by the settings of all brokers. null: a size or nothing limits it."
+  value       = local.local_retention_ms
+}

@@ -14,7 +14,7 @@ variable "region" {
 }
 
 variable "partition" {
-  description = "aws, aws-cn or aws-us-gov."
+  description = "The AWS partition, such as aws, aws-cn or aws-us-gov."
   type        = string
   default     = "aws"
 }
@@ -25,12 +25,23 @@ variable "vpc_id" {
 }
 
 variable "subnet_ids" {
-  description = "Subnets, one for each zone: brokers take turns. Appending one later is safe; changing the order moves brokers."
+  description = "Subnets, one for each zone: new brokers take turns. Appending one later is safe, because a broker keeps its subnet."
   type        = list(string)
 
   validation {
     condition     = length(var.subnet_ids) >= 1
     error_message = "subnet_ids must name at least one subnet; three in three zones survive the loss of a zone."
+  }
+}
+
+variable "subnet_index_of_broker" {
+  description = "The subnet of a new broker, by its id, as an index from 0: { 5 = 2 }. Without an entry, the subnets take turns."
+  type        = map(number)
+  default     = {}
+
+  validation {
+    condition     = alltrue([for id, index in var.subnet_index_of_broker : contains(range(length(var.subnet_ids)), index) && can(regex("^[1-9][0-9]*$", id))])
+    error_message = "subnet_index_of_broker must map broker ids to indexes of the subnets, which begin at 0."
   }
 }
 
@@ -71,6 +82,11 @@ variable "architecture" {
     condition     = contains(["amd64", "arm64"], var.architecture)
     error_message = "architecture must be amd64 or arm64."
   }
+
+  validation {
+    condition     = var.ami_id != null || !can(regex("_${var.architecture == "amd64" ? "arm64" : "amd64"}\\.deb($|\\?)", coalesce(var.package_file, var.package_url, "-")))
+    error_message = "The package is for another architecture than ${var.architecture}."
+  }
 }
 
 variable "ami_id" {
@@ -96,13 +112,13 @@ variable "broker_node_storage_info" {
 }
 
 variable "protect_data_volumes" {
-  description = "Terraform refuses to delete the data disks. Set it before the first apply: changing it replaces them."
+  description = "Terraform refuses to delete the data disks. Set it before the first apply: it cannot change."
   type        = bool
   default     = true
 }
 
 variable "ebs_kms_key_arn" {
-  description = "KMS key for the data disks; null: the account's default key."
+  description = "KMS key for new data disks; null: the account's default key."
   type        = string
   default     = null
 }

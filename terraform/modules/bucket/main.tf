@@ -58,6 +58,33 @@ resource "aws_s3_bucket_lifecycle_configuration" "this" {
       days_after_initiation = var.abort_multipart_days
     }
   }
+
+  dynamic "rule" {
+    for_each = var.noncurrent_version_days == null ? [] : [var.noncurrent_version_days]
+
+    content {
+      id     = "expire-noncurrent-versions"
+      status = "Enabled"
+
+      filter {}
+
+      noncurrent_version_expiration {
+        noncurrent_days = rule.value
+      }
+
+      # Delete markers would slow every listing.
+      expiration {
+        expired_object_delete_marker = true
+      }
+    }
+  }
+}
+
+check "old_versions_expire" {
+  assert {
+    condition     = !var.versioning_enabled || var.noncurrent_version_days != null
+    error_message = "With versioning, the bucket keeps and bills every deleted record for ever. Set bucket_noncurrent_version_days (noncurrent_version_days in the module bucket)."
+  }
 }
 
 data "aws_iam_policy_document" "tls_only" {

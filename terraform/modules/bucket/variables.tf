@@ -26,6 +26,17 @@ variable "versioning_enabled" {
   default     = false
 }
 
+variable "noncurrent_version_days" {
+  description = "Days after which the old version of a deleted object expires. null: never, so with versioning nothing is erased and the bill grows."
+  type        = number
+  default     = null
+
+  validation {
+    condition     = var.noncurrent_version_days == null || can(regex("^[1-9][0-9]*$", tostring(var.noncurrent_version_days)))
+    error_message = "noncurrent_version_days must be a whole number of at least 1."
+  }
+}
+
 variable "abort_multipart_days" {
   description = "Days after which incomplete multipart uploads are aborted."
   type        = number

@@ -2,6 +2,9 @@ mock_provider "aws" {
   mock_data "aws_subnet" {
     defaults = { availability_zone = "eu-west-1a" }
   }
+  mock_data "aws_ec2_instance_type" {
+    defaults = { supported_architectures = ["x86_64"] }
+  }
   mock_data "aws_ami" {
     defaults = { id = "ami-0123456789abcdef0" }
   }
@@ -150,8 +153,49 @@ run "a_package_without_a_checksum_is_refused" {
   expect_failures = [var.package_sha256]
 }
 
+run "another_partition_has_its_own_endpoint" {
+  command = plan
+
+  variables {
+    partition = "aws-cn"
+    region    = "cn-north-1"
+    ami_id    = "ami-0123456789abcdef0"
+  }
+
+  assert {
+    condition     = local.s3_endpoint == "https://s3.cn-north-1.amazonaws.com.cn" && startswith(aws_iam_role_policy_attachment.ssm.policy_arn, "arn:aws-cn:")
+    error_message = "China has its own domain and ARNs."
+  }
+}
+
+run "another_partition_needs_an_image" {
+  command = plan
+
+  variables {
+    partition = "aws-us-gov"
+  }
+
+  expect_failures = [data.aws_ami.debian]
+}
+
+run "a_new_broker_can_choose_its_subnet" {
+  command = plan
+
+  variables {
+    subnet_ids             = ["subnet-a", "subnet-b", "subnet-c"]
+    number_of_broker_nodes = 5
+    subnet_index_of_broker = { 5 = 2 }
+  }
+
+  assert {
+    condition     = values(local.subnet_ids) == ["subnet-a", "subnet-b", "subnet-c", "subnet-a", "subnet-c"]
+    error_message = "The others take turns."
+  }
+}
+
 run "a_local_package_goes_through_the_bucket" {
-  command = apply
+  command   = apply
+  state_key = "disposable"
 
   variables {
     protect_data_volumes = false
@@ -203,4 +247,15 @@ run "one_broker_restores_and_the_others_wait" {
     condition     = local.boot_variables["1"].RESTORE_POINT == "4294967301" && local.boot_variables["1"].RESTORE_PARTIAL == "yes"
     error_message = "Broker 1 must get the choice."
   }
+}
+
+run "the_protection_of_disks_cannot_change" {
+  command   = plan
+  state_key = "disposable"
+
+  variables {
+    protect_data_volumes = true
+  }
+
+  expect_failures = [terraform_data.first_protection]
 }

@@ -47,3 +47,13 @@ run "an_impossible_name_is_refused" {
 
   expect_failures = [var.bucket_name]
 }
+
+run "versions_that_never_expire_are_a_warning" {
+  command = plan
+
+  variables {
+    versioning_enabled = true
+  }
+
+  expect_failures = [check.old_versions_expire]
+}
