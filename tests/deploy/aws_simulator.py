@@ -22,4 +22,5 @@ def terminate_and_detach(self):
 
 
 Instance.terminate = terminate_and_detach
-main(["-H", "127.0.0.1", "-p", sys.argv[1]])
+if __name__ == "__main__":
+    main(["-H", "127.0.0.1", "-p", sys.argv[1]])

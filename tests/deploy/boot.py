@@ -9,6 +9,7 @@ import gzip
 import json
 import os
 import shlex
+import shutil
 import stat
 import subprocess
 import sys
@@ -87,11 +88,12 @@ def write_user_data():
     user_data = yaml.safe_load(next(r for r in resources if r["type"] == "aws_instance")["values"]["user_data"])
     for file in user_data["write_files"]:
         write(file["path"], gzip.decompress(base64.b64decode(file["content"])), int(file["permissions"], 8))
-    assert {"strandline-boot@broker.service", "strandline-boot@ssm-agent.service"} <= set(user_data["runcmd"][-1])
+    assert {f"strandline-boot@{unit}" for unit in ("broker.service", "ssm-agent.service", "grow.timer")} <= set(user_data["runcmd"][-1])
     unit = inside("/etc/systemd/system/strandline-boot@.service").read_text()
     assert "\nRestart=on-failure\n" in unit and "\nStartLimitIntervalSec=0\n" in unit
     (WORK / "boot.service").write_text(unit.replace("=/usr/local/", f"={ROOT}/usr/local/"))
-    run("systemd-analyze", "verify", "--man=no", WORK / "boot.service")
+    (WORK / "boot.timer").write_text(inside("/etc/systemd/system/strandline-boot@.timer").read_text())
+    run("systemd-analyze", "verify", "--man=no", WORK / "boot.service", WORK / "boot.timer")
     text = inside("/etc/strandline/boot.env").read_text()
     write("/etc/strandline/boot.env", f"{text}S3_ENDPOINT={S3}\nSSM_AGENT_URL={MOCK}/agent.deb\n".encode(), 0o600)
     return dict(word.split("=", 1) for word in shlex.split(text))
@@ -120,7 +122,7 @@ def boot(part, failure=None):
     done = subprocess.run(command, env=ENVIRONMENT, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
     print(f"{part}: status {done.returncode}: {done.stdout.strip()[-300:]}", flush=True)
     assert (done.returncode == 0) == (failure is None) and (failure or "") in done.stdout
-    assert inside(f"/var/lib/strandline-boot/{part}.done").exists() == (failure is None)
+    assert inside(f"/var/lib/strandline-boot/{part}.done").exists() == (failure is None and part != "grow")
 
 
 def client(service):
@@ -171,6 +173,7 @@ def main(cleanup):
     variables = write_user_data()
     prepare_root()
     boot("broker", "is not attached yet")
+    boot("grow")
     boot("ssm-agent", "unreachable")
 
     run("truncate", "-s", "1G", WORK / "disk")
@@ -202,6 +205,10 @@ def main(cleanup):
     boot("broker")
     boot("broker")
 
+    run("truncate", "-s", "2G", WORK / "disk")
+    run("losetup", "--set-capacity", device)
+    boot("grow")
+    assert shutil.disk_usage(inside("/var/lib/strandline")).total > 1.8 * 2**30
     assert inside("/var/lib/strandline/records").read_text() == "kept"
     assert len(inside("/etc/fstab").read_text().splitlines()) == 1
     assert inside("/var/log/strandline-check.log").read_text().endswith("\nok\n")

@@ -29,7 +29,7 @@ security:
 config: {}
 
 broker:
-  # Decommission a broker before you lower this number.
+  # A lower number is refused until the highest brokers are decommissioned.
   replicas: 3
   storage:
     size: 100Gi
@@ -42,7 +42,7 @@ broker:
   tolerations: []
 
 controller:
-  # Cannot change after the installation.
+  # An upgrade that would remove a voter is refused.
   replicas: 3
   storage:
     size: 10Gi
@@ -53,7 +53,20 @@ controller:
   nodeSelector: {}
   tolerations: []
 
-# With DoNotSchedule, a pod stays pending rather than crowd a zone or a node.
+rollout:
+  # A deleted pod serves on until the cluster can do without it, for so long at most.
+  waitSeconds: 3600
+  # Upgrade although a pod is not ready, or pods share a node. Set it for one upgrade only.
+  force: false
+
+restore:
+  # A new name restores the cluster from the store at the installation. Keep it afterwards: the cluster's id and directories follow from it.
+  name: ""
+  # Options of `strandline tier restore`, such as [--point, "42"].
+  arguments: []
+
+# With DoNotSchedule, a pod stays pending rather than make the spread uneven. Controllers then need a node each, or three
+# zones, and brokers need three nodes.
 spread:
   zones: ScheduleAnyway
   nodes: DoNotSchedule

@@ -32,3 +32,27 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 {{- join "," $all -}}
 {{- end -}}
+
+{{/* The value of --http for the first three brokers. */}}
+{{- define "strandline.http" -}}
+{{- include "strandline.brokers" (list . (ternary "https://%s:9644" "%s:9644" .Values.security.enabled)) -}}
+{{- end -}}
+
+{{/* Values that `helm upgrade --reuse-values` leaves out for an older release are read with `dig`. */}}
+{{- define "strandline.restoreName" -}}
+{{- dig "restore" "name" "" .Values.AsMap -}}
+{{- end -}}
+
+{{- define "strandline.clusterId" -}}
+{{- $source := printf "%s/%s" .Release.Namespace .Release.Name -}}
+{{- with include "strandline.restoreName" . -}}
+{{- printf "%s/%s/%s" $source $.Values.clusterId . | sha256sum | trunc 16 | b64enc | trimSuffix "==" -}}
+{{- else -}}
+{{- .Values.clusterId | default ($source | sha256sum | trunc 16 | b64enc | trimSuffix "==") -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Each restore has its own directory, so it neither needs empty volumes nor touches their records. */}}
+{{- define "strandline.logDirectory" -}}
+/var/lib/strandline/{{ with include "strandline.restoreName" . }}restore-{{ . }}/{{ end }}data
+{{- end -}}

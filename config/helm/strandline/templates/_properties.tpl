@@ -16,13 +16,12 @@
 {{- range until (int .Values.controller.replicas) -}}
 {{- $voters = printf "%d@%s-controller-%d.%s:9093" (add 1000 .) $name . (include "strandline.podDomain" $) | append $voters -}}
 {{- end -}}
-{{- $derivedId := printf "%s/%s" .Release.Namespace .Release.Name | sha256sum | trunc 16 | b64enc | trimSuffix "==" -}}
 {{- $fixed := dict
-  "strandline.cluster.id" (.Values.clusterId | default $derivedId)
+  "strandline.cluster.id" (include "strandline.clusterId" .)
   "controller.quorum.voters" (join "," $voters)
   "controller.listener.names" "CONTROLLER"
   "listener.security.protocol.map" "CLIENT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
-  "log.dirs" "/var/lib/strandline/data"
+  "log.dirs" (include "strandline.logDirectory" .)
   "strandline.http.listener" "0.0.0.0:9644"
 -}}
 {{- $replicas := min 3 .Values.broker.replicas -}}
@@ -79,9 +78,9 @@
 {{- include "strandline.render" $fixed -}}
 {{- end -}}
 
-{{/* The properties that all brokers share. Those of `config` take precedence. */}}
-{{- define "strandline.brokerProperties" -}}
-{{- $all := dict "process.roles" "broker" "inter.broker.listener.name" "INTERNAL" "listeners" "CLIENT://:9092,INTERNAL://:9094" -}}
+{{/* The properties of the store, for brokers and a restore. Those of `config` take precedence. */}}
+{{- define "strandline.storeProperties" -}}
+{{- $all := dict -}}
 {{- $store := .Values.store -}}
 {{- if $store.url -}}
 {{- range $key := list "url" "endpoint" "region" -}}
@@ -92,12 +91,19 @@
 {{- $_ := set $all "strandline.remote.store.access.key.id" "${file:/etc/secrets/store/access-key-id}" -}}
 {{- $_ := set $all "strandline.remote.store.secret.access.key" "${file:/etc/secrets/store/secret-access-key}" -}}
 {{- end -}}
+{{- if .Values.security.enabled }}{{ $_ := set $all "strandline.remote.restore.point.key" "${file:/etc/secrets/security/authority}" }}{{ end -}}
 {{- end -}}
+{{- range $key, $_ := .Values.config }}{{ $_ := unset $all $key }}{{ end -}}
+{{- include "strandline.render" $all -}}
+{{- end -}}
+
+{{/* The properties that all brokers share. Those of `config` take precedence. */}}
+{{- define "strandline.brokerProperties" -}}
+{{- $all := dict "process.roles" "broker" "inter.broker.listener.name" "INTERNAL" "listeners" "CLIENT://:9092,INTERNAL://:9094" -}}
 {{- $login := "org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"${file:/etc/secrets/security/admin-password}\";" -}}
 {{- if .Values.security.enabled -}}
 {{- $_ := set $all "listener.name.internal.ssl.client.auth" "required" -}}
 {{- $_ := set $all "listener.name.client.plain.sasl.jaas.config" $login -}}
-{{- if $store.url }}{{ $_ := set $all "strandline.remote.restore.point.key" "${file:/etc/secrets/security/authority}" }}{{ end -}}
 {{- end -}}
 {{- if .Values.external.enabled -}}
 {{- if not .Values.security.enabled }}{{ fail "external.enabled needs security.enabled" }}{{ end -}}
@@ -111,6 +117,7 @@
 {{- end -}}
 {{- range $key, $_ := .Values.config }}{{ $_ := unset $all $key }}{{ end -}}
 {{- include "strandline.render" $all -}}
+{{- include "strandline.storeProperties" . -}}
 {{- end -}}
 
 {{/* The address that a broker advertises outside. Takes the root and the broker's number. */}}

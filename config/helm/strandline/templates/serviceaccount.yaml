@@ -6,5 +6,5 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "strandline.labels" . | nindent 4 }}
-  annotations: {{ toJson .Values.serviceAccount.annotations }}
+  annotations: {{ merge (deepCopy .Values.serviceAccount.annotations) (dict "argocd.argoproj.io/sync-wave" "-2") | toJson }}
 {{- end }}

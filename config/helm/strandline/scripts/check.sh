@@ -1,0 +1,34 @@
+#!/bin/bash
+# Fails an upgrade or a rollback whose settings are invalid, or that lacks a node of the running cluster.
+#
+# Usage: check.sh NAME CLUSTER_ID BROKERS CONTROLLERS HTTP [shrinks]
+set -euo pipefail
+name=$1 cluster_id=$2 brokers=$3 controllers=$4 http=$5 shrinks=${6:-}
+
+refuse() {
+    echo "refused: $1" >&2
+    exit 1
+}
+
+check() {
+    # The values of all settings would hide the verdict.
+    strandline check "/etc/strandline/$name-$1-0.properties" | grep -E '^(ok|warning)' || refuse "the settings of the $1s are invalid"
+}
+check broker
+# Controllers have no rack.
+KAFKA_BROKER_RACK='' check controller
+
+status=$(strandline cluster status --json --http "$http" --command-config /etc/strandline/admin.properties) || true
+if [[ "$status" != *'"voters":'* ]]; then
+    [ -z "$shrinks" ] || refuse "the cluster does not respond, so the nodes to be removed may still have replicas or votes"
+    echo "warning: the cluster does not respond, so its id and its nodes are not checked"
+    exit 0
+fi
+[[ "$status" == *"\"cluster_id\":\"$cluster_id\""* ]] || refuse "the running cluster has another id; keep clusterId and restore.name as they were"
+grep -oE '"id":[0-9]+' <<<"$status" | cut -d : -f 2 | while read -r id; do
+    if ((id >= 1000 + controllers)); then
+        refuse "controller $id is a voter; controller.replicas cannot be lowered while it is"
+    elif ((id >= brokers && id < 1000)); then
+        refuse "broker $id is in the cluster; run 'strandline cluster decommission $id' before you lower broker.replicas"
+    fi
+done
