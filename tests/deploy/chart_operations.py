@@ -236,6 +236,9 @@ class Releases(unittest.TestCase):
         self.strandline("cluster", "balance", *HTTP)
         self.assertEqual(brokers()[3]["replicas"], 6)
         self.assert_refused("cluster decommission 3", "helm rollback strandline")
+        # Helm leaves a refused rollback pending.
+        (deployed,) = (entry for entry in json.loads(self.shell("helm history strandline -o json").stdout) if entry["status"] == "deployed")
+        self.shell(f"helm rollback strandline {deployed['revision']}")
         self.assert_refused("cluster decommission 3", TIERED)
         self.strandline("cluster", "decommission", "3", *HTTP)
         self.deploy(TIERED)
