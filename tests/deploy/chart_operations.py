@@ -160,7 +160,8 @@ class Releases(unittest.TestCase):
         self.deploy(THREE)
         status = json.loads(self.strandline("cluster", "status", "--json"))
         self.assertEqual([voter["id"] for voter in status["quorum"]["voters"]], [1000, 1001, 1002])
-        self.assertEqual(sorted(self.strandline("kafka-console-consumer", *at, "--from-beginning", "--max-messages", "2").split()), ["a", "b"])
+        lines = self.strandline("kafka-console-consumer", *at, "--from-beginning", "--max-messages", "2")
+        self.assertEqual(sorted(lines.split()), ["a", "b"])
 
     def test_a_node_port_is_advertised_with_the_address_of_the_node(self):
         self.deploy(NODE_PORTS)
