@@ -39,8 +39,9 @@ jobs:
 
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    # A package must not need a newer C library than Debian 12's.
+    runs-on: ${{ matrix.suites == 'deployment' && 'ubuntu-22.04' || 'ubuntu-24.04' }}
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
@@ -57,6 +58,8 @@ jobs:
           # The suites upgrade and semver build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.suites == 'deployment'
       # No cache is restored: the suites install the newest clients every night.
       - run: |
           git config --global --add safe.directory "$PWD"
