@@ -221,7 +221,10 @@ class Releases(unittest.TestCase):
         self.check_metrics()
         self.scale()
         values = self.enlarge_volumes()
-        self.assert_refused("controller.replicas cannot be lowered", values | {"controller": {"replicas": 1}})
+        self.assert_refused("may be a voter", values | {"controller": {"replicas": 1}})
+        self.assert_refused("controller 1001 is a voter", values | {"controller": {"replicas": 1}, "rollout": {"force": True}})
+        self.assert_refused("store.url: the pods run with", values | {"store": values["store"] | {"url": "s3://bucket/typo"}})
+        self.assert_refused("security.enabled: the pods run with", values | THREE | {"external": {"enabled": False}})
         self.assert_refused("uninstall the release", values | {"restore": {"name": "first"}})
         load.verify()
         outside = (self.directory / "tls.crt").read_text()
@@ -233,7 +236,12 @@ class Releases(unittest.TestCase):
             return json.loads(self.strandline("cluster", "status", "--json", *HTTP))["brokers"]
 
         self.assertEqual(sorted(broker["rack"] for broker in brokers()), ["zone-0", "zone-1", "zone-2"])
+        # The fourth broker must share a node with another.
+        used = {pod["spec"]["nodeName"] for name, pod in self.plane.list("pods").items() if name in BROKERS}
+        (empty,) = {f"node-{number}" for number in range(4)} - used
+        self.shell(f"kubectl taint node {empty} reserved=true:NoSchedule")
         self.deploy(TIERED | {"broker": {"replicas": 4}})
+        self.shell(f"kubectl taint node {empty} reserved-")
         self.strandline("cluster", "balance", *HTTP)
         self.assertEqual(brokers()[3]["replicas"], 6)
         self.assert_refused("cluster decommission 3", "helm rollback strandline")
@@ -258,15 +266,17 @@ class Releases(unittest.TestCase):
         return values
 
     def restore(self, values, load):
-        """The first restore finds the old volumes, and the second empty ones."""
+        """The first restore finds the pods of a cluster without a quorum and their volumes, and the second empty ones."""
         for name in ("first", "second"):
             self.strandline("tier", "restore-points", "--create", *HTTP)
             if name == "second":
                 self.remove_release()
+            else:
+                self.crash(*CONTROLLERS[1:])
             values |= {"restore": {"name": name}}
             (self.directory / "my-values.yaml").write_text(json.dumps(values))
             self.shell(printed(CHART / "README.md", "Restore"))
-            self.await_rollout()
+            self.revive()
             topics = ("kafka-topics", "--bootstrap-server", f"{BROKERS[0]}.{DOMAIN}:9092", "--list", *ADMIN)
             wait_for("the topic is back", lambda topics=topics: "load" in self.strandline(*topics).split())
             load.verify()

@@ -74,12 +74,14 @@ class Kubelet:
                 self.plane.call("PATCH", f"{CORE}/persistentvolumeclaims/{name}/status", {"status": {"capacity": wanted}})
 
     def publish_names(self):
-        """A pod has its name while its headless Service exists. The file keeps its length, so no reader finds it empty."""
+        """A pod keeps its name without its Service, as in its own hosts file. The length is fixed, so no reader finds the file empty."""
         services, lines = self.plane.list("services"), ["127.0.0.1 localhost"]
         for name, worker in list(self.workers.items()):
             sandbox, subdomain = worker.sandbox, worker.spec.get("subdomain")
             annotations = services.get(name, {}).get("metadata", {}).get("annotations", {})
             if sandbox and subdomain in services:
+                lines.append(f"{sandbox.address} {subdomain}.{NAMESPACE}.svc.cluster.local")
+            if sandbox and subdomain:
                 external = annotations.get("external-dns.alpha.kubernetes.io/hostname", "")
                 lines.append(f"{sandbox.address} {name}.{subdomain}.{NAMESPACE}.svc.cluster.local {name} {external}")
         with self.hosts.open("r+") as hosts:
@@ -187,12 +189,12 @@ class Worker(threading.Thread):
         if self.process.poll() is None:
             role = self.name.rpartition("-")[0]
             others = [name for name in self.kubelet.pods if name.startswith(role) and name != self.name]
-            self.process.terminate()
             self.kubelet.stops.append((self.name, [name for name in others if not self.kubelet.is_ready(name)]))
+            self.process.terminate()
             self.process.wait(max(2, deadline - time.monotonic()))
 
     def kill(self):
-        if self.process:
+        if self.process and self.process.returncode is None:
             kill(self.process)
 
     def report(self, phase, is_ready=False):
@@ -240,9 +242,9 @@ class Worker(threading.Thread):
 
 
 def kill(process):
-    if process.poll() is None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+    """With the processes that it has left behind."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
     process.wait()
 
 

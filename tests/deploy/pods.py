@@ -52,7 +52,7 @@ class Sandbox:
             shell('mount --bind "$1" "$2"', outside, self.root / inside.lstrip("/"))
 
     def remove(self):
-        shell('ip link delete "$1"; ip netns delete "$1"; umount --recursive "$2"', self.network, self.root)
+        shell('ip link delete "$1"; ip netns delete "$1"; umount --lazy "$2"', self.network, self.root)
 
     def environment(self, container):
         def value(variable):

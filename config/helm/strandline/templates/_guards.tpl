@@ -39,6 +39,9 @@
 {{- if ne .restore (include "strandline.restoreName" $root) -}}
 {{- fail (printf "restore.name: pod %s runs with %q. Keep that value. For a restore, uninstall the release, wait until its pods are gone, and install it with a new name" .name .restore) -}}
 {{- end -}}
+{{- if and (eq .role "controller") (ge (int .number) (int $root.Values.controller.replicas)) (not (dig "rollout" "force" false $root.Values.AsMap)) -}}
+{{- fail (printf "controller.replicas cannot be lowered while %s may be a voter. Remove its vote, and set rollout.force=true" .name) -}}
+{{- end -}}
 {{- if and (eq .role $role) (lt (int .number) (int $own.replicas)) }}{{ $pods = append $pods . }}{{ end -}}
 {{- end -}}
 
@@ -59,6 +62,16 @@
 {{- range $up := $pods -}}
 {{- if and (not $down.isReady) $up.isReady (gt $up.number $down.number) -}}
 {{- fail (printf "pod %s is not ready, and this upgrade would stop %s too. Repair the pod first. If only the upgrade repairs it, set rollout.force=true, and then delete the pod" $down.name $up.name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- with first $pods -}}
+{{- $old := dig "data" (printf "%s.properties" .name) "" (lookup "v1" "ConfigMap" $root.Release.Namespace .configMap) -}}
+{{- $new := include "strandline.nodeProperties" (list $root $role (int .number)) -}}
+{{- range $value, $key := dict "security.enabled" "listener.security.protocol.map" "store.url" "strandline.remote.store.url" -}}
+{{- $line := printf "(?m)^%s=.*$" (regexQuoteMeta $key) -}}
+{{- if and (regexFind $line $old) (ne (regexFind $line $old) (regexFind $line $new)) -}}
+{{- fail (printf "%s: the pods run with %s, and a pod with another value could not join them. rollout.force=true changes it anyway" $value (regexFind $line $old)) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -107,6 +107,8 @@ spec:
     - topologyKey: {{ $key }}
       maxSkew: 1
       whenUnsatisfiable: {{ $rule }}
+      # An empty node that this pod cannot use would keep it off all others.
+      nodeTaintsPolicy: Honor
       {{- /* Without minDomains, the skew counts only the domains that exist. */}}
       {{- if and (eq $rule "DoNotSchedule") (eq $key "kubernetes.io/hostname") }}
       minDomains: {{ include "strandline.leastNodes" $ }}
