@@ -31,7 +31,8 @@ pub(super) struct Broker {
     pub is_registered: bool,
     pub free_bytes: u64,
     pub replicas: usize,
-    topic_replicas: HashMap<TopicIndex, usize>,
+    /// By topic. Each move reads these of all brokers, so a hash table would dominate a plan.
+    topic_replicas: Vec<u32>,
     pub bytes: u64,
     /// The replicas that may move, with their bytes. Their order is unrelated to their topics, so
     /// any part of the list has a share of each topic.
@@ -40,7 +41,9 @@ pub(super) struct Broker {
 
 impl Broker {
     pub fn replicas_of(&self, topic: TopicIndex) -> usize {
-        self.topic_replicas.get(&topic).copied().unwrap_or(0)
+        self.topic_replicas
+            .get(topic.0)
+            .map_or(0, |count| *count as usize)
     }
 }
 
@@ -69,7 +72,7 @@ impl Assignment {
                 is_registered: true,
                 free_bytes,
                 replicas: 0,
-                topic_replicas: HashMap::new(),
+                topic_replicas: Vec::new(),
                 bytes: 0,
                 movable: Vec::new(),
             }
@@ -102,6 +105,9 @@ impl Assignment {
             is_changed: false,
         });
         let partitions = partitions.collect();
+        for broker in &mut brokers {
+            broker.topic_replicas = vec![0; topics.len()];
+        }
         let mut assignment = Self {
             brokers,
             partitions,
@@ -215,10 +221,9 @@ impl Assignment {
         }
         let source = self.broker_mut(from);
         source.replicas = source.replicas.saturating_sub(1);
-        source
-            .topic_replicas
-            .entry(topic)
-            .and_modify(|count| *count = count.saturating_sub(1));
+        if let Some(count) = source.topic_replicas.get_mut(topic.0) {
+            *count = count.saturating_sub(1);
+        }
         source.bytes = source.bytes.saturating_sub(bytes);
         self.count(partition, to);
         let target = self.broker_mut(to);
@@ -269,8 +274,9 @@ impl Assignment {
     fn count(&mut self, partition: PartitionIndex, broker: BrokerIndex) {
         let Partition { topic, bytes, .. } = *self.partition(partition);
         let broker = self.broker_mut(broker);
-        let of_topic = broker.topic_replicas.entry(topic).or_default();
-        *of_topic = of_topic.saturating_add(1);
+        if let Some(count) = broker.topic_replicas.get_mut(topic.0) {
+            *count = count.saturating_add(1);
+        }
         broker.replicas = broker.replicas.saturating_add(1);
         broker.bytes = broker.bytes.saturating_add(bytes);
     }
