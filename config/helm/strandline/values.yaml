@@ -56,7 +56,8 @@ controller:
 rollout:
   # A deleted pod serves on until the cluster can do without it, for so long at most.
   waitSeconds: 3600
-  # Upgrade although a pod is not ready, pods share a node, the security or the store changes, or controllers leave. Set it for one upgrade only.
+  # Upgrade although a pod is not ready, pods share a node, the security or the store changes, or controllers leave.
+  # Set it for one upgrade only.
   force: false
 
 restore:
