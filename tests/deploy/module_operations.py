@@ -186,6 +186,8 @@ def restore(deployment, load):
     (WORK / "stale.properties").write_text((WORK / "admin.properties").read_text().replace("${aws-sm:admin}", "stale"))
     deployment.operate("restore", "--yes", "--command-config", "stale.properties", error="the cluster may be alive")
     deployment.instances.kill(1, 2)
+    # A voter counts as reachable for two seconds.
+    time.sleep(3)
     volumes = deployment.volumes()
     deployment.operate("restore", error="With --yes")
     deployment.operate("restore", "--yes")
