@@ -60,7 +60,7 @@ pub struct SweepReport {
     /// Unknown to the image, but younger than the grace: most likely uploads that are under way.
     pub young: u64,
     pub deleted: u64,
-    /// A manifest page would have to tell whether anything names these, and cannot be read: they stay.
+    /// A manifest page or a restore point would have to tell whether anything names these, and cannot be read: they stay.
     #[serde(default)]
     pub unclear: u64,
     /// Uploads in parts that nobody will finish.
@@ -137,7 +137,9 @@ pub async fn find_orphans(
     };
     if let Some(image) = known.image.as_ref().filter(|_| store.is_owned()) {
         let is_young = |object: &ObjectMeta| age_of(object) <= rules.grace;
-        for (object, is_unknown) in list_unknown(store, image.recovery(), is_young).await? {
+        let listing = list_unknown(store, image.recovery(), is_young).await?;
+        report.unclear += listing.unclear;
+        for (object, is_unknown) in listing.objects {
             report.add(&object);
             report.young += u64::from(is_unknown && is_young(&object));
             if is_unknown && !is_young(&object) {
@@ -261,7 +263,9 @@ pub async fn remove_orphans(
     {
         let chosen: HashSet<_> = orphans.of_points.into_iter().collect();
         let is_spared = |object: &ObjectMeta| !chosen.contains(&object.location);
-        let mut listed = list_unknown(store, image.recovery(), is_spared).await?;
+        let mut listed = list_unknown(store, image.recovery(), is_spared)
+            .await?
+            .objects;
         listed.retain(|(object, is_unknown)| *is_unknown && !is_spared(object));
         deleted += delete_all(
             store,

@@ -50,18 +50,20 @@ pub(crate) async fn list_unknown(
     store: &RemoteStore,
     recovery: &RecoveryImage,
     is_young: impl Fn(&ObjectMeta) -> bool,
-) -> object_store::Result<Vec<(ObjectMeta, bool)>> {
+) -> object_store::Result<Listing> {
     for _ in 1..LISTINGS {
         let listing = list_once(store, recovery, &is_young).await?;
         if !listing.is_outdated {
-            return Ok(listing.objects);
+            return Ok(listing);
         }
     }
-    Ok(list_once(store, recovery, &is_young).await?.objects)
+    list_once(store, recovery, &is_young).await
 }
 
-struct Listing {
-    objects: Vec<(ObjectMeta, bool)>,
+pub(crate) struct Listing {
+    pub objects: Vec<(ObjectMeta, bool)>,
+    /// Bundles that count as known only because a restore point could not be read.
+    pub unclear: u64,
     /// Unknown bundles may count as known.
     is_outdated: bool,
 }
@@ -98,19 +100,23 @@ async fn list_once(
     }
     let of_unknown = Named::read(store, &unknown).await;
     let mut of_kept = None;
+    let mut unclear = 0;
     for object in list(BUNDLES).await? {
         let bundle = TailBundleId::parse(&key_of(&object))
             .filter(|bundle| bundle.point > recovery.state.last_id || of_unknown.contains(*bundle));
         if bundle.is_some() && of_kept.is_none() {
             of_kept = Some(Named::read(store, &kept).await);
         }
-        let is_unknown = bundle.zip(of_kept.as_ref()).is_some_and(|(bundle, kept)| {
-            !kept.contains(bundle) && !recovery.is_started(bundle.point)
+        let unnamed = bundle.zip(of_kept.as_ref()).filter(|(bundle, kept)| {
+            !kept.bundles.contains(bundle) && !recovery.is_started(bundle.point)
         });
+        let is_unknown = unnamed.is_some_and(|(bundle, kept)| !kept.contains(bundle));
+        unclear += u64::from(unnamed.is_some() && !is_unknown);
         listed.push((object, is_unknown));
     }
     Ok(Listing {
         objects: listed,
+        unclear,
         is_outdated: of_kept.is_some_and(|kept| kept.is_outdated),
     })
 }
@@ -167,9 +173,15 @@ mod tests {
         let listed = list_unknown(&store, &RecoveryImage::default(), is_young).await;
         let listed: Vec<_> = listed
             .unwrap()
+            .objects
             .into_iter()
             .map(|(o, is)| (o.location, is))
             .collect();
         assert_eq!(listed, [(paths[0].clone(), true), (path, true)]);
+
+        store.uploads.put(&paths[1], "junk".into()).await.unwrap();
+        let is_young = |object: &ObjectMeta| object.location == paths[1];
+        let listing = list_unknown(&store, &RecoveryImage::default(), is_young).await;
+        assert_eq!(listing.unwrap().unclear, 1);
     }
 }
