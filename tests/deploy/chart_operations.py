@@ -210,6 +210,10 @@ class Releases(unittest.TestCase):
         self.await_rollout()
         load.verify()
 
+        self.deploy(THREE | {"broker": {"replicas": 4}})
+        self.crash(*BROKERS[:3])
+        self.assert_refused("the nodes to be removed may still have replicas", "helm rollback strandline")
+
     def test_a_release_of_the_old_chart_is_upgraded_scaled_and_restored(self):
         self.deploy(TIERED, chart=OLD_CHART)
         load = self.start_load()

@@ -1,9 +1,9 @@
 #!/bin/bash
 # Fails an upgrade or a rollback whose settings are invalid, or that lacks a node of the running cluster.
 #
-# Usage: check.sh NAME CLUSTER_ID BROKERS CONTROLLERS HTTP [shrinks]
+# Usage: check.sh NAME CLUSTER_ID BROKERS CONTROLLERS HTTP DOMAIN [shrinks]
 set -euo pipefail
-name=$1 cluster_id=$2 brokers=$3 controllers=$4 http=$5 shrinks=${6:-}
+name=$1 cluster_id=$2 brokers=$3 controllers=$4 http=$5 domain=$6 shrinks=${7:-}
 
 refuse() {
     echo "refused: $1" >&2
@@ -20,6 +20,10 @@ KAFKA_BROKER_RACK='' check controller
 
 status=$(strandline cluster status --json --http "$http" --command-config /etc/strandline/admin.properties) || true
 if [[ "$status" != *'"voters":'* ]]; then
+    # A rollback repeats the arguments of its revision, so only the names show its surplus pods.
+    for pod in "broker-$brokers" "controller-$controllers"; do
+        if getent hosts "$name-$pod.$domain" >/dev/null; then shrinks=yes; fi
+    done
     [ -z "$shrinks" ] || refuse "the cluster does not respond, so the nodes to be removed may still have replicas or votes"
     echo "warning: the cluster does not respond, so its id and its nodes are not checked"
     exit 0

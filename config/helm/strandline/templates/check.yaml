@@ -62,6 +62,7 @@ spec:
             - {{ quote .Values.broker.replicas }}
             - {{ quote .Values.controller.replicas }}
             - {{ include "strandline.http" . }}
+            - {{ include "strandline.podDomain" . }}
             {{- if $shrinks }}
             - shrinks
             {{- end }}
