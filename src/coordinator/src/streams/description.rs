@@ -1,6 +1,8 @@
 //! A streams group as StreamsGroupDescribe shows it, and the partitions behind each member's
 //! endpoint, for interactive queries.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use strandline_wire::streams::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, EndpointPartitions,
     Subtopology, TopicInfo, TopicPartitions,
@@ -86,33 +88,44 @@ impl StreamsGroup {
         }
     }
 
+    /// One entry for all threads of an instance: Java's client up to 4.3.1 keeps only the last entry
+    /// of an endpoint (KAFKA-20782).
     pub(super) fn endpoints(&self, configured: &ConfiguredTopology) -> Vec<EndpointPartitions> {
-        let partitions = |tasks: &[EpochTasks]| {
-            let each = tasks.iter().flat_map(|tasks| {
-                let inputs = configured
-                    .subtopologies
-                    .get(&tasks.subtopology_id)
-                    .into_iter()
-                    .flat_map(|each| &each.inputs);
-                inputs.map(|(topic, count)| TopicPartitions {
-                    topic: topic.clone(),
-                    partitions: tasks
+        let partitions = |tasks: Vec<&EpochTasks>| {
+            let mut topics: BTreeMap<&String, BTreeSet<i32>> = BTreeMap::new();
+            for tasks in tasks {
+                let subtopology = configured.subtopologies.get(&tasks.subtopology_id);
+                for (topic, count) in subtopology.into_iter().flat_map(|each| &each.inputs) {
+                    let own = tasks
                         .partitions
                         .iter()
-                        .copied()
-                        .filter(|partition| partition < count)
-                        .collect(),
-                })
-            });
-            each.collect()
+                        .filter(|partition| *partition < count);
+                    topics.entry(topic).or_default().extend(own);
+                }
+            }
+            let topics = topics
+                .into_iter()
+                .map(|(topic, partitions)| TopicPartitions {
+                    topic: topic.clone(),
+                    partitions: Vec::from_iter(partitions),
+                });
+            topics.collect()
         };
-        let members = self.durable.members.iter().filter_map(|(id, member)| {
-            Some(EndpointPartitions {
-                user_endpoint: member.user_endpoint.clone()?,
-                active_partitions: partitions(&self.current(id).active),
-                standby_partitions: partitions(&self.current(id).standby),
-            })
+        let mut instances = BTreeMap::new();
+        for (id, member) in &self.durable.members {
+            if let Some(endpoint) = &member.user_endpoint {
+                let entry = instances.entry((&endpoint.host, endpoint.port));
+                let (_, active, standby) = entry.or_insert((endpoint, Vec::new(), Vec::new()));
+                active.extend(&self.current(id).active);
+                standby.extend(&self.current(id).standby);
+            }
+        }
+        let instances = instances.into_values();
+        let entries = instances.map(|(endpoint, active, standby)| EndpointPartitions {
+            user_endpoint: endpoint.clone(),
+            active_partitions: partitions(active),
+            standby_partitions: partitions(standby),
         });
-        members.collect()
+        entries.collect()
     }
 }

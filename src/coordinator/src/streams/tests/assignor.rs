@@ -88,3 +88,64 @@ fn the_task_of_a_member_that_left_goes_to_its_standby() {
     let before = [Tasks::new(), Tasks::new(), [task(Role::Standby, 0)].into()];
     assert!(next(&before, 1, 1)[2].contains(&task(Role::Active, 0)));
 }
+
+#[test]
+fn the_tasks_of_an_instance_that_leaves_go_where_their_state_is() {
+    const PROCESSES: [&str; 6] = ["p", "q", "r", "s", "t", "u"];
+    let cases = (3..=6).flat_map(|instances| {
+        (1..=3).flat_map(move |threads| [3, 4, 6].map(|each| (instances, threads, each)))
+    });
+    for (instances, threads, each) in cases {
+        let subtopology = ConfiguredSubtopology {
+            tasks: (instances * each) as i32,
+            is_stateful: true,
+            inputs: BTreeMap::new(),
+        };
+        let subtopologies = [("0".to_owned(), subtopology)].into();
+        let next = |members: &mut Vec<Assignee>| {
+            let targets = assign(members, &subtopologies, 1);
+            members
+                .iter_mut()
+                .zip(targets)
+                .for_each(|(member, target)| member.current = target);
+        };
+        for leaving in &PROCESSES[..instances] {
+            let mut members = Vec::new();
+            for process_id in PROCESSES[..instances]
+                .iter()
+                .flat_map(|id| vec![*id; threads])
+            {
+                let current = Tasks::new();
+                members.push(Assignee {
+                    process_id,
+                    current,
+                });
+                next(&mut members);
+            }
+            let copies = |members: &[Assignee<'static>]| -> BTreeSet<_> {
+                let of_member = |member: &Assignee<'static>| {
+                    let tasks = member.current.clone().into_iter();
+                    tasks
+                        .map(|(role, task)| (member.process_id, task, role))
+                        .collect::<Vec<_>>()
+                };
+                members.iter().flat_map(of_member).collect()
+            };
+            let before = copies(&members);
+            members.retain(|member| member.process_id != *leaving);
+            next(&mut members);
+            let had = |process, task: &Task| {
+                before
+                    .iter()
+                    .any(|(on, known, _)| *on == process && known == task)
+            };
+            let mut cold = copies(&members);
+            cold.retain(|(process, task, role)| *role == Role::Active && !had(*process, task));
+            assert_eq!(
+                cold,
+                BTreeSet::new(),
+                "{instances} × {threads}, {each}: without {leaving}"
+            );
+        }
+    }
+}
