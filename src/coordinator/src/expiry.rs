@@ -4,9 +4,9 @@
 //! | group | a position counts from |
 //! |---|---|
 //! | without a protocol type (a simple consumer) | its commit |
-//! | empty | the later of its commit and the moment the last member left |
+//! | empty, of any type | the later of its commit and the moment the last member left |
 //! | stable, consumer protocol, topic not subscribed | its commit |
-//! | consumer or streams group, topic not subscribed | its commit |
+//! | consumer or streams group with members, topic not subscribed | its commit |
 //! | anything else | never expires |
 //!
 //! A commit with a retention of its own (OffsetCommit 2 to 4) expires at the time that it named. Kafka counts the positions
@@ -82,7 +82,8 @@ impl GroupCoordinator {
             if group.is_appending() || self.backlogs.contains_key(&group.id) {
                 continue;
             }
-            let basis = basis(group);
+            let emptied = modern.and_then(ModernGroup::emptied_at);
+            let basis = emptied.map_or_else(|| basis(group), Basis::Emptied);
             let subscription = group.subscription();
             let expired = group.offsets.iter().filter(|(partition, position)| {
                 !subscription.may_contain(&partition.topic)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use strandline_types::Now;
 
 use super::group::ConsumerGroup;
-use super::record::{AWAY_EPOCH, ConsumerRecord, CurrentAssignment, PartitionEpochs};
+use super::record::{AWAY_EPOCH, ConsumerRecord, CurrentAssignment, PartitionEpochs, TargetEpoch};
 use crate::coordinator::GroupCoordinator;
 use crate::outcome::Outcome;
 
@@ -30,6 +30,12 @@ impl GroupCoordinator {
             self.downgrade_and_rebalance(id, now, out);
         } else if let Some(group) = self.consumer_group(id) {
             group.bump_epoch();
+            if group.durable.members.is_empty() {
+                group.write(ConsumerRecord::TargetEpoch(Some(TargetEpoch {
+                    epoch: group.target_epoch(),
+                    timestamp_ms: now.wall_ms,
+                })));
+            }
         }
     }
 }

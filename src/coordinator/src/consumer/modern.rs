@@ -36,6 +36,11 @@ impl ModernGroup for ConsumerGroup {
         self.state().name()
     }
 
+    fn emptied_at(&self) -> Option<i64> {
+        let target = self.durable.target_epoch.filter(|_| self.is_empty())?;
+        Some(target.timestamp_ms)
+    }
+
     fn is_empty(&self) -> bool {
         self.durable.members.is_empty()
     }

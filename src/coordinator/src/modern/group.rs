@@ -195,12 +195,16 @@ impl<P: Protocol> Group<P> {
             .map(|(id, target)| Record::Target(id.clone(), Some(target)))
             .collect();
         changed.into_iter().for_each(|record| self.write(record));
+        self.write_target_epoch(epoch, now);
+        self.assigned_at = Some(now.monotonic);
+    }
+
+    pub fn write_target_epoch(&mut self, epoch: i32, now: Now) {
         let timestamp_ms = now.wall_ms;
         self.write(Record::TargetEpoch(Some(TargetEpoch {
             epoch,
             timestamp_ms,
         })));
-        self.assigned_at = Some(now.monotonic);
     }
 
     pub fn remove_member(&mut self, id: &str) {

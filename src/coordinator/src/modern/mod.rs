@@ -24,7 +24,7 @@ mod sessions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strandline_types::Now;
+use strandline_types::{Now, TimestampMs};
 use strandline_wire::ErrorCode;
 
 pub(crate) use backlog::{Backlog, News};
@@ -84,6 +84,10 @@ pub(crate) trait ModernGroup {
     /// Kafka's name of the group's state.
     fn state_name(&self) -> &'static str;
     fn is_empty(&self) -> bool;
+    /// When the last member left an empty group. The timestamp of its target assignment holds that time.
+    fn emptied_at(&self) -> Option<TimestampMs> {
+        None
+    }
     /// Whether the log has no record of the group.
     fn is_nothing(&self) -> bool;
     fn subscribes_to(&self, topic: &str) -> bool;

@@ -108,7 +108,7 @@ impl GroupCoordinator {
             if let Some(group) = self.modern.share.get_mut(&id) {
                 members.iter().for_each(|member| group.fence(member));
             } else if let Some(group) = self.modern.streams.get_mut(&id) {
-                members.iter().for_each(|member| group.fence(member));
+                members.iter().for_each(|member| group.fence(member, now));
             } else {
                 self.fence(&id, &members, now, out);
             }

@@ -133,12 +133,13 @@ impl StreamsGroup {
         }
     }
 
-    pub(crate) fn fence(&mut self, member_id: &str) {
+    pub(crate) fn fence(&mut self, member_id: &str, now: Now) {
         self.endpoint_changed(member_id);
         self.remove_member(member_id);
         self.bump_epoch(self.durable.epoch.clone().unwrap_or_default());
         if self.is_empty() {
             self.volatile.shutdown_by = None;
+            self.write_target_epoch(self.target_epoch(), now);
         }
     }
 
@@ -185,6 +186,11 @@ impl ModernGroup for StreamsGroup {
         } else {
             "Reconciling"
         }
+    }
+
+    fn emptied_at(&self) -> Option<i64> {
+        let target = self.durable.target_epoch.as_ref()?;
+        self.is_empty().then_some(target.timestamp_ms)
     }
 
     fn is_empty(&self) -> bool {

@@ -120,7 +120,7 @@ impl StreamsGroup {
         if sent.member_epoch == LEAVE_EPOCH {
             self.member(id)?;
             self.note_shutdown(sent);
-            self.fence(id);
+            self.fence(id, now);
             response.member_epoch = LEAVE_EPOCH;
             return Ok(StreamsHeartbeat {
                 response,

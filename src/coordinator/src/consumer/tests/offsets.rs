@@ -93,3 +93,28 @@ fn offsets_of_subscribed_topics_neither_expire_nor_are_deleted() {
     h.fail_over();
     assert!(h.coordinator.offset("g", &t).is_none() && !h.coordinator.is_consumer_group("g"));
 }
+
+#[test]
+fn retention_counts_from_when_the_group_became_empty() {
+    let retention_ms = CLASSIC.offsets_retention_ms;
+    let mut h = Harness::new(&[("t", 1)]);
+    h.send(&join_request("a", &["t"])).unwrap();
+    commit(&mut h, &identity("a", 2), "t", 0);
+    let left_at = 3 * retention_ms;
+    h.now.wall_ms = left_at;
+    h.send(&beat("a", -1)).unwrap();
+    h.fail_over();
+    for (now_ms, is_kept) in [
+        (left_at + retention_ms - 1, true),
+        (left_at + retention_ms, false),
+    ] {
+        let expired = h.coordinator.expire_offsets(now_ms);
+        h.commit(expired);
+        assert_eq!(
+            h.coordinator
+                .offset("g", &TopicPartition::new("t", 0))
+                .is_some(),
+            is_kept
+        );
+    }
+}

@@ -217,3 +217,43 @@ fn the_first_assignment_waits_and_a_shutdown_reaches_every_member() {
         [StatusCode::ShutdownApplication as i8]
     );
 }
+
+#[test]
+fn the_threads_of_an_instance_share_one_endpoint_entry() {
+    let mut h = ready();
+    let join = |member| {
+        let mut request = join_request(member, "p");
+        request.message.endpoint_information_epoch = -1;
+        request.message.user_endpoint = Some(Endpoint {
+            host: "h".into(),
+            port: 1,
+        });
+        request
+    };
+    let responses =
+        ["a", "b", "a", "b"].map(|member| send(&mut h, &join(member)).unwrap().response);
+    assert_eq!(assigned(&responses[3]).unwrap().len(), 2);
+    let entries = responses[3].partitions_by_user_endpoint.as_ref().unwrap();
+    let all = ["r", "t"].map(|topic| TopicPartitions {
+        topic: topic.into(),
+        partitions: vec![0, 1],
+    });
+    assert_eq!(
+        (entries.len(), &entries[0].active_partitions[..]),
+        (1, &all[..])
+    );
+}
+
+#[test]
+fn the_time_of_the_last_departure_outlives_a_failover() {
+    let mut h = ready();
+    send(&mut h, &join_request("a", "p")).unwrap();
+    assert_eq!(h.coordinator.modern.get("g").unwrap().emptied_at(), None);
+    h.wait(SESSION_MS.into());
+    let left_at = h.now.wall_ms;
+    h.fail_over();
+    assert_eq!(
+        h.coordinator.modern.get("g").unwrap().emptied_at(),
+        Some(left_at)
+    );
+}
