@@ -55,6 +55,13 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and falls further behind."
           runbook: Clients are slow or fall behind
+      - alert: StrandlineDeadLettersBlocked
+        expr: sum by (group) (strandline_share_dead_letters_blocked) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} cannot write the dead letters of {{ $value }} partitions, which will stop."
+          runbook: Dead letters are blocked
       - alert: StrandlineFencedBroker
         expr: max(kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 5m

@@ -18,7 +18,7 @@ use strandline_wire::api::codec_version;
 use strandline_wire::frame::{finish_response, start_response};
 use strandline_wire::primitive::{DecodeError, Writer};
 use strandline_wire::produce::TopicKey;
-use strandline_wire::{ApiId, ErrorCode, StrBytes};
+use strandline_wire::{ApiId, ApiKey, ErrorCode, StrBytes};
 
 use super::access::Rights;
 use super::error_codes::ErrorCodes;
@@ -42,6 +42,20 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// For work of the broker itself, to which no ACL and no quota applies.
+    pub(crate) fn of_broker(services: Arc<Services>, key: ApiKey, version: i16) -> Self {
+        Self {
+            services,
+            peer: Peer::new("".into(), "".into()),
+            key: key.into(),
+            version,
+            correlation_id: 0,
+            client_id: StrBytes::default(),
+            rights: None,
+            meter: None,
+        }
+    }
+
     /// The cluster's metadata at this moment.
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.services.node.quorum.image()

@@ -41,7 +41,7 @@ pub(crate) async fn validated(
 }
 
 /// Runs `work` on a blocking thread when one of the `turns` is free.
-async fn in_turn<T: Send + 'static>(
+pub(crate) async fn in_turn<T: Send + 'static>(
     turns: &Semaphore,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {

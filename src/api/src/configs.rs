@@ -22,6 +22,7 @@ use strandline_wire::ErrorCode;
 use super::failure::{Failure, WithError, invalid_request};
 use super::internal_topics::{refuse_changes, refuse_replacement};
 use super::message::AnswerRoom;
+use super::share::check_dead_letter_topic;
 use super::{Call, text, times_named};
 
 pub(crate) const TOPIC: i8 = 2;
@@ -403,6 +404,7 @@ async fn commit(call: &Call, validate_only: bool, command: Command) -> Result<()
     {
         return super::broker_configs::commit(call, id, command, validate_only).await;
     }
+    check_dead_letter_topic(call, &command)?;
     let selectors = match &command {
         Command::AlterConfigs {
             resource: ConfigResource::ClientMetrics(_),

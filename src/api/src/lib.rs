@@ -83,7 +83,8 @@ impl RequestHandler {
     pub fn new(services: Services) -> Self {
         let services = Arc::new(services);
         let server = Arc::downgrade(&services);
-        services.connections.server.get_or_init(|| server);
+        services.connections.server.get_or_init(|| server.clone());
+        services.share.dead_letter_writer.get_or_init(|| server);
         Self(services)
     }
 

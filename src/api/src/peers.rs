@@ -6,9 +6,11 @@ use futures::future::BoxFuture;
 use strandline_remote::RecoveryRequest;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_services::balancing::ReportRequest;
+use strandline_services::coordinators::share::ShareRequest;
 use strandline_services::coordinators::transactions::StatusRequest;
 
 use crate::forwarding::ConsoleRequest;
+use crate::share::AppendDeadLetters;
 use crate::{RequestHandler, Services};
 
 impl PeerServer for Services {
@@ -31,6 +33,15 @@ impl PeerServer for Services {
                 }
                 ConsoleRequest::KIND => {
                     serve(body, |r: ConsoleRequest| handler.serve_console(r)).await
+                }
+                ShareRequest::KIND => {
+                    serve(body, |r: ShareRequest| {
+                        r.serve(&self.share, &self.partitions)
+                    })
+                    .await
+                }
+                AppendDeadLetters::KIND => {
+                    serve(body, |r: AppendDeadLetters| r.serve(self.clone())).await
                 }
                 _ => Err(PeerError::Unsupported),
             }

@@ -122,6 +122,19 @@ async fn wait_for_quota(call: &Call, request: &ProduceRequest) -> bool {
     true
 }
 
+/// Appends one batch of the broker's own, as with `acks=all`.
+pub(crate) async fn append_durably(
+    call: &Call,
+    topic: &TopicKey,
+    partition: ProducePartition,
+    deadline: Instant,
+) -> ProducePartitionResponse {
+    match append(call, topic, partition, -1, Ok(BatchOrigin::Plain)).await {
+        Outcome::Failed(response) => response,
+        Outcome::Appending { index, reply } => wait(call, index, reply, deadline).await,
+    }
+}
+
 async fn append(
     call: &Call,
     topic: &TopicKey,

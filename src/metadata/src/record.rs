@@ -15,7 +15,8 @@ use thiserror::Error;
 
 use crate::SegmentBundle;
 use crate::balancing::BalancingRecord;
-use crate::features::LEVEL_3;
+use crate::config::dead_letters;
+use crate::features::{LEVEL_3, LEVEL_4};
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
 use crate::recovery::RecoveryRecord;
@@ -207,6 +208,11 @@ impl MetadataRecord {
     pub fn level(&self) -> i16 {
         match self {
             Self::Partition { state, .. } if state.assignment_epochs.is_some() => LEVEL_3,
+            Self::Config {
+                resource: ConfigResource::Topic(_) | ConfigResource::Group(_),
+                key,
+                value: Some(_),
+            } if key.starts_with(dead_letters::KEY_PREFIX) => LEVEL_4,
             Self::ClusterId(_)
             | Self::Broker(_)
             | Self::UnregisterBroker(_)

@@ -274,14 +274,18 @@ macro_rules! apis {
             }
         }
     };
-    ($($key:literal, $min:literal..=$max:literal: $request:ty => $response:ty;)*) => {$(
+    // A further form of a request, for a response that is declared already.
+    (@request $key:literal, $min:literal..=$max:literal: $request:ty => $response:ty) => {
         $crate::flexible::apis!(@message $request, $min, $max, 2);
-        $crate::flexible::apis!(@message $response, $min, $max, 1);
 
         impl kafka_protocol::protocol::Request for $request {
             const KEY: i16 = $key;
             type Response = $response;
         }
+    };
+    ($($key:literal, $min:literal..=$max:literal: $request:ty => $response:ty;)*) => {$(
+        $crate::flexible::apis!(@request $key, $min..=$max: $request => $response);
+        $crate::flexible::apis!(@message $response, $min, $max, 1);
     )*};
 }
 pub(crate) use apis;

@@ -19,7 +19,7 @@ flexible! {
     pub struct StateBatch {
         first_offset: i64,
         last_offset: i64,
-        /// 0 is available, 2 acknowledged, 4 archived.
+        /// 0 is available, 2 acknowledged, 3 archiving, 4 archived.
         delivery_state: i8,
         delivery_count: i16,
     }
@@ -34,6 +34,18 @@ flexible! {
     pub struct ReadState {
         partition: i32,
         leader_epoch: i32,
+    }
+
+    /// A [`ReadState`] with a tagged field that Kafka lacks.
+    pub struct LeaderReadState {
+        partition: i32,
+        leader_epoch: i32,
+        @tag 10000 epochs: Vec<LogEpoch> = Vec::new(),
+    }
+
+    pub struct LogEpoch {
+        epoch: i32,
+        start_offset: i64,
     }
 
     pub struct WriteState {
@@ -99,3 +111,4 @@ apis! {
     86, 0..=0: StateRequest<DeleteState> => StateResponse<DeleteResult>;
     87, 0..=1: StateRequest<ReadSummary> => StateResponse<SummaryResult>;
 }
+apis!(@request 84, 0..=0: StateRequest<LeaderReadState> => StateResponse<ReadResult>);

@@ -84,7 +84,7 @@ macro_rules! of_brokers {
 
 of_brokers! {
     InitializeState => InitializeResult;
-    ReadState => ReadResult;
+    LeaderReadState => ReadResult;
     WriteState => WriteResult;
     DeleteState => DeleteResult;
     ReadSummary => SummaryResult;

@@ -139,6 +139,9 @@ pub(super) fn apply(
         if runs.is_empty() {
             return Ok(None);
         }
+        if runs.iter().any(|(_, kind)| *kind != AcknowledgeType::Renew) {
+            share.end_last_attempt(member, Some(partition));
+        }
         let not_held = || {
             GroupError::new(
                 ErrorCode::InvalidRecordState,

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use strandline_coordinator::share::{AcquireLimit, SessionKey, SharePartition};
+use strandline_coordinator::share::{AcquireLimit, ReadBatches, SessionKey, SharePartition};
 use strandline_log::LogView;
 use strandline_metadata::config::OffsetReset;
 use strandline_node::limits::memory::AnswerMemory;
@@ -21,7 +22,7 @@ use strandline_replica::partition::{Interest, Partition, Watch};
 use strandline_replica::{Freshness, LeaderClaim};
 use strandline_types::{Offset, Piece, TopicIdPartition};
 use strandline_wire::ErrorCode;
-use strandline_wire::share::{FetchedPartition, RECORD_LIMIT, ShareFetchRequest};
+use strandline_wire::share::{AcquiredRecords, FetchedPartition, RECORD_LIMIT, ShareFetchRequest};
 use tokio::time::Instant;
 
 use super::acknowledge::readable;
@@ -31,6 +32,9 @@ use crate::by_timestamp::find_timestamp;
 use crate::fetch::{RemoteReads, reader_id};
 use strandline_services::coordinators::ShareFetchConfig;
 use strandline_services::coordinators::share::LedShare;
+
+/// Before a fetch asks again whether its member may have a last attempt.
+const CLAIM_RETRY: Duration = Duration::from_millis(50);
 
 /// A partition of the session that has had no error in this request.
 struct Source {
@@ -51,6 +55,8 @@ struct Delivery<'a> {
     records: BTreeMap<TopicIdPartition, Piece>,
     /// The client cannot react to an error, so the response waits and the client does not spin.
     has_state_error: bool,
+    /// The member has another last attempt, so this look at the partitions gives it none.
+    is_claimed: bool,
     remote: RemoteReads,
 }
 
@@ -101,6 +107,7 @@ pub(super) async fn deliver(
         results: BTreeMap::new(),
         records: BTreeMap::new(),
         has_state_error: false,
+        is_claimed: false,
         remote: RemoteReads::default(),
     };
     let sources = partitions.into_iter().filter_map(|id| {
@@ -109,6 +116,12 @@ pub(super) async fn deliver(
     });
     let sources = sources.collect();
     delivery.run(sources, deadline).await;
+    if let Some(first) = delivery.claims.first() {
+        services
+            .share
+            .sessions()
+            .served(member, first.partition.id());
+    }
     // A replaced leader could deliver a record whose acceptance its successor has confirmed.
     for id in services
         .leadership
@@ -156,6 +169,7 @@ impl Delivery<'_> {
                 () = call.peer.ended().cancelled() => return,
                 () = patience(&call.services.node.stopping, deadline) => true,
                 () = tokio::task::yield_now(), if look == Look::Again => false,
+                () = tokio::time::sleep(CLAIM_RETRY), if self.is_claimed => false,
                 () = watch.woken() => false,
                 () = self.remote.arrival() => false,
                 Some(()) = news.next() => false,
@@ -165,6 +179,7 @@ impl Delivery<'_> {
 
     async fn look_at_all(&mut self, sources: &mut Vec<Source>) -> Look {
         let (mut all, mut kept) = (Look::Wait, Vec::new());
+        self.is_claimed = false;
         for mut source in std::mem::take(sources) {
             if self.records_left <= 0 || self.bytes_left == 0 {
                 self.keep_read_ahead(&source);
@@ -172,6 +187,7 @@ impl Delivery<'_> {
             }
             let looked = match self.look(&source).await {
                 Err(LedShare::LOADING) => Ok(Look::Wait),
+                Err(LedShare::RESET) => continue,
                 Err(LedShare::STALE | ErrorCode::CoordinatorNotAvailable) => {
                     self.source(source.partition.clone()).map(|new| {
                         source = new;
@@ -244,21 +260,9 @@ impl Delivery<'_> {
             Poll::Ready(None) => return Ok(Look::Again),
             Poll::Pending => return Ok(Look::Wait),
         };
-        let most = if self.request.acquire_mode == RECORD_LIMIT {
-            AcquireLimit::Strict
-        } else {
-            AcquireLimit::Soft
+        let Some((acquired, next)) = self.acquire(partition.id(), led, &read.batches).await? else {
+            return Ok(Look::Wait);
         };
-        let (acquired, next) = led.change(delivery, |share| {
-            let acquired = share.acquire(
-                &self.member.member_id,
-                &read.batches,
-                most(self.records_left),
-                delivery,
-                monotonic(),
-            );
-            (acquired, share.next_fetch_offset(delivery))
-        })?;
         let Some((first, last)) = acquired.first().zip(acquired.last()) else {
             return Ok(if next == Some(from) {
                 Look::Wait
@@ -288,6 +292,49 @@ impl Delivery<'_> {
             },
         );
         Ok(Look::Wait)
+    }
+
+    /// Also returns the next available offset. `None` if the first record must wait: a last attempt
+    /// is alone in its response, and the member's only one.
+    async fn acquire(
+        &mut self,
+        id: TopicIdPartition,
+        led: &LedShare,
+        batches: &ReadBatches,
+    ) -> Result<Option<(Vec<AcquiredRecords>, Option<Offset>)>, ErrorCode> {
+        let delivery = &self.config.delivery;
+        let member = self.member;
+        let most = if self.request.acquire_mode == RECORD_LIMIT {
+            AcquireLimit::Strict(self.records_left)
+        } else {
+            AcquireLimit::Soft(self.records_left)
+        };
+        let acquire = |share: &mut SharePartition| {
+            let acquired = share.acquire(&member.member_id, batches, most, delivery, monotonic());
+            (acquired, share.next_fetch_offset(delivery))
+        };
+        let ordinary = led.change(delivery, |share| {
+            (!share.offers_last_attempt(batches, delivery)).then(|| acquire(share))
+        })?;
+        if ordinary.is_some() || !self.claims.is_empty() || self.is_claimed {
+            return Ok(ordinary);
+        }
+        let service = &self.call.services.share;
+        self.is_claimed = !service
+            .begin_last_attempt(member, id, delivery.lock_duration_ms)
+            .await;
+        if self.is_claimed {
+            return Ok(None);
+        }
+        let last = led.change(delivery, |share| {
+            (share.offers_last_attempt(batches, delivery), acquire(share))
+        });
+        if matches!(last, Ok((true, _))) {
+            self.records_left = 0;
+        } else {
+            service.end_last_attempt(member, Some(id));
+        }
+        last.map(|(_, acquired)| Some(acquired))
     }
 
     /// Applies `share.auto.offset.reset`.

@@ -4,7 +4,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::{
     share_group_describe_response as describe, share_group_heartbeat_response as heartbeat,
 };
-use strandline_coordinator::consumer::by_topic;
+use strandline_coordinator::consumer::{Partitions, by_topic};
 use strandline_coordinator::share::{
     DescribedShareGroup, Initialization, ShareHeartbeatRequest, ShareHeartbeatResponse,
     StateCommand,
@@ -14,7 +14,7 @@ use strandline_security::authorizer::Resource;
 use strandline_wire::ErrorCode;
 use strandline_wire::share_state::InitializeState;
 
-use super::{check_enabled, group_step, on_coordinators, succeeded};
+use super::{check_enabled, group_step, on_coordinators};
 use crate::failure::WithError;
 use crate::groups::{describe_modern, hidden_topics, home, optional, string};
 use crate::message::AnswerRoom;
@@ -67,7 +67,7 @@ async fn heartbeat(
     let Some(initialization) = first.initialize.take() else {
         return Ok(first);
     };
-    if !initialize(call, &request.group, initialization).await {
+    if !initialize(call, &request.group, initialization, &first.new_partitions).await {
         return Ok(first);
     }
     // The epoch of the request stays valid as the previous one only if the first pass has kept it.
@@ -78,7 +78,7 @@ async fn heartbeat(
     request.member_epoch = first.member_epoch;
     let mut second = send(call, request).await?;
     if let Some(initialization) = second.initialize.take() {
-        initialize(call, &group, initialization).await;
+        initialize(call, &group, initialization, &second.new_partitions).await;
     }
     second.assignment = second.assignment.or(first.assignment);
     Ok(second)
@@ -106,16 +106,27 @@ async fn initialize(
         state_epoch,
         partitions,
     }: Initialization,
+    new_partitions: &Partitions,
 ) -> bool {
-    let command = StateCommand::Initialize(InitializeState {
-        partition: 0,
-        state_epoch,
-        start_offset: -1,
+    let commands = partitions.iter().map(|partition| {
+        // With the lowest state epoch, a start offset replaces no state.
+        let (state_epoch, start_offset) = if new_partitions.contains(partition) {
+            (0, 0)
+        } else {
+            (state_epoch, -1)
+        };
+        let state = InitializeState {
+            partition: 0,
+            state_epoch,
+            start_offset,
+        };
+        (*partition, StateCommand::Initialize(state))
     });
-    let commands = partitions
-        .iter()
-        .map(|partition| (*partition, command.clone()));
-    let done = succeeded(&on_coordinators(call, group, commands.collect()).await);
+    let results = on_coordinators(call, group, commands.collect()).await;
+    let with_state = results
+        .into_iter()
+        .filter(|(_, result)| matches!(result, Ok(_) | Err(ErrorCode::FencedStateEpoch)));
+    let done: Partitions = with_state.map(|(partition, _)| partition).collect();
     let is_complete = done == partitions;
     let recorded = group_step(call, group, move |coordinator, token, id, _| {
         coordinator.share_state_initialized(token, id, &done)

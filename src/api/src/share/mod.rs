@@ -5,10 +5,13 @@
 //! | `membership` | ShareGroupHeartbeat, ShareGroupDescribe |
 //! | `fetch`, `delivery`, `reading`, `reply` | ShareFetch: its session, its wait for records, its reads of both tiers, its frame |
 //! | `acknowledge` | ShareAcknowledge, and the acknowledgements of a ShareFetch |
+//! | `dead_letters`, `dead_letter_batch` | the checks, reads and appends for a dead-letter topic; its records |
 //! | `offsets` | the administration of start offsets |
 //! | `state` | the requests of other brokers to a share coordinator |
 
 mod acknowledge;
+mod dead_letter_batch;
+mod dead_letters;
 mod delivery;
 mod fetch;
 mod membership;
@@ -27,6 +30,7 @@ use strandline_types::{Now, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
 pub use acknowledge::share_acknowledge;
+pub use dead_letters::{AppendDeadLetters, check_dead_letter_topic};
 pub use fetch::share_fetch;
 pub use membership::{share_group_describe, share_group_heartbeat};
 pub use offsets::{

@@ -150,6 +150,12 @@ async fn describe(
         wanted.values().cloned().collect(),
     )
     .await;
+    let with_ends = states.iter().filter_map(|(key, state)| {
+        Some((*key, state.as_ref().ok()?, *ends.get(wanted.get(key)?)?))
+    });
+    let with_ends: Vec<_> = with_ends.collect();
+    let lags = services.share.lags(&with_ends).await;
+    let lags: BTreeMap<_, _> = with_ends.iter().map(|(key, _, _)| *key).zip(lags).collect();
     let offset = |id: Result<TopicId, ErrorCode>, partition: i32| {
         let key = existing(&image, id, partition).ok();
         let blank = PartitionOffset {
@@ -165,8 +171,7 @@ async fn describe(
                 }
             }
             (_, Some(Ok(state))) => {
-                let end = key.and_then(|key| ends.get(wanted.get(&key)?));
-                let lag = end.and_then(|end| state.lag(*end)).unwrap_or(-1);
+                let lag = key.and_then(|key| *lags.get(&key)?).unwrap_or(-1);
                 PartitionOffset {
                     start_offset: state.start_offset,
                     leader_epoch: state.leader_epoch,
@@ -260,11 +265,30 @@ async fn alter(
     );
     let results = on_coordinators(call, group, commands.collect()).await;
     let done = succeeded(&results);
+    // The read ties each offset to the present log, so that an unclean election is noticed. The
+    // leader's own read does so if this one fails.
+    let image = call.image();
+    let reads = done.iter().filter_map(|partition| {
+        let leader_epoch = image.partition(*partition)?.leader_epoch.0;
+        Some((*partition, StateCommand::Read { leader_epoch }))
+    });
+    let announcing = call
+        .services
+        .share
+        .announce_reset(group, Vec::from_iter(partitions));
+    let (_, unaware) = tokio::join!(on_coordinators(call, group, reads.collect()), announcing);
     group_step(call, group, move |c, token, id, _| {
         c.finish_share_alteration(token, id, &done)
     })
     .await?;
-    Ok(summaries.into_iter().chain(results).collect())
+    let unaware = unaware
+        .into_iter()
+        .map(|partition| (partition, Err(ErrorCode::CoordinatorNotAvailable)));
+    Ok(summaries
+        .into_iter()
+        .chain(results)
+        .chain(unaware)
+        .collect())
 }
 
 pub async fn delete_share_group_offsets(
@@ -343,6 +367,13 @@ async fn delete_states(
     let results = on_coordinators(call, group, commands.collect())
         .await
         .into_iter();
+    let announcing = call
+        .services
+        .share
+        .announce_reset(group, Vec::from_iter(partitions));
+    if !announcing.await.is_empty() {
+        return Err(ErrorCode::CoordinatorNotAvailable.into());
+    }
     results
         .map(|(partition, result)| result.map(|_| partition.topic_id).map_err(GroupError::from))
         .collect()

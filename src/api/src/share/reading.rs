@@ -56,6 +56,10 @@ pub(super) struct Read {
 }
 
 impl Read {
+    pub fn into_records(self) -> Piece {
+        self.records
+    }
+
     /// The batches that have any of these offsets.
     pub fn into_batches_of(self, offsets: RangeInclusive<Offset>) -> Piece {
         let spans = || self.batches.batches.iter().zip(&self.ends);

@@ -1,11 +1,12 @@
 //! The requests of other brokers to this broker's share coordinators. Results have the order of the request.
 
 use futures::StreamExt;
-use strandline_coordinator::share::{ShareKey, ShareSnapshot, StateCommand};
+use strandline_coordinator::share::{ShareCommand, ShareKey, ShareSnapshot, StateCommand};
+use strandline_types::{EpochStart, LeaderEpoch};
 use strandline_wire::ErrorCode;
 use strandline_wire::share::TopicData;
 use strandline_wire::share_state::{
-    DeleteResult, DeleteState, InitializeResult, InitializeState, ReadResult, ReadState,
+    DeleteResult, DeleteState, InitializeResult, InitializeState, LeaderReadState, ReadResult,
     ReadSummary, StateRequest, StateResponse, SummaryResult, WriteResult, WriteState,
 };
 
@@ -13,18 +14,18 @@ use super::{CONCURRENT_COMMANDS, check_enabled};
 use crate::Call;
 
 /// `result` gets the partition, the error code and the state.
-async fn serve<P, R>(
+async fn serve<P, C: Into<ShareCommand>, R>(
     call: &Call,
     request: StateRequest<P>,
     partition: fn(&P) -> i32,
-    command: fn(P) -> StateCommand,
+    command: fn(P) -> C,
     result: fn(i32, i16, ShareSnapshot) -> R,
 ) -> StateResponse<R> {
     let states = &call.services.share.states;
     let enabled = check_enabled(call).map_err(|_| ErrorCode::CoordinatorNotAvailable);
     let commands = TopicData::flatten(request.topics, partition)
-        .map(|(partition, entry)| (partition, command(entry)));
-    let commands: Vec<_> = commands.collect();
+        .map(|(partition, entry)| (partition, command(entry).into()));
+    let commands: Vec<(_, ShareCommand)> = commands.collect();
     let group = &request.group_id;
     let results = futures::stream::iter(commands).map(|(partition, command)| async move {
         let key = ShareKey {
@@ -60,9 +61,15 @@ pub async fn initialize_state(
 
 pub async fn read_state(
     call: &Call,
-    request: StateRequest<ReadState>,
+    request: StateRequest<LeaderReadState>,
 ) -> StateResponse<ReadResult> {
-    let command = |ReadState { leader_epoch, .. }| StateCommand::Read { leader_epoch };
+    let command = |read: LeaderReadState| {
+        let epochs = read.epochs.iter().map(|entry| EpochStart {
+            epoch: LeaderEpoch(entry.epoch),
+            start_offset: entry.start_offset,
+        });
+        ShareCommand::read(read.leader_epoch, epochs.collect())
+    };
     let result = |partition, error_code, state: ShareSnapshot| ReadResult {
         partition,
         error_code,

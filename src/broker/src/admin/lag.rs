@@ -44,7 +44,7 @@ pub async fn group_lags(broker: &Services) -> Lags {
                     ..*state
                 };
                 let partition = TopicPartition::new(topic, key.partition.partition);
-                Some((key.group.clone(), partition, summary))
+                Some((key.clone(), partition, summary))
             });
             named.collect::<Vec<_>>()
         });
@@ -73,15 +73,22 @@ pub async fn group_lags(broker: &Services) -> Lags {
                 lag,
             })
         });
-    let share = states.into_iter().filter_map(|(group, partition, state)| {
-        let lag = state.lag(*ends.get(&partition)?)?;
-        Some(GroupLag {
-            group,
-            partition,
-            committed: state.start_offset,
-            lag,
-        })
-    });
+    states.retain(|(_, partition, _)| ends.contains_key(partition));
+    let with_ends = states
+        .iter()
+        .filter_map(|(key, partition, state)| Some((key.partition, state, *ends.get(partition)?)));
+    let lags = broker.share.lags(&with_ends.collect::<Vec<_>>()).await;
+    let share = states
+        .into_iter()
+        .zip(lags)
+        .filter_map(|((key, partition, state), lag)| {
+            Some(GroupLag {
+                group: key.group,
+                partition,
+                committed: state.start_offset,
+                lag: lag?,
+            })
+        });
     Lags {
         committed: committed.collect(),
         share: share.collect(),

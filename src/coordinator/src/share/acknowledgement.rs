@@ -9,7 +9,6 @@ use strandline_wire::ErrorCode;
 use strandline_wire::share::{AcknowledgeType, AcknowledgementBatch};
 
 use super::partition::{Delivery, DeliveryConfig, SharePartition, Ticket};
-use super::state::Stored;
 use crate::group_error::GroupError;
 
 /// Ascending runs of offsets with one type.
@@ -87,15 +86,20 @@ impl SharePartition {
                     return None;
                 };
                 Some(match kind {
-                    AcknowledgeType::Accept => Delivery::Settled(Stored::Acknowledged(count)),
-                    AcknowledgeType::Gap | AcknowledgeType::Reject => {
-                        Delivery::Settled(Stored::Archived(count))
-                    }
+                    AcknowledgeType::Accept | AcknowledgeType::Gap => Delivery::Complete,
+                    AcknowledgeType::Reject => Delivery::Archiving {
+                        count,
+                        is_rejected: true,
+                    },
                     AcknowledgeType::Release => Delivery::released(count, config),
                     AcknowledgeType::Renew => lock(count),
                 })
             };
-            has_changed |= self.deliveries.update(run, settle) && kind != AcknowledgeType::Renew;
+            if kind == AcknowledgeType::Renew {
+                self.deliveries.update(run, settle);
+            } else {
+                has_changed |= self.update(run, settle);
+            }
         }
         if has_changed {
             self.changed();
@@ -117,7 +121,7 @@ impl SharePartition {
                     Err(invalid_state("Member is not the owner of batch record"))
                 }
                 // An offset without a record, between two that the member holds.
-                Some(Delivery::Settled(Stored::Archived(0))) => Ok(()),
+                Some(Delivery::Gap) => Ok(()),
                 _ => Err(invalid_state(
                     "The batch cannot be acknowledged. The batch is not in the acquired state.",
                 )),

@@ -10,7 +10,6 @@ use strandline_types::{MonotonicMs, Offset};
 use strandline_wire::share::AcquiredRecords;
 
 use super::partition::{Delivery, DeliveryConfig, SharePartition};
-use super::state::Stored;
 
 /// Offsets by which the end of a batch may exceed the window. This bounds the size of the state.
 const MAX_OVERSHOOT: i64 = 20_000;
@@ -52,7 +51,7 @@ impl SharePartition {
         let (AcquireLimit::Soft(mut left) | AcquireLimit::Strict(mut left)) = limit;
         let mut at = read.offsets.start;
         for batch in read.batches.iter().filter(|batch| batch.is_deliverable) {
-            self.archive_empty(at..batch.offsets.start);
+            self.skip(at..batch.offsets.start, now);
             at = at.max(batch.offsets.start).max(self.start_offset);
             while at < batch.offsets.end {
                 let (end, state) = self.deliveries.run_at(at);
@@ -101,32 +100,38 @@ impl SharePartition {
                 return acquired;
             }
         }
-        self.archive_empty(at..read.offsets.end);
+        self.skip(at..read.offsets.end, now);
         acquired
     }
 
-    /// Archives offsets that have nothing to deliver. A member that holds one acknowledges it itself.
-    fn archive_empty(&mut self, offsets: Range<Offset>) {
-        let archive = |state: Option<&Delivery>| {
-            Some(Delivery::Settled(Stored::Archived(Delivery::available(
-                state,
-            )?)))
-        };
-        if self
-            .deliveries
-            .update(offsets.start.max(self.start_offset)..offsets.end, archive)
-        {
-            self.changed();
-        }
+    /// Whether [`Self::acquire`] would give a record its last attempt. The caller must then deliver
+    /// that record alone.
+    pub fn offers_last_attempt(&self, read: &ReadBatches, config: &DeliveryConfig) -> bool {
+        let batches = read.batches.iter().filter(|batch| batch.is_deliverable);
+        let from = read.offsets.start.max(self.start_offset);
+        let offsets = batches.map(|batch| batch.offsets.start.max(from)..batch.offsets.end);
+        let mut runs = offsets.flat_map(|offsets| self.deliveries.runs(offsets));
+        let first = runs.find_map(|(run, state)| {
+            Delivery::available(state)
+                .filter(|count| *count > 0 || run.start < self.window_end(config))
+        });
+        self.may_deliver() && first.is_some_and(|count| is_last_attempt(count, config))
     }
+}
+
+fn is_last_attempt(count: i16, config: &DeliveryConfig) -> bool {
+    count > 0 && count >= config.delivery_limit.saturating_sub(1)
 }
 
 /// The most records of a batch that are delivered together after `count` deliveries; `None` for all.
 fn isolated_records(count: i16, batch: &BatchSpan, config: &DeliveryConfig) -> Option<i64> {
+    if is_last_attempt(count, config) {
+        return Some(1);
+    }
     let limit = config.delivery_limit;
     let halvings = u32::try_from(count - (limit - limit / 2).max(2)).ok()? + 1;
     let half = (batch.offsets.end - batch.offsets.start)
         .checked_shr(halvings)
         .unwrap_or(0);
-    Some(if count >= limit - 1 { 1 } else { half.max(1) })
+    Some(half.max(1))
 }

@@ -43,7 +43,7 @@ impl GroupCoordinator {
                 group.bump_epoch();
             }
             let mut sets = group.state_sets();
-            sets.begin_initializing(&partitions);
+            sets.begin_initializing(&partitions, &*group.cluster);
             group.write_state_sets(&sets);
             Ok(partitions)
         });

@@ -4,7 +4,7 @@
 //! that was confirmed to the old one, and every later write of the old one is fenced.
 //!
 //! Crash consistency: the state in memory has only committed records. A failed record may be in the
-//! log all the same, so the key's next command writes the state again, even if it changes nothing.
+//! log all the same, so the key's next command writes a snapshot, even if it changes nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,50 +13,41 @@ use bytes::Bytes;
 use strandline_types::Now;
 use strandline_wire::ErrorCode;
 use strandline_wire::flexible::Field;
-use strandline_wire::share_state::{InitializeState, WriteState};
 
-use super::state::{NO_START, ShareKey, ShareSnapshot};
+use super::command::{ShareCommand, StateCommand, StateResult, next_state, shown};
+use super::state::{ShareKey, ShareSnapshot, ShareUpdate, StateRecord};
 use crate::memory::{GroupMemory, Share};
 use crate::outcome::Token;
 use crate::record::RecordDecodeError;
 
 /// Commands that may wait for one key.
 const MAX_WAITING: usize = 16;
-/// Twice the batches that a leader's window can have.
-const MAX_BATCHES: usize = 1 << 16;
 const KEY_BYTES: usize = 300;
-/// An epoch of a request that is not checked.
-const ANY_EPOCH: i32 = -1;
-
-#[derive(Clone, Debug)]
-pub enum StateCommand {
-    /// Creates the state. With a start offset and a higher state epoch, replaces it.
-    Initialize(InitializeState),
-    /// Reads the state, and fences leaders of lower epochs.
-    Read {
-        leader_epoch: i32,
-    },
-    Write(WriteState),
-    Delete,
-    /// Reads the state without its batches. A missing state has no start offset.
-    Summary,
-}
-
-/// Only the result of a read has batches.
-pub type StateResult = Result<ShareSnapshot, ErrorCode>;
+/// Updates that may follow a snapshot, however small it is.
+const LEAST_UPDATES: usize = 16;
+/// Bounds the tombstones of a deletion.
+const UPDATE_KEYS_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
 pub struct StateAppend {
     key: ShareKey,
-    /// `None` is a tombstone.
-    snapshot: Option<ShareSnapshot>,
+    record: StateRecord,
+    /// The updates that a deletion removes with the snapshot.
+    deleted_updates: i16,
     reply: (Token, StateResult),
 }
 
 impl StateAppend {
-    /// The key and the value.
+    /// The key and the value. After [`ShareCoordinator::limit_updates`], use [`Self::log_records`].
     pub fn log_record(&self) -> (Bytes, Option<Bytes>) {
-        self.key.encode(self.snapshot.as_ref())
+        self.key.encode(&self.record)
+    }
+
+    /// The keys and values, for one batch.
+    pub fn log_records(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+        let deleted = (0..self.deleted_updates).map(|position| StateRecord::Update(position, None));
+        let deleted = deleted.map(|record| self.key.encode(&record));
+        deleted.chain([self.log_record()])
     }
 }
 
@@ -68,15 +59,21 @@ pub struct ShareOutcome {
 
 #[derive(Debug, Default)]
 struct Entry {
+    /// With its updates merged.
     snapshot: Option<ShareSnapshot>,
+    /// The updates since the last snapshot.
+    updates: i16,
+    /// The log may have updates at positions below this.
+    positions: i16,
     is_appending: bool,
     has_failed: bool,
-    waiting: VecDeque<(Token, StateCommand)>,
+    waiting: VecDeque<(Token, ShareCommand)>,
 }
 
 #[derive(Debug)]
 pub struct ShareCoordinator {
     entries: BTreeMap<ShareKey, Entry>,
+    most_updates: i16,
     bytes: usize,
     share: Share,
 }
@@ -85,15 +82,21 @@ impl ShareCoordinator {
     pub fn new(memory: Arc<GroupMemory>) -> Self {
         Self {
             entries: BTreeMap::new(),
+            most_updates: 0,
             bytes: 0,
             share: Share::none(memory),
         }
     }
 
+    /// Sets the most updates between two snapshots. A new coordinator writes none.
+    pub fn limit_updates(&mut self, most: i16) {
+        self.most_updates = most.max(0);
+    }
+
     /// Replays one record of the log.
     pub fn load(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<(), RecordDecodeError> {
-        let (key, snapshot) = ShareKey::decode(key, value)?;
-        self.store(&key, snapshot);
+        let (key, record) = ShareKey::decode(key, value)?;
+        self.store(&key, record);
         self.drop_nothing(&key);
         Ok(())
     }
@@ -102,7 +105,7 @@ impl ShareCoordinator {
         &mut self,
         token: Token,
         key: ShareKey,
-        command: StateCommand,
+        command: impl Into<ShareCommand>,
         now: Now,
     ) -> ShareOutcome {
         let mut out = ShareOutcome::default();
@@ -115,7 +118,7 @@ impl ShareCoordinator {
             out.replies
                 .push((token, Err(ErrorCode::CoordinatorNotAvailable)));
         } else {
-            entry.waiting.push_back((token, command));
+            entry.waiting.push_back((token, command.into()));
         }
         self.serve(&key, now, &mut out);
         out
@@ -126,7 +129,7 @@ impl ShareCoordinator {
             replies: vec![append.reply],
             appends: Vec::new(),
         };
-        let entry = self.store(&append.key, append.snapshot);
+        let entry = self.store(&append.key, append.record);
         (entry.is_appending, entry.has_failed) = (false, false);
         self.serve(&append.key, now, &mut out);
         out
@@ -162,7 +165,7 @@ impl ShareCoordinator {
             && let Some((token, command)) = entry.waiting.pop_front()
         {
             let before = entry.snapshot.as_ref();
-            let mut after = match next_state(before, &command) {
+            let mut after = match next_state(before, &command, now.wall_ms) {
                 Ok(Some(_))
                     if before.is_none()
                         && !self
@@ -174,6 +177,7 @@ impl ShareCoordinator {
                 }
                 after => after,
             };
+            let command = command.command;
             let result = after
                 .as_ref()
                 .map(|after| shown(after.as_ref(), &command))
@@ -181,16 +185,20 @@ impl ShareCoordinator {
             let must_rewrite = entry.has_failed && !matches!(command, StateCommand::Summary);
             match &mut after {
                 Ok(snapshot) if snapshot.as_ref() != before || must_rewrite => {
-                    if let Some(snapshot) = snapshot {
-                        snapshot.snapshot_epoch =
-                            before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1));
-                        (snapshot.create_timestamp_ms, snapshot.write_timestamp_ms) =
-                            (now.wall_ms, now.wall_ms);
-                    }
+                    let most_updates = UPDATE_KEYS_BYTES
+                        .checked_div(KEY_BYTES + key.group.len())
+                        .unwrap_or(0)
+                        .min(self.most_updates as usize);
+                    let record = entry.record(snapshot.as_mut(), command, most_updates, now);
                     entry.is_appending = true;
                     out.appends.push(StateAppend {
                         key: key.clone(),
-                        snapshot: snapshot.take(),
+                        record,
+                        deleted_updates: if snapshot.is_none() {
+                            entry.positions
+                        } else {
+                            0
+                        },
                         reply: (token, result),
                     });
                 }
@@ -200,85 +208,80 @@ impl ShareCoordinator {
         self.drop_nothing(key);
     }
 
-    fn store(&mut self, key: &ShareKey, snapshot: Option<ShareSnapshot>) -> &mut Entry {
+    fn store(&mut self, key: &ShareKey, record: StateRecord) -> &mut Entry {
         let entry = self.entries.entry(key.clone()).or_default();
         let bytes = |snapshot: &ShareSnapshot| KEY_BYTES + key.group.len() + snapshot.heap_bytes();
-        self.bytes = self
-            .bytes
-            .saturating_sub(entry.snapshot.as_ref().map_or(0, bytes))
-            + snapshot.as_ref().map_or(0, bytes);
+        let before = entry.snapshot.as_ref().map_or(0, bytes);
+        match record {
+            StateRecord::Snapshot(snapshot) => {
+                entry.updates = 0;
+                entry.positions = if snapshot.is_some() {
+                    entry.positions
+                } else {
+                    0
+                };
+                entry.snapshot = snapshot;
+            }
+            StateRecord::Update(position, Some(update)) => {
+                entry.updates = position.max(0).saturating_add(1);
+                entry.positions = entry.positions.max(entry.updates);
+                // Compaction has removed the snapshot of an outdated update.
+                if let Some(snapshot) = &mut entry.snapshot {
+                    snapshot.merge(update.start_offset, &update.batches);
+                }
+            }
+            StateRecord::Update(_, None) => {}
+        }
+        self.bytes = self.bytes.saturating_sub(before) + entry.snapshot.as_ref().map_or(0, bytes);
         self.share.set(self.bytes);
-        entry.snapshot = snapshot;
         entry
     }
 
     fn drop_nothing(&mut self, key: &ShareKey) {
-        let is_nothing =
-            |entry: &Entry| entry.snapshot.is_none() && !entry.is_appending && !entry.has_failed;
+        let is_nothing = |entry: &Entry| {
+            entry.snapshot.is_none()
+                && entry.positions == 0
+                && !entry.is_appending
+                && !entry.has_failed
+        };
         if self.entries.get(key).is_some_and(is_nothing) {
             self.entries.remove(key);
         }
     }
 }
 
-fn next_state(
-    before: Option<&ShareSnapshot>,
-    command: &StateCommand,
-) -> Result<Option<ShareSnapshot>, ErrorCode> {
-    let led = |leader_epoch: i32| {
-        let mut state = before.ok_or(ErrorCode::InvalidRequest)?.clone();
-        if leader_epoch != ANY_EPOCH && leader_epoch < state.leader_epoch {
-            return Err(ErrorCode::FencedLeaderEpoch);
+impl Entry {
+    /// The record that takes the log to `after`. Snapshots are so rare that each costs an update
+    /// about one batch.
+    fn record(
+        &mut self,
+        after: Option<&mut ShareSnapshot>,
+        command: StateCommand,
+        most_updates: usize,
+        now: Now,
+    ) -> StateRecord {
+        let Some(after) = after else {
+            return StateRecord::Snapshot(None);
+        };
+        let before = self.snapshot.as_ref();
+        let epochs = |state: &ShareSnapshot| (state.leader_epoch, state.write_timestamp_ms);
+        if let StateCommand::Write(write) = command
+            && !self.has_failed
+            && before.map(epochs) == Some(epochs(after))
+            && write.batches.len() <= after.batches.len()
+            && (self.updates as usize) < most_updates.min(after.batches.len().max(LEAST_UPDATES))
+        {
+            self.positions = self.positions.max(self.updates + 1);
+            let update = ShareUpdate {
+                start_offset: write.start_offset,
+                batches: write.batches,
+            };
+            return StateRecord::Update(self.updates, Some(update));
         }
-        state.leader_epoch = state.leader_epoch.max(leader_epoch);
-        Ok(state)
-    };
-    match command {
-        StateCommand::Summary => Ok(before.cloned()),
-        StateCommand::Delete => Ok(None),
-        StateCommand::Read { leader_epoch } => led(*leader_epoch).map(Some),
-        StateCommand::Write(write) => {
-            let mut state = led(write.leader_epoch)?;
-            if write.state_epoch != ANY_EPOCH && write.state_epoch != state.state_epoch {
-                return Err(ErrorCode::FencedStateEpoch);
-            }
-            state.merge(write.start_offset, &write.batches);
-            (state.batches.len() <= MAX_BATCHES)
-                .then_some(Some(state))
-                .ok_or(ErrorCode::InvalidRequest)
+        after.snapshot_epoch = before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1));
+        if after.has_leader() {
+            after.write_timestamp_ms = after.write_timestamp_ms.max(now.wall_ms);
         }
-        StateCommand::Initialize(request) => match before {
-            // A request that is repeated or late must not undo the progress of members.
-            Some(state)
-                if request.start_offset <= NO_START || request.state_epoch == state.state_epoch =>
-            {
-                Ok(before.cloned())
-            }
-            Some(state) if request.state_epoch < state.state_epoch => {
-                Err(ErrorCode::FencedStateEpoch)
-            }
-            _ => Ok(Some(ShareSnapshot {
-                state_epoch: request.state_epoch,
-                leader_epoch: before.map_or(0, |state| state.leader_epoch),
-                start_offset: request.start_offset.max(NO_START),
-                delivery_complete_count: if request.start_offset > NO_START {
-                    0
-                } else {
-                    -1
-                },
-                ..ShareSnapshot::default()
-            })),
-        },
-    }
-}
-
-fn shown(state: Option<&ShareSnapshot>, command: &StateCommand) -> ShareSnapshot {
-    match (state, command) {
-        (None, _) => ShareSnapshot::default(),
-        (Some(state), StateCommand::Read { .. }) => state.clone(),
-        (Some(state), _) => ShareSnapshot {
-            batches: Vec::new(),
-            ..*state
-        },
+        StateRecord::Snapshot(Some(after.clone()))
     }
 }

@@ -45,6 +45,8 @@ pub struct ShareHeartbeatResponse {
     /// The caller should initialize this state, and then call
     /// [`GroupCoordinator::share_state_initialized`] whatever the result.
     pub initialize: Option<Initialization>,
+    /// The partitions of `initialize` that are newer than the subscription, and start at offset 0.
+    pub new_partitions: Partitions,
 }
 
 pub fn check_member_id(id: &str) -> Result<(), GroupError> {
@@ -149,7 +151,7 @@ impl ShareGroup {
         self.update_target(now);
         let reassigned = self.reconcile(id, resubscribed);
         Share::renew_session(self, id, now);
-        let initialize = self.begin_initialization(now);
+        let (initialize, new_partitions) = self.begin_initialization(now).unzip();
         let current = self.durable.current.get(id);
         let member_epoch = current.map_or(0, |current| current.epoch);
         let tells = reassigned || request.topics.is_some();
@@ -160,6 +162,7 @@ impl ShareGroup {
                 .filter(|_| tells)
                 .map(|current| partitions_of(&current.topics)),
             initialize,
+            new_partitions: new_partitions.unwrap_or_default(),
         })
     }
 

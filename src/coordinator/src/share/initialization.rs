@@ -5,6 +5,9 @@
 //! | the partition is recorded as initializing | no state | the next heartbeat, which starts again |
 //! | the share coordinator stores the state | state that nobody uses | the same: a second initialization changes nothing |
 //! | the partition is recorded as initialized | | |
+//!
+//! The first step records all partitions that a topic has when the group first uses it. Any other
+//! partition of the topic is newer than the group, skips that step, and starts at offset 0.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +17,7 @@ use super::group::ShareGroup;
 use super::record::{NamedPartitions, NamedTopic, StatePartitions};
 use crate::consumer::{Partitions, by_topic};
 use crate::coordinator::GroupCoordinator;
-use crate::modern::Record;
+use crate::modern::{ClusterView, Record};
 use crate::outcome::{Outcome, Token};
 use crate::response::Response;
 
@@ -33,12 +36,33 @@ pub(super) struct StateSets {
 }
 
 impl StateSets {
-    pub fn begin_initializing(&mut self, partitions: &Partitions) {
-        self.initializing
-            .extend(partitions.difference(&self.initialized));
-        partitions.iter().for_each(|partition| {
-            self.deleting.remove(&partition.topic_id);
-        });
+    fn has_topic(&self, topic_id: TopicId) -> bool {
+        let first = TopicIdPartition {
+            topic_id,
+            partition: 0,
+        };
+        let mut sets = [&self.initializing, &self.initialized].into_iter();
+        sets.any(|set| {
+            set.range(first..)
+                .next()
+                .is_some_and(|next| next.topic_id == topic_id)
+        })
+    }
+
+    /// Records the topics of `partitions` that are new to the group.
+    pub fn begin_initializing(&mut self, partitions: &Partitions, cluster: &dyn ClusterView) {
+        for partition in partitions {
+            let topic_id = partition.topic_id;
+            if !self.has_topic(topic_id) {
+                let topic = cluster
+                    .topic_name(topic_id)
+                    .and_then(|name| cluster.topic(name));
+                let count = topic.map_or(0, |(_, count)| count);
+                self.initializing.extend(partitions_up_to(topic_id, count));
+                self.initializing.insert(*partition);
+            }
+            self.deleting.remove(&topic_id);
+        }
     }
 }
 
@@ -71,7 +95,11 @@ impl GroupCoordinator {
 }
 
 impl ShareGroup {
-    pub(super) fn begin_initialization(&mut self, now: Now) -> Option<Initialization> {
+    /// Also returns the partitions that are newer than the group's subscription.
+    pub(super) fn begin_initialization(
+        &mut self,
+        now: Now,
+    ) -> Option<(Initialization, Partitions)> {
         let is_running = self
             .volatile
             .initializing_until
@@ -80,6 +108,7 @@ impl ShareGroup {
             return None;
         }
         let mut sets = self.state_sets();
+        self.note_new_topics(&sets);
         let topics = self
             .volatile
             .topics
@@ -93,23 +122,47 @@ impl ShareGroup {
             self.volatile.is_initialized = true;
             return None;
         }
-        sets.begin_initializing(&partitions);
+        sets.begin_initializing(&partitions, &*self.cluster);
+        let is_new = |each: &&TopicIdPartition| {
+            let name = self.cluster.topic_name(each.topic_id);
+            !sets.initializing.contains(each)
+                || name.is_some_and(|name| self.volatile.new_topics.contains(name))
+        };
+        let new = partitions.iter().filter(is_new).copied().collect();
         self.write_state_sets(&sets);
         let retry_ms = self.config.initialize_retry_interval_ms.into();
         self.volatile.initializing_until = Some(now.monotonic.plus_ms(retry_ms));
-        Some(Initialization {
+        let initialization = Initialization {
             state_epoch: self.epoch(),
             partitions,
-        })
+        };
+        Some((initialization, new))
     }
 
-    /// A partition that is not initializing any more has been deleted meanwhile, and stays so.
+    /// Notes the subscribed topics that do not exist yet, or that were created again.
+    fn note_new_topics(&mut self, sets: &StateSets) {
+        let recorded = self
+            .durable
+            .extra
+            .iter()
+            .flat_map(|record| &record.initialized);
+        let recorded: BTreeSet<_> = recorded.map(|each| &each.name).collect();
+        for name in self.volatile.topics.keys() {
+            let topic = self.cluster.topic(name);
+            if topic.is_none_or(|(id, _)| !sets.has_topic(id) && recorded.contains(name)) {
+                self.volatile.new_topics.insert(name.clone());
+            }
+        }
+    }
+
+    /// A topic that the group does not have any more has been deleted meanwhile, and stays so.
     pub(super) fn mark_initialized(&mut self, done: &Partitions) {
         let mut sets = self.state_sets();
-        let moved: Vec<_> = done
-            .iter()
-            .filter(|each| sets.initializing.remove(each))
-            .collect();
+        let is_moved = |each: &&TopicIdPartition| {
+            sets.has_topic(each.topic_id) && !sets.initialized.contains(each)
+        };
+        let moved: Partitions = done.iter().filter(is_moved).copied().collect();
+        sets.initializing.retain(|each| !moved.contains(each));
         if !moved.is_empty() {
             sets.initialized.extend(moved);
             self.write_state_sets(&sets);

@@ -1,12 +1,13 @@
 //! The delivery state of one group on one partition, in the memory of the partition's leader.
 //!
 //! A change applies at once and is never undone. Each one raises the version, and the caller writes the
-//! whole window to the share coordinator until a write succeeds. A response that confirms a change
+//! changed offsets to the share coordinator until a write succeeds. A response that confirms a change
 //! waits for its [`Ticket`]. No record is acquired while writes fail.
 //!
 //! Crash consistency: locks are in no record. The next leader delivers every record again whose
 //! acknowledgement was not written, with the delivery count of its last written release.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use strandline_types::{MonotonicMs, Offset};
@@ -18,6 +19,8 @@ use crate::memory::Reservation;
 
 /// The memory for one run of offsets.
 const RUN_BYTES: usize = 96;
+/// Offsets without a record wait this long for a write that they can share.
+const GAP_DELAY_MS: i64 = 1000;
 
 /// The settings of a group that concern delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,25 +43,55 @@ pub(super) enum Delivery {
         count: i16,
         expires_at: MonotonicMs,
     },
-    Settled(Stored),
+    Available(i16),
+    /// The record waits for its dead letter. The stored state does not have the cause.
+    Archiving {
+        count: i16,
+        is_rejected: bool,
+    },
+    Complete,
+    /// The offset has nothing to deliver.
+    Gap,
 }
 
 impl Delivery {
     /// The state after a release, an expired lock or the end of the member's session.
     pub(super) fn released(count: i16, config: &DeliveryConfig) -> Self {
-        Self::Settled(if count >= config.delivery_limit {
-            Stored::Archived(count)
-        } else {
-            Stored::Available(count)
-        })
+        if count < config.delivery_limit {
+            return Self::Available(count);
+        }
+        Self::Archiving {
+            count,
+            is_rejected: false,
+        }
     }
 
     /// The deliveries so far of an offset that is available. An offset without a state has had none.
     pub(super) fn available(state: Option<&Self>) -> Option<i16> {
         match state {
             None => Some(0),
-            Some(Self::Settled(Stored::Available(count))) => Some(*count),
+            Some(Self::Available(count)) => Some(*count),
             Some(_) => None,
+        }
+    }
+
+    fn loaded(stored: Stored) -> Self {
+        match stored {
+            Stored::Available(count) => Self::Available(count),
+            Stored::Archiving(count) => Self::Archiving {
+                count,
+                is_rejected: false,
+            },
+            Stored::Complete => Self::Complete,
+        }
+    }
+
+    fn stored(&self) -> Stored {
+        match *self {
+            Self::Acquired { count, .. } => Stored::Available(count - 1),
+            Self::Available(count) => Stored::Available(count),
+            Self::Archiving { count, .. } => Stored::Archiving(count),
+            Self::Complete | Self::Gap => Stored::Complete,
         }
     }
 }
@@ -73,6 +106,11 @@ pub struct SharePartition {
     next_expiry: Option<MonotonicMs>,
     version: Ticket,
     written: Ticket,
+    /// The changed offsets, each with the version that has the change.
+    unwritten: Vec<(Ticket, Range<Offset>)>,
+    /// New gaps raise the version at this time, unless another change does so earlier.
+    gaps_due: Option<MonotonicMs>,
+    pub(super) keeps_dead_letters: bool,
     /// The version that chose the start offset. Until it is written, the next leader would choose anew.
     started: Ticket,
     has_failed: bool,
@@ -84,7 +122,7 @@ impl SharePartition {
     pub fn new(stored: &ShareSnapshot, leader_epoch: i32, memory: Reservation) -> Self {
         let mut deliveries = Ranges::default();
         for (offsets, state) in stored.batches.iter().map(Stored::of) {
-            deliveries.set(offsets, Delivery::Settled(state));
+            deliveries.set(offsets, Delivery::loaded(state));
         }
         let mut partition = Self {
             state_epoch: stored.state_epoch,
@@ -94,6 +132,9 @@ impl SharePartition {
             next_expiry: None,
             version: Ticket::default(),
             written: Ticket::default(),
+            unwritten: Vec::new(),
+            gaps_due: None,
+            keeps_dead_letters: false,
             started: Ticket::default(),
             has_failed: false,
             memory,
@@ -116,10 +157,13 @@ impl SharePartition {
         }
     }
 
-    /// Drops the records that retention or DeleteRecords has removed, whatever their state.
+    /// Drops the records that retention or DeleteRecords has removed. A dead letter is still due.
     pub fn follow_log_start(&mut self, log_start_offset: Offset) {
-        if !self.needs_start() && log_start_offset > self.start_offset {
-            self.start_offset = log_start_offset;
+        let skip = |delivery: Option<&Delivery>| {
+            let stored = delivery.map_or(Stored::Available(0), Delivery::stored);
+            matches!(stored, Stored::Available(_)).then_some(Delivery::Gap)
+        };
+        if !self.needs_start() && self.update(self.start_offset..log_start_offset, skip) {
             self.changed();
         }
     }
@@ -142,11 +186,15 @@ impl SharePartition {
         self.release_where(config, |holder, _| holder == member);
     }
 
+    /// When [`Self::expire_locks`] is due.
     pub fn next_expiry(&self) -> Option<MonotonicMs> {
-        self.next_expiry
+        self.next_expiry.into_iter().chain(self.gaps_due).min()
     }
 
     pub fn expire_locks(&mut self, config: &DeliveryConfig, now: MonotonicMs) {
+        if self.gaps_due.is_some_and(|at| at <= now) {
+            self.changed();
+        }
         if self.next_expiry.is_some_and(|at| at <= now) {
             self.release_where(config, |_, expires_at| expires_at <= now);
             let locks = self
@@ -154,32 +202,30 @@ impl SharePartition {
                 .iter()
                 .filter_map(|(_, delivery)| match delivery {
                     Delivery::Acquired { expires_at, .. } => Some(*expires_at),
-                    Delivery::Settled(_) => None,
+                    _ => None,
                 });
             self.next_expiry = locks.min();
         }
     }
 
-    /// The state to write, if it has changed since the last write that succeeded.
+    /// The changes since the last write that succeeded.
     pub fn pending_write(&self) -> Option<(Ticket, WriteState)> {
         if self.is_durable(self.version) {
             return None;
         }
-        let stored = self
-            .deliveries
-            .iter()
-            .map(|(offsets, delivery)| match delivery {
-                Delivery::Acquired { count, .. } => (offsets, Stored::Available(count - 1)),
-                Delivery::Settled(stored) => (offsets, *stored),
-            });
-        let stored = stored.filter(|(_, stored)| *stored != Stored::Available(0));
+        let mut changes = Ranges::default();
+        let changed = self.unwritten.iter().map(|(_, offsets)| offsets.clone());
+        for (offsets, delivery) in changed.flat_map(|offsets| self.deliveries.runs(offsets)) {
+            let stored = delivery.map(Delivery::stored);
+            if let Some(stored) = stored.filter(|stored| *stored != Stored::Available(0)) {
+                changes.set(offsets, stored);
+            }
+        }
         let write = WriteState {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
             start_offset: self.start_offset,
-            batches: stored
-                .map(|(offsets, stored)| stored.batch(offsets))
-                .collect(),
+            batches: Stored::batches(&changes),
             ..WriteState::default()
         };
         Some((self.version, write))
@@ -187,6 +233,7 @@ impl SharePartition {
 
     pub fn write_succeeded(&mut self, ticket: Ticket) {
         self.written = self.written.max(ticket);
+        self.unwritten.retain(|(version, _)| *version > ticket);
         self.has_failed = false;
     }
 
@@ -207,7 +254,13 @@ impl SharePartition {
     pub fn is_idle(&self) -> bool {
         let mut deliveries = self.deliveries.iter();
         self.is_durable(self.version)
-            && deliveries.all(|(_, delivery)| matches!(delivery, Delivery::Settled(_)))
+            && self.gaps_due.is_none()
+            && !deliveries.any(|(_, delivery)| {
+                matches!(
+                    delivery,
+                    Delivery::Acquired { .. } | Delivery::Archiving { .. }
+                )
+            })
     }
 
     pub(super) fn may_deliver(&self) -> bool {
@@ -237,15 +290,44 @@ impl SharePartition {
         }
     }
 
+    /// Changes the states of offsets for the next version. Returns whether there was a change.
+    pub(super) fn update(
+        &mut self,
+        offsets: Range<Offset>,
+        change: impl Fn(Option<&Delivery>) -> Option<Delivery>,
+    ) -> bool {
+        let keeps_dead_letters = self.keeps_dead_letters;
+        let change = |delivery: Option<&Delivery>| match change(delivery)? {
+            Delivery::Archiving { .. } if !keeps_dead_letters => Some(Delivery::Complete),
+            changed => Some(changed),
+        };
+        let offsets = offsets.start.max(self.start_offset)..offsets.end;
+        let changed = self.deliveries.update(offsets, change);
+        let next = Ticket(self.version.0 + 1);
+        self.unwritten
+            .extend(changed.iter().map(|run| (next, run.clone())));
+        !changed.is_empty()
+    }
+
+    /// Completes offsets that have nothing to deliver. A member that holds one acknowledges it itself.
+    pub(super) fn skip(&mut self, offsets: Range<Offset>, now: MonotonicMs) {
+        let skip = |state: Option<&Delivery>| Delivery::available(state).map(|_| Delivery::Gap);
+        if self.update(offsets, skip) {
+            self.gaps_due.get_or_insert(now.plus_ms(GAP_DELAY_MS));
+            self.advance_start();
+        }
+    }
+
     /// Notes a change that must be written.
     pub(super) fn changed(&mut self) {
         self.version.0 += 1;
+        self.gaps_due = None;
         self.advance_start();
     }
 
     fn advance_start(&mut self) {
-        while let (end, Some(Delivery::Settled(stored))) = self.deliveries.run_at(self.start_offset)
-            && stored.is_terminal()
+        while let (end, Some(Delivery::Complete | Delivery::Gap)) =
+            self.deliveries.run_at(self.start_offset)
         {
             self.start_offset = end;
         }
@@ -267,10 +349,7 @@ impl SharePartition {
             } if is_meant(member_id, *expires_at) => Some(Delivery::released(*count, config)),
             _ => None,
         };
-        if self
-            .deliveries
-            .update(self.start_offset..Offset::MAX, release)
-        {
+        if self.update(self.start_offset..Offset::MAX, release) {
             self.changed();
         }
     }

@@ -52,21 +52,21 @@ impl<T: Clone + PartialEq> Ranges<T> {
         })
     }
 
-    /// Replaces each run within `range` for which `change` has a value. Returns whether there was one.
+    /// Replaces each run within `range` for which `change` has a value. Returns those runs.
     pub fn update(
         &mut self,
         range: Range<Offset>,
         change: impl Fn(Option<&T>) -> Option<T>,
-    ) -> bool {
+    ) -> Vec<Range<Offset>> {
         let changes = self
             .runs(range)
             .filter_map(|(run, value)| Some((run, change(value)?)));
         let changes: Vec<_> = changes.collect();
-        let has_changed = !changes.is_empty();
-        changes
-            .into_iter()
-            .for_each(|(run, value)| self.set(run, value));
-        has_changed
+        let changed = changes.into_iter().map(|(run, value)| {
+            self.set(run.clone(), value);
+            run
+        });
+        changed.collect()
     }
 
     pub fn set(&mut self, mut range: Range<Offset>, value: T) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use strandline_types::TopicIdPartition;
 use strandline_wire::ErrorCode;
 use strandline_wire::share::{CLOSING_EPOCH, OPENING_EPOCH, next_session_epoch};
+use twox_hash::XxHash3_64;
 
 use crate::consumer::Partitions;
 
@@ -24,12 +25,14 @@ struct Session {
     /// The connection of the last request. The session ends with it.
     connection: u64,
     partitions: Partitions,
+    /// The first partition of the last response with records. The next fetch begins behind it.
+    served: Option<TopicIdPartition>,
 }
 
 /// The partitions of a fetch.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SessionPartitions {
-    /// Each request starts with another one, so that none starves.
+    /// In the order in which they should be read.
     pub all: Vec<TopicIdPartition>,
     /// The partitions that the session did not have before.
     pub added: Vec<TopicIdPartition>,
@@ -57,6 +60,7 @@ impl ShareSessions {
             next_epoch: next_session_epoch(OPENING_EPOCH),
             connection,
             partitions: Partitions::new(),
+            served: None,
         };
         self.sessions.insert(key.clone(), session);
         Ok(())
@@ -108,9 +112,15 @@ impl ShareSessions {
             self.close(key);
             return Err(ErrorCode::ShareSessionLimitReached);
         }
-        let first = (session.next_epoch as usize)
-            .checked_rem(session.partitions.len())
-            .unwrap_or(0);
+        let first = if let Some(served) = session.served {
+            session.partitions.range(..=served).count()
+        } else {
+            // Members that each fetch only once must not all begin at the same partition.
+            let seed = XxHash3_64::oneshot_with_seed(session.connection, key.member_id.as_bytes());
+            (seed as usize)
+                .checked_rem(session.partitions.len())
+                .unwrap_or(0)
+        };
         let rotated = session
             .partitions
             .iter()
@@ -121,6 +131,13 @@ impl ShareSessions {
             all: rotated.copied().collect(),
             added,
         })
+    }
+
+    /// Notes the first partition that has given records to a fetch. Only that one has had a whole turn.
+    pub fn served(&mut self, key: &SessionKey, partition: TopicIdPartition) {
+        if let Some(session) = self.sessions.get_mut(key) {
+            session.served = Some(partition);
+        }
     }
 
     pub fn close(&mut self, key: &SessionKey) {

@@ -1,6 +1,8 @@
-//! The durable state of one share partition: Kafka's ShareSnapshot record in `__share_group_state`.
+//! The durable state of one share partition in `__share_group_state`: Kafka's ShareSnapshot record,
+//! and the updates that follow it (ADR 65).
 //!
-//! Every record is a whole snapshot, so the topic can be compacted (ADR 65).
+//! An update has its position behind the snapshot in its key. So compaction keeps every update of
+//! the last snapshot, and removes an older one when its position is used again.
 
 use std::ops::Range;
 
@@ -15,6 +17,7 @@ use crate::record::RecordDecodeError;
 use crate::value::{decode_value, encode_value, key_text};
 
 const SNAPSHOT_KEY: i16 = 0;
+const UPDATE_KEY: i16 = 10_000;
 /// The start offset of a partition that no member has read yet.
 pub(super) const NO_START: Offset = -1;
 
@@ -39,33 +42,51 @@ flexible! {
     }
 }
 
+flexible! {
+    /// Progress since the last record of the key.
+    pub struct ShareUpdate {
+        start_offset: i64,
+        batches: Vec<StateBatch>,
+    }
+}
+
+/// `None` is a tombstone. An update has its position behind the snapshot.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum StateRecord {
+    Snapshot(Option<ShareSnapshot>),
+    Update(i16, Option<ShareUpdate>),
+}
+
 /// The stored state of an offset. The order is that of progress: a merge keeps the greater value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stored {
     Available(i16),
-    Acknowledged(i16),
-    Archived(i16),
+    /// The record waits for its dead letter.
+    Archiving(i16),
+    /// Accepted or archived. Nothing depends on which, and one state makes neighbours one run.
+    Complete,
 }
 
 impl Stored {
     /// An unknown state counts as available, so that its records are not lost.
     pub fn of(batch: &StateBatch) -> (Range<Offset>, Self) {
+        let count = batch.delivery_count.max(0);
         let state = match batch.delivery_state {
-            2 => Self::Acknowledged,
-            4 => Self::Archived,
-            _ => Self::Available,
+            2 | 4 => Self::Complete,
+            3 => Self::Archiving(count),
+            _ => Self::Available(count),
         };
         (
             batch.first_offset..batch.last_offset.saturating_add(1),
-            state(batch.delivery_count.max(0)),
+            state,
         )
     }
 
     pub fn batch(self, offsets: Range<Offset>) -> StateBatch {
         let (delivery_state, delivery_count) = match self {
             Self::Available(count) => (0, count),
-            Self::Acknowledged(count) => (2, count),
-            Self::Archived(count) => (4, count),
+            Self::Archiving(count) => (3, count),
+            Self::Complete => (4, 0),
         };
         StateBatch {
             first_offset: offsets.start,
@@ -75,28 +96,41 @@ impl Stored {
         }
     }
 
-    pub fn is_terminal(self) -> bool {
-        !matches!(self, Self::Available(_))
+    pub fn batches(states: &Ranges<Self>) -> Vec<StateBatch> {
+        let runs = states.iter();
+        runs.map(|(offsets, stored)| stored.batch(offsets))
+            .collect()
     }
 }
 
 impl ShareKey {
-    pub(super) fn encode(&self, snapshot: Option<&ShareSnapshot>) -> (Bytes, Option<Bytes>) {
+    pub(super) fn encode(&self, record: &StateRecord) -> (Bytes, Option<Bytes>) {
+        let (kind, position, value) = match record {
+            StateRecord::Snapshot(value) => (SNAPSHOT_KEY, None, value.as_ref().map(encode_value)),
+            StateRecord::Update(position, value) => (
+                UPDATE_KEY,
+                Some(*position),
+                value.as_ref().map(encode_value),
+            ),
+        };
         let mut key = Writer::with_capacity(64);
-        key.i16(SNAPSHOT_KEY);
+        key.i16(kind);
         key.string(self.group.as_bytes(), false);
         key.uuid(self.partition.topic_id.0);
         key.i32(self.partition.partition);
-        (key.split(), snapshot.map(encode_value))
+        if let Some(position) = position {
+            key.i16(position);
+        }
+        (key.split(), value)
     }
 
     pub(super) fn decode(
         key: &Bytes,
         value: Option<&Bytes>,
-    ) -> Result<(Self, Option<ShareSnapshot>), RecordDecodeError> {
+    ) -> Result<(Self, StateRecord), RecordDecodeError> {
         let mut key = Reader::new(key.clone());
         let kind = key.i16()?;
-        if kind != SNAPSHOT_KEY {
+        if ![SNAPSHOT_KEY, UPDATE_KEY].contains(&kind) {
             return Err(RecordDecodeError::ForeignKey(kind));
         }
         let group = key_text(&mut key)?;
@@ -104,7 +138,12 @@ impl ShareKey {
             topic_id: TopicId(key.uuid()?),
             partition: key.i32()?,
         };
-        Ok((Self { group, partition }, decode_value(value)?))
+        let record = if kind == SNAPSHOT_KEY {
+            StateRecord::Snapshot(decode_value(value)?)
+        } else {
+            StateRecord::Update(key.i16()?, decode_value(value)?)
+        };
+        Ok((Self { group, partition }, record))
     }
 }
 
@@ -117,15 +156,47 @@ impl ShareSnapshot {
         }
         self.start_offset = self.start_offset.max(start_offset);
         states.remove_below(self.start_offset);
-        let complete = states.iter().filter(|(_, stored)| stored.is_terminal());
+        let complete = states
+            .iter()
+            .filter(|(_, stored)| **stored == Stored::Complete);
         let complete = complete
             .map(|(run, _)| run.end.saturating_sub(run.start))
             .fold(0, i64::saturating_add);
         self.delivery_complete_count = complete.try_into().unwrap_or(i32::MAX);
-        self.batches = states
-            .iter()
-            .map(|(offsets, stored)| stored.batch(offsets))
-            .collect();
+        self.batches = Stored::batches(&states);
+    }
+
+    /// Forgets the progress from `offset` on.
+    pub(super) fn truncate(&mut self, offset: Offset) {
+        if self.start_offset <= NO_START {
+            return;
+        }
+        self.start_offset = self.start_offset.min(offset.max(0));
+        self.batches.retain(|batch| batch.first_offset < offset);
+        if let Some(last) = self.batches.last_mut() {
+            last.last_offset = last.last_offset.min(offset - 1);
+        }
+        self.merge(NO_START, &[]);
+    }
+
+    /// Whether the offsets are known to refer to the log of `leader_epoch`: a read or a write has
+    /// followed the initialization. Release 0.1.2 gave every snapshot two equal timestamps.
+    pub(super) fn has_leader(&self) -> bool {
+        self.write_timestamp_ms != self.create_timestamp_ms
+    }
+
+    /// As [`Self::lag`], for a log in which the epochs after `leader_epoch` begin at `epoch_end_offset`.
+    /// The group has seen none of their records, whatever offsets an unclean election gave them.
+    pub fn lag_in_later_epoch(&self, end_offset: Offset, epoch_end_offset: Offset) -> Option<i64> {
+        let has_start = epoch_end_offset > self.start_offset;
+        let unseen = end_offset.saturating_sub(epoch_end_offset);
+        let least = unseen.saturating_add(has_start.into());
+        let lag = self.lag(end_offset)?;
+        Some(if end_offset > self.start_offset.min(epoch_end_offset) {
+            lag.max(least)
+        } else {
+            lag
+        })
     }
 
     /// The offsets below `end_offset` whose delivery is not complete; `None` before the first read.

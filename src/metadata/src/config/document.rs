@@ -50,7 +50,7 @@ pub fn document() -> String {
     page.push_str(FURTHER_STORES);
     let kafkas = kafkas.into_iter().filter(|def| !def.internal);
     table(&mut page, "Brokers", columns, kafkas, of_broker);
-    let topics = topic_defs().filter(|def| !def.internal || def.name.starts_with("strandline."));
+    let topics = topic_defs().filter(|def| !def.internal || def.is_unknown_to_kafka());
     table(
         &mut page,
         "Topics",

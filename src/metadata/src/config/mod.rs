@@ -2,6 +2,7 @@
 //! typed view of a topic's ([`topic`]).
 
 mod contradictions;
+pub mod dead_letters;
 mod def;
 mod document;
 mod documentation;

@@ -22,11 +22,7 @@ const REASONS: &[(&str, &str)] = &[
     ("share.coordinator.threads", COORDINATOR_THREADS),
     (
         "share.coordinator.cold.partition.snapshot.interval.ms",
-        SHARE_SNAPSHOTS,
-    ),
-    (
-        "share.coordinator.snapshot.update.records.per.snapshot",
-        SHARE_SNAPSHOTS,
+        "the share state topic is compacted",
     ),
     (
         "share.coordinator.load.buffer.size",
@@ -254,7 +250,6 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.storage.manager.", BUILT_IN),
 ];
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
-const SHARE_SNAPSHOTS: &str = "every record is a snapshot, and the topic is compacted";
 const COORDINATOR_THREADS: &str = "coordinators run where their partition's log is owned";
 const JAVA_TLS: &str = "a setting of Java's own TLS";
 const PURGATORY: &str = "there is no purgatory: events wake delayed requests directly";

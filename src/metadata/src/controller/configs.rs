@@ -7,6 +7,7 @@ use strandline_types::{BrokerId, TopicIdPartition, validate_topic_name};
 
 use super::topics::{is_tiered_by_default, with_default_tier, without_default_tier};
 use super::{ControllerContext, Refusal, client_metrics};
+use crate::config::dead_letters::{DeadLetterTopic, TOPIC_NAME_KEY};
 use crate::config::keys;
 use crate::config::{
     BrokerConfig, ConfigType, Contradiction, DynamicMode, MAX_VALUE_BYTES, TIER_BY_DEFAULT,
@@ -230,6 +231,13 @@ fn commit_configs(
             }
             validate_group(&after)?;
             validate_group_times(&after, &context.broker)?;
+            if before.get(TOPIC_NAME_KEY) != after.get(TOPIC_NAME_KEY)
+                && let Some(topic) = DeadLetterTopic::of_group(&after)
+            {
+                topic
+                    .check_name(&context.broker)
+                    .map_err(Refusal::InvalidConfig)?;
+            }
         }
         ConfigResource::ClientMetrics(name) => client_metrics::validate(name, &after)?,
     }

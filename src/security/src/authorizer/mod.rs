@@ -11,6 +11,7 @@
 
 mod any_resource;
 mod patterns;
+mod readers;
 
 use std::collections::HashSet;
 

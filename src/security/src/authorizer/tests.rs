@@ -149,3 +149,54 @@ fn a_producer_may_begin_if_some_topic_is_left_to_it() {
     ]));
     assert!(!may(&[of("t", Literal, Describe, Allow)]));
 }
+
+#[test]
+fn a_further_reader_is_found_whenever_one_exists() {
+    use AclOperation::{All, Read, Write};
+    use AclPermission::{Allow, Deny};
+    use PatternType::{Literal, Prefixed};
+    let mut rng = StdRng::seed_from_u64(1);
+    let patterns = [
+        ("dlq.t", Literal),
+        ("dlq.", Prefixed),
+        ("t", Literal),
+        ("*", Literal),
+    ];
+    let mut found = [0, 0];
+    for _ in 0..3000 {
+        let entries = (0..rng.random_range(0..6)).map(|_| {
+            acl(
+                *patterns.choose(&mut rng).unwrap(),
+                ["User:a", "User:b", "User:*"].choose(&mut rng).unwrap(),
+                ["h", "i", "*"].choose(&mut rng).unwrap(),
+                *[Read, All, Write].choose(&mut rng).unwrap(),
+                *[Allow, Allow, Deny].choose(&mut rng).unwrap(),
+            )
+        });
+        let acls: Vec<_> = entries.collect();
+        let config = AuthorizerConfig {
+            super_users: HashSet::from(["User:b".into()]),
+            allow_if_no_acl: rng.random(),
+        };
+        let authorizer = Authorizer::new(config, acls.iter());
+        let mut requesters = ["a", "b", "c"]
+            .into_iter()
+            .flat_map(|user| ["h", "i", "j"].map(|host| (user, host)));
+        let exists = requesters.any(|(user, host)| {
+            let principal = &Principal::user(user);
+            let reads = |topic| {
+                authorizer
+                    .authorize(Requester { principal, host }, Read, Resource::topic(topic))
+                    .is_allowed
+            };
+            reads("dlq.t") && !reads("t")
+        });
+        assert_eq!(
+            authorizer.further_reader("dlq.t", "t").is_some(),
+            exists,
+            "{acls:?}"
+        );
+        found[usize::from(exists)] += 1;
+    }
+    assert!(found.iter().all(|count| *count > 300), "{found:?}");
+}

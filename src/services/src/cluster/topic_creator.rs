@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use strandline_metadata::config::dead_letters::TOPIC_ENABLE_KEY;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
 use strandline_metadata::features::SHARE_VERSION;
@@ -36,6 +37,12 @@ impl TopicCreator {
             SHARE_GROUPS_TOPIC => self.ensure_share_state_topic().await,
             _ => self.create(name, -1, -1, BTreeMap::new()).await,
         }
+    }
+
+    /// `errors.deadletterqueue.auto.create.topics.enable`
+    pub async fn create_dead_letter_topic(&self, name: &str) -> Result<(), ErrorCode> {
+        let configs = [(TOPIC_ENABLE_KEY.to_owned(), "true".to_owned())];
+        self.create(name, -1, -1, configs.into()).await
     }
 
     /// Makes sure that groups have a home.

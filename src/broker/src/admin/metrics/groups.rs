@@ -56,4 +56,13 @@ pub(super) fn render_share(page: &mut Page, share: &ShareService) {
     for (kind, count) in kinds.into_iter().zip(&share.acknowledged) {
         family.sample(&[("acktype", kind)], count);
     }
+    let name = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total";
+    let help = "Dead letters written for the partitions that this broker leads.";
+    page.counter(name, help).set(&share.dead_letters);
+    let name = "strandline_share_dead_letters_blocked";
+    let help = "Partitions of a share group whose dead letters cannot be written.";
+    let family = page.gauge(name, help);
+    for (group, partitions) in share.blocked_dead_letters() {
+        family.sample(&[("group", &group)], partitions);
+    }
 }

@@ -105,8 +105,13 @@ fn a_lock_ends_with_its_time_or_its_session_unless_it_is_renewed() {
 }
 
 #[test]
-fn a_record_that_always_fails_reaches_the_limit_alone() {
+fn a_record_that_always_fails_reaches_any_limit_alone() {
+    (2..=10).for_each(fail_on_one_record);
+}
+
+fn fail_on_one_record(delivery_limit: i16) {
     let mut leader = Leader::new();
+    leader.config.delivery_limit = delivery_limit;
     let mut accepted = BTreeSet::new();
     leader.config.max_locks = 10;
     while leader.partition.next_fetch_offset(&leader.config) < Some(10) {
@@ -203,7 +208,7 @@ fn nothing_is_delivered_before_the_start_offset_is_stored_or_while_writes_fail()
         leader.written(),
         (
             50,
-            vec![state_batch(50..52, 0, 1), state_batch(52..60, 2, 1)]
+            vec![state_batch(50..52, 0, 1), state_batch(52..60, 4, 0)]
         )
     );
     leader.partition.write_failed();
@@ -238,6 +243,7 @@ fn sessions_check_epochs_and_their_number() {
         Err(ErrorCode::InvalidShareSessionEpoch)
     );
     sessions.advance(&member("a"), 1, 7).unwrap();
+    sessions.served(&member("a"), first.all[0]);
     let second = sessions
         .update(&member("a"), [].into_iter(), [].into_iter())
         .unwrap();
@@ -245,4 +251,54 @@ fn sessions_check_epochs_and_their_number() {
     assert_ne!(first.all[0], second.all[0]);
     assert_eq!(sessions.disconnect(7), [member("a")]);
     assert_eq!(sessions.count(), 0);
+}
+
+#[test]
+fn a_failed_record_holds_the_window_until_it_is_archived_even_below_the_log_start() {
+    let mut leader = Leader::new();
+    leader.partition.keep_dead_records();
+    leader.fetch("a", AcquireLimit::Soft(20));
+    leader
+        .acknowledge("a", &[(0..2, Reject), (2..20, Accept)])
+        .unwrap();
+    leader.partition.follow_log_start(30);
+    assert_eq!(
+        leader.written(),
+        (0, vec![state_batch(0..2, 3, 1), state_batch(2..30, 4, 0)])
+    );
+    assert_eq!(leader.fetch("a", AcquireLimit::Soft(1)), []);
+    let dead = leader.partition.dead_records(&CONFIG);
+    leader.partition.archive_below(&dead, 1);
+    assert_eq!(leader.written().0, 1);
+    leader.partition.archive_below(&dead, 2);
+    assert_eq!(leader.written(), (30, vec![]));
+}
+
+#[test]
+fn a_write_has_only_the_changes_and_a_gap_waits_for_one() {
+    let mut leader = Leader::new();
+    leader.config.max_locks = 100;
+    leader.config.lock_duration_ms = 60_000;
+    leader.undeliverable = [10, 30].into();
+    leader.fetch("a", AcquireLimit::Soft(20));
+    assert!(leader.partition.pending_write().is_none());
+    let ticket = leader.acknowledge("a", &[(20..21, Reject)]).unwrap();
+    assert_eq!(
+        leader.written(),
+        (
+            0,
+            vec![state_batch(10..21, 4, 0), state_batch(30..40, 4, 0)]
+        )
+    );
+    leader.partition.write_succeeded(ticket);
+    let ticket = leader.acknowledge("a", &[(25..26, Accept)]).unwrap();
+    assert_eq!(leader.written(), (0, vec![state_batch(25..26, 4, 0)]));
+    leader.partition.write_succeeded(ticket);
+
+    leader.undeliverable = (4..10).map(|n| 10 * n).collect();
+    assert_eq!(leader.fetch("a", AcquireLimit::Soft(20)), []);
+    leader
+        .partition
+        .expire_locks(&leader.config, leader.partition.next_expiry().unwrap());
+    assert_eq!(leader.written(), (0, vec![state_batch(40..100, 4, 0)]));
 }

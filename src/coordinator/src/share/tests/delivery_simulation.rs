@@ -1,11 +1,15 @@
 //! Random histories of one share partition. Leaders and the share coordinator fail over; requests
-//! between them are lost, repeated and reordered; locks expire; the log is compacted and truncated.
+//! between them are lost, repeated and reordered; locks expire; both logs are compacted; unclean
+//! elections truncate the partition; an administrator resets the group. `checks` has the invariants.
 //!
-//! No record is delivered after its acceptance was confirmed, or while another member holds it. Every
-//! record is accepted, is rejected, reaches the delivery limit, or leaves the log. A former leader
-//! still takes acknowledgements and writes them; its lease keeps it from delivering.
+//! A former leader still takes acknowledgements and writes them; its lease keeps it from delivering.
+
+mod checks;
+mod log;
 
 use std::collections::VecDeque;
+
+use strandline_types::{EpochStart, LeaderEpoch};
 
 use super::*;
 
@@ -22,12 +26,25 @@ struct Leader {
     unconfirmed: Vec<(Ticket, Acknowledgements)>,
     /// The end of each lock that the leader has given out.
     locks: BTreeMap<Offset, (&'static str, MonotonicMs)>,
+    /// The history of the log while this broker led it.
+    epochs: Vec<EpochStart>,
+}
+
+impl Leader {
+    fn unload(&mut self) {
+        *self = Self {
+            epochs: std::mem::take(&mut self.epochs),
+            ..Self::default()
+        };
+    }
 }
 
 #[derive(Clone, Debug, Default)]
 struct Fate {
     deliveries: i16,
-    is_settled: bool,
+    is_accepted: bool,
+    is_rejected: bool,
+    has_dead_letter: bool,
     is_confirmed: bool,
 }
 
@@ -36,6 +53,12 @@ struct Queue {
     config: DeliveryConfig,
     now: Now,
     has_faults: bool,
+    has_dead_letter_topic: bool,
+    /// The partition is newer than the group, which would otherwise start at its end.
+    is_added: bool,
+    most_updates: i16,
+    group_start: Offset,
+    epochs: Vec<EpochStart>,
     batches: Vec<BatchSpan>,
     log: Range<Offset>,
     /// By leader epoch.
@@ -43,7 +66,7 @@ struct Queue {
     coordinator: ShareCoordinator,
     state_log: Log,
     appends: VecDeque<StateAppend>,
-    requests: Vec<(Token, StateCommand)>,
+    requests: Vec<(Token, ShareCommand)>,
     token: Token,
     /// The offsets that members process, with the leader epoch of their delivery.
     held: Vec<(usize, &'static str, Range<Offset>)>,
@@ -58,17 +81,27 @@ impl Queue {
             max_locks: 3 + random.below(30) as i32,
             ..CONFIG
         };
-        let mut initialized =
-            ShareCoordinator::new(memory()).execute(0, key(), initialize(1, -1), at(0));
+        let is_added = random.one_in(2);
+        let command = if is_added {
+            initialize(0, 0)
+        } else {
+            initialize(1, -1)
+        };
+        let mut initialized = ShareCoordinator::new(memory()).execute(0, key(), command, at(0));
         let state_log = vec![initialized.appends.remove(0).log_record()];
-        Self {
+        let mut queue = Self {
+            has_dead_letter_topic: random.one_in(2),
+            is_added,
+            most_updates: random.below(20) as i16,
+            group_start: 0,
+            epochs: Vec::new(),
             random,
             config,
             now: at(0),
             has_faults: true,
             batches: Vec::new(),
             log: 0..0,
-            leaders: vec![Leader::default()],
+            leaders: Vec::new(),
             coordinator: replayed(&state_log),
             state_log,
             appends: VecDeque::new(),
@@ -76,32 +109,13 @@ impl Queue {
             token: 0,
             held: Vec::new(),
             fates: BTreeMap::new(),
-        }
+        };
+        queue.elect();
+        queue
     }
 
     fn is_faulty(&mut self, one_in: usize) -> bool {
         self.has_faults && self.random.one_in(one_in)
-    }
-
-    fn produce(&mut self) {
-        let offsets = self.log.end..self.log.end + 1 + self.random.below(8) as i64;
-        self.log.end = offsets.end;
-        self.batches.push(BatchSpan {
-            offsets,
-            is_deliverable: !self.random.one_in(5),
-        });
-    }
-
-    /// Compaction removes a batch, or retention the oldest ones.
-    fn remove_records(&mut self) {
-        if self.random.one_in(3) {
-            self.log.start = self
-                .log
-                .end
-                .min(self.log.start + self.random.below(10) as i64);
-        } else if !self.batches.is_empty() {
-            self.batches.remove(self.random.below(self.batches.len()));
-        }
     }
 
     /// The leader reads its state, or writes its changes.
@@ -110,12 +124,10 @@ impl Queue {
         let next = match &leader.partition {
             Some(partition) => partition
                 .pending_write()
-                .map(|(ticket, write)| (ticket, StateCommand::Write(write))),
+                .map(|(ticket, write)| (ticket, StateCommand::Write(write).into())),
             None => Some((
                 Ticket::default(),
-                StateCommand::Read {
-                    leader_epoch: epoch as i32,
-                },
+                ShareCommand::read(epoch as i32, leader.epochs.clone()),
             )),
         };
         if let Some((ticket, command)) = next.filter(|_| leader.waits.is_none()) {
@@ -137,6 +149,7 @@ impl Queue {
             if self.is_faulty(10) {
                 self.requests.push((token, command.clone()));
             }
+            self.coordinator.limit_updates(self.most_updates);
             let outcome = self.coordinator.execute(token, key(), command, self.now);
             self.take(outcome);
         }
@@ -158,11 +171,12 @@ impl Queue {
             };
             match (&mut leader.partition, &result) {
                 (None, Ok(stored)) => {
-                    leader.partition = Some(SharePartition::new(
-                        stored,
-                        epoch,
-                        memory().reserve(0).unwrap(),
-                    ));
+                    let mut partition =
+                        SharePartition::new(stored, epoch, memory().reserve(0).unwrap());
+                    if self.has_dead_letter_topic {
+                        partition.keep_dead_records();
+                    }
+                    leader.partition = Some(partition);
                 }
                 (None, Err(_)) => {}
                 (Some(partition), Ok(_)) => partition.write_succeeded(ticket),
@@ -196,7 +210,7 @@ impl Queue {
         if let Some(append) = self.appends.pop_front() {
             let fails = self.is_faulty(15);
             if !fails || self.random.one_in(2) {
-                self.state_log.push(append.log_record());
+                self.state_log.extend(append.log_records());
             }
             let outcome = if fails {
                 self.coordinator
@@ -210,14 +224,14 @@ impl Queue {
 
     fn fail_over(&mut self) {
         let survivors = self.random.below(2);
-        self.state_log.extend(
-            self.appends
-                .drain(..)
-                .take(survivors)
-                .map(|append| append.log_record()),
-        );
+        for append in self.appends.drain(..).take(survivors) {
+            self.state_log.extend(append.log_records());
+        }
+        let mut later = BTreeSet::new();
+        self.state_log.reverse();
         self.state_log
-            .drain(..self.random.below(self.state_log.len()));
+            .retain(|(key, _)| later.insert(key.clone()) || self.random.one_in(3));
+        self.state_log.reverse();
         self.coordinator = replayed(&self.state_log);
     }
 
@@ -227,7 +241,11 @@ impl Queue {
         let Some(partition) = &mut leader.partition else {
             return Ok(());
         };
-        partition.start_at(self.log.start);
+        partition.start_at(if self.is_added {
+            self.log.end
+        } else {
+            self.log.start
+        });
         partition.follow_log_start(self.log.start);
         partition.expire_locks(&self.config, now);
         let Some(from) = partition
@@ -259,6 +277,7 @@ impl Queue {
             batches,
         };
         let mut total = 0;
+        let is_last = partition.offers_last_attempt(&read, &self.config);
         for run in partition.acquire(&member.into(), &read, limit, &self.config, now) {
             let offsets = run.first_offset..run.last_offset + 1;
             for offset in offsets.clone() {
@@ -281,6 +300,10 @@ impl Queue {
                     "without a record"
                 } else if run.delivery_count > fate.deliveries.min(self.config.delivery_limit) {
                     "with too high a count"
+                } else if is_last != (run.delivery_count == self.config.delivery_limit)
+                    || is_last && total > 1
+                {
+                    "as a last attempt that is not announced or not alone"
                 } else if is_strict && total > most {
                     "beyond a strict limit"
                 } else {
@@ -298,11 +321,7 @@ impl Queue {
             return;
         }
         let (epoch, member, offsets) = self.held.swap_remove(self.random.below(self.held.len()));
-        let kinds: &[_] = if self.has_faults {
-            &[Accept, Accept, Accept, Release, Release, Reject, Renew]
-        } else {
-            &[Accept]
-        };
+        let kinds = &[Accept, Accept, Accept, Release, Release, Reject, Renew];
         let cut = offsets.start + self.random.below(offsets.clone().count()) as i64;
         let runs = [offsets.start..cut, cut..offsets.end]
             .into_iter()
@@ -316,6 +335,10 @@ impl Queue {
         } else {
             epoch
         };
+        self.apply(epoch, member, runs);
+    }
+
+    fn apply(&mut self, epoch: usize, member: &'static str, runs: Acknowledgements) {
         let (leader, now) = (&mut self.leaders[epoch], self.now.monotonic);
         let result = leader
             .partition
@@ -326,7 +349,9 @@ impl Queue {
         };
         for (run, kind) in runs.clone() {
             for offset in run.clone() {
-                self.fates.entry(offset).or_default().is_settled |= matches!(kind, Accept | Reject);
+                let fate = self.fates.entry(offset).or_default();
+                fate.is_accepted |= kind == Accept;
+                fate.is_rejected |= kind == Reject;
                 match leader
                     .locks
                     .get_mut(&offset)
@@ -362,7 +387,54 @@ impl Queue {
             .as_ref()
             .is_some_and(SharePartition::is_idle)
         {
-            *leader = Leader::default();
+            leader.unload();
+        }
+    }
+
+    /// The append may fail, and the leader may not learn of its success.
+    fn write_dead_letters(&mut self) {
+        let is_lost = self.is_faulty(4);
+        let is_unconfirmed = self.is_faulty(4);
+        let partition = self.leaders.last_mut().unwrap().partition.as_mut();
+        let Some(partition) = partition.filter(|own| own.is_durable(own.ticket()) && !is_lost)
+        else {
+            return;
+        };
+        let dead = partition.dead_records(&self.config);
+        let written = dead.iter().flat_map(|run| run.offsets.clone());
+        let mut end = 0;
+        for offset in written.take(1 + self.random.below(8)) {
+            self.fates.entry(offset).or_default().has_dead_letter = true;
+            end = offset + 1;
+        }
+        if !is_unconfirmed {
+            partition.archive_below(&dead, end);
+        }
+    }
+
+    /// The steps of AlterShareGroupOffsets, which its caller repeats until all succeed.
+    fn reset(&mut self) {
+        self.has_faults = false;
+        self.group_start = self.log.start + self.random.below(self.log.clone().count() + 1) as i64;
+        self.finish_appends();
+        let state_epoch = self.coordinator.states().next().unwrap().1.state_epoch + 1;
+        let leader_epoch = self.leaders.len() as i32 - 1;
+        for command in [
+            initialize(state_epoch, self.group_start),
+            StateCommand::Read { leader_epoch },
+        ] {
+            let outcome = self.coordinator.execute(0, key(), command, self.now);
+            self.take(outcome);
+            self.finish_appends();
+        }
+        self.leaders.last_mut().unwrap().unload();
+        self.forget_from(0);
+        self.has_faults = true;
+    }
+
+    fn finish_appends(&mut self) {
+        while !self.appends.is_empty() {
+            self.end_append();
         }
     }
 
@@ -370,7 +442,7 @@ impl Queue {
         let member = self.random.pick(&MEMBERS).unwrap();
         let behind = usize::from(self.random.one_in(4));
         let epoch = self.leaders.len().saturating_sub(1 + behind);
-        match self.random.below(200) {
+        match self.random.below(212) {
             0..30 => self.fetch(member)?,
             30..55 => self.acknowledge(),
             55..95 => self.send(epoch),
@@ -382,74 +454,13 @@ impl Queue {
             190..192 => self.remove_records(),
             192..194 => self.close_session(member),
             194..196 => self.evict(),
-            196..198 => self.leaders.push(Leader::default()),
-            _ => self.fail_over(),
+            196..198 => self.elect(),
+            198..200 => self.fail_over(),
+            200 => self.elect_uncleanly(),
+            201 if self.random.one_in(3) => self.reset(),
+            _ => self.write_dead_letters(),
         }
         self.confirm();
-        Ok(())
+        self.check_lag().map(drop)
     }
-
-    /// Returns the number of records whose acknowledgements were confirmed.
-    fn run(&mut self) -> Result<usize, String> {
-        (0..500).try_for_each(|_| self.step())?;
-        self.has_faults = false;
-        self.produce();
-        let epoch = self.leaders.len() - 1;
-        let is_done = |queue: &Self| {
-            queue
-                .coordinator
-                .states()
-                .any(|(_, state)| state.lag(queue.log.end) == Some(0))
-        };
-        for _ in 0..2000 {
-            self.now = at(self.now.monotonic.get() + 100);
-            self.time_out(epoch);
-            self.send(epoch);
-            while !self.requests.is_empty() || !self.appends.is_empty() {
-                self.deliver_request();
-                self.end_append();
-            }
-            self.confirm();
-            if is_done(self) {
-                return self.check_end();
-            }
-            self.fetch("a")?;
-            self.acknowledge();
-        }
-        Err("the lag does not reach 0".into())
-    }
-
-    fn check_end(&self) -> Result<usize, String> {
-        let records = self
-            .batches
-            .iter()
-            .filter(|batch| batch.is_deliverable)
-            .flat_map(|batch| batch.offsets.clone());
-        let is_complete =
-            |fate: &Fate| fate.is_settled || fate.deliveries >= self.config.delivery_limit;
-        match records
-            .filter(|offset| *offset >= self.log.start)
-            .find(|offset| !self.fates.get(offset).is_some_and(is_complete))
-        {
-            Some(offset) => Err(format!(
-                "offset {offset} is lost: {:?}",
-                self.fates.get(&offset)
-            )),
-            None => Ok(self.fates.values().filter(|fate| fate.is_confirmed).count()),
-        }
-    }
-}
-
-#[test]
-fn no_record_is_lost_or_delivered_after_its_acceptance_was_confirmed() {
-    let run = |seed| {
-        Queue::new(seed)
-            .run()
-            .unwrap_or_else(|error| panic!("seed {seed}: {error}"))
-    };
-    let confirmed: usize = seeds().map(run).sum();
-    assert!(
-        confirmed > 20 * seeds().count(),
-        "{confirmed} records confirmed"
-    );
 }

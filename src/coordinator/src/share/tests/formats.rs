@@ -5,6 +5,7 @@ use crate::modern::{Record, TargetEpoch};
 use crate::share::record::{
     Current, GroupEpoch, Member, NamedPartitions, NamedTopic, StatePartitions, Target, topics_of,
 };
+use crate::share::state::{ShareUpdate, StateRecord};
 
 #[test]
 fn group_records_have_the_bytes_of_kafka() {
@@ -97,7 +98,7 @@ fn a_snapshot_has_the_bytes_of_kafka() {
         batches: vec![state_batch(7..9, 2, 1)],
         delivery_complete_count: 2,
     };
-    let (own_key, value) = key().encode(Some(&snapshot));
+    let (own_key, value) = key().encode(&StateRecord::Snapshot(Some(snapshot.clone())));
     assert_eq!(
         hex(&own_key),
         "00000001670000000000000000000000000000000100000000"
@@ -108,6 +109,28 @@ fn a_snapshot_has_the_bytes_of_kafka() {
     );
     assert_eq!(
         ShareKey::decode(&own_key, value.as_ref()),
-        Ok((key(), Some(snapshot)))
+        Ok((key(), StateRecord::Snapshot(Some(snapshot))))
+    );
+}
+
+#[test]
+fn an_update_has_its_position_in_its_key() {
+    let update = ShareUpdate {
+        start_offset: 4,
+        batches: vec![state_batch(7..9, 3, 5)],
+    };
+    let record = StateRecord::Update(2, Some(update));
+    let (own_key, value) = key().encode(&record);
+    assert_eq!(
+        hex(&own_key),
+        "271000016700000000000000000000000000000001000000000002"
+    );
+    assert_eq!(
+        hex(value.as_ref().unwrap()),
+        "0000000000000000000402000000000000000700000000000000080300050000"
+    );
+    assert_eq!(
+        ShareKey::decode(&own_key, value.as_ref()),
+        Ok((key(), record))
     );
 }

@@ -153,3 +153,41 @@ fn the_assignor_covers_members_and_partitions_evenly_and_is_stable() {
         assert_eq!(next(&targets), targets);
     }
 }
+
+#[test]
+fn only_partitions_that_are_newer_than_the_subscription_start_at_offset_zero() {
+    let mut h = Harness::new(&[("t", 2)]);
+    let first_only = administer(&mut h, |c, now| {
+        c.begin_share_alteration(0, "g", of_topic(1, &[0]), now)
+    })
+    .unwrap();
+    administer(&mut h, |c, _| {
+        c.finish_share_alteration(0, "g", &first_only)
+    })
+    .unwrap();
+    let next = |h: &mut Harness| {
+        let response = send(h, &heartbeat("a", 0, Some(&["t", "u"]))).unwrap();
+        (
+            response.initialize.unwrap().partitions,
+            response.new_partitions,
+        )
+    };
+    assert_eq!(next(&mut h), (of_topic(1, &[1]), Partitions::new()));
+
+    h.change(|cluster| cluster.topics.get_mut("t").unwrap().1 = 3);
+    for _ in 0..2 {
+        h.fail_over();
+        assert_eq!(next(&mut h), (of_topic(1, &[1, 2]), of_topic(1, &[2])));
+    }
+    administer(&mut h, |c, _| {
+        c.share_state_initialized(0, "g", &of_topic(1, &[1, 2]))
+    })
+    .unwrap();
+
+    for (name, id) in [("u", 7), ("t", 8)] {
+        h.change(|cluster| cluster.topics.extend([(name.to_owned(), (topic(id), 1))]));
+        let created = of_topic(id, &[0]);
+        assert_eq!(next(&mut h), (created.clone(), created.clone()));
+        administer(&mut h, |c, _| c.share_state_initialized(0, "g", &created)).unwrap();
+    }
+}

@@ -1,5 +1,7 @@
 //! The share coordinator: fencing, merges, and appends that fail.
 
+use strandline_types::{EpochStart, LeaderEpoch};
+
 use super::*;
 
 fn write(
@@ -19,11 +21,18 @@ fn write(
 
 /// Runs a command on a coordinator that has just loaded the log.
 fn run(log: &mut Log, command: StateCommand) -> StateResult {
-    let mut coordinator = replayed(log);
+    run_on(&mut replayed(log), log, command)
+}
+
+fn run_on(
+    coordinator: &mut ShareCoordinator,
+    log: &mut Log,
+    command: impl Into<ShareCommand>,
+) -> StateResult {
     let mut outcome = coordinator.execute(0, key(), command, at(0));
     if let Some(append) = outcome.appends.pop() {
         assert!(outcome.replies.is_empty());
-        log.push(append.log_record());
+        log.extend(append.log_records());
         outcome = coordinator.committed(append, at(0));
     }
     outcome.replies.pop().unwrap().1
@@ -83,7 +92,7 @@ fn a_late_write_or_initialization_undoes_nothing() {
     let state = run(log, StateCommand::Read { leader_epoch: 0 }).unwrap();
     assert_eq!(
         state.batches,
-        [state_batch(10..12, 0, 2), state_batch(12..20, 2, 1)]
+        [state_batch(10..12, 0, 2), state_batch(12..20, 4, 0)]
     );
     assert_eq!(
         (state.start_offset, state.lag(25), log.len()),
@@ -123,4 +132,46 @@ fn new_state_needs_memory() {
         outcome.replies,
         [(0, Err(ErrorCode::CoordinatorNotAvailable))]
     );
+}
+
+#[test]
+fn a_write_costs_the_same_in_a_wide_window_and_a_deletion_leaves_no_record() {
+    for runs in [100, 1000] {
+        let log = &mut Log::new();
+        let mut coordinator = replayed(log);
+        coordinator.limit_updates(500);
+        run_on(&mut coordinator, log, initialize(1, 0)).unwrap();
+        for offset in (0..runs).map(|run| 2 * run + 1) {
+            let command = write(1, 0, 0, &[state_batch(offset..offset + 1, 2, 1)]);
+            run_on(&mut coordinator, log, command).unwrap();
+        }
+        let bytes = log
+            .iter()
+            .map(|(key, value)| key.len() + value.as_ref().unwrap().len());
+        let each = bytes.sum::<usize>() as i64 / runs;
+        assert!(each < 100, "{each} bytes for each of {runs} writes");
+        assert!(replayed(log).states().eq(coordinator.states()));
+
+        run(log, StateCommand::Delete).unwrap();
+        let compacted: BTreeMap<_, _> = log.drain(..).collect();
+        assert!(compacted.len() > 16 && compacted.values().all(Option::is_none));
+    }
+}
+
+#[test]
+fn an_offset_that_no_leader_has_confirmed_moves_back_only_from_beyond_the_log_end() {
+    for (start_offset, expected) in [(70, 70), (200, 80)] {
+        let log = &mut Log::new();
+        run(log, initialize(1, start_offset)).unwrap();
+        let epochs = [(0, 0), (1, 10), (2, 80), (3, 100)].map(|(epoch, start_offset)| EpochStart {
+            epoch: LeaderEpoch(epoch),
+            start_offset,
+        });
+        let read = run_on(
+            &mut replayed(log),
+            log,
+            ShareCommand::read(2, epochs.into()),
+        );
+        assert_eq!(read.unwrap().start_offset, expected);
+    }
 }

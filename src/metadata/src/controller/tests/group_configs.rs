@@ -27,3 +27,34 @@ fn every_kind_of_group_setting_has_its_upper_bound() {
         );
     }
 }
+
+#[test]
+fn a_dead_letter_topic_needs_level_4_and_a_name_with_the_prefix() {
+    for (level, name, problem) in [
+        (4, "dlq.t", None),
+        (4, "", None),
+        (3, "dlq.t", Some("strandline.version 4")),
+        (4, "t", Some("must start with dlq.")),
+        (4, "dlq.a b", Some("errors.deadletterqueue.topic.name")),
+    ] {
+        let mut image = ClusterImage::default();
+        image.apply(crate::MetadataRecord::FeatureLevel {
+            name: crate::features::STRANDLINE_VERSION.into(),
+            level,
+        });
+        let command = Command::ReplaceConfigs {
+            resource: crate::ConfigResource::Group("g".into()),
+            configs: owned(&[("errors.deadletterqueue.topic.name", name)]),
+        };
+        let error = decide(&image, &ControllerContext::default(), command)
+            .err()
+            .map(|error| error.to_string());
+        assert_eq!(error.is_some(), problem.is_some(), "{name}: {error:?}");
+        assert!(
+            error
+                .unwrap_or_default()
+                .contains(problem.unwrap_or_default()),
+            "{name}"
+        );
+    }
+}

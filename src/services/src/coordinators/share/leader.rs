@@ -1,27 +1,31 @@
 //! One share partition on its leader, for one leader epoch. Requests change it under a lock. Its
 //! task loads it, keeps one write to the share coordinator in flight, and expires its locks.
+//! `dead_letters` runs in the same task.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_coordinator::Reservation;
 use strandline_coordinator::share::{
-    DeliveryConfig, ShareKey, SharePartition, StateCommand, Ticket,
+    DeliveryConfig, ShareCommand, ShareKey, SharePartition, StateCommand, Ticket,
 };
 use strandline_node::runtime::clock::monotonic;
 use strandline_replica::partition::Partition;
-use strandline_types::{LeaderEpoch, MonotonicMs};
+use strandline_types::{EpochStart, LeaderEpoch, MonotonicMs, Offset};
 use strandline_wire::ErrorCode;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-use super::{ShareService, lock};
+use super::{ShareService, dead_letters, lock};
 
 /// Between checks that the broker still leads and that the share partition is still used.
 const CHECK_INTERVAL_MS: i64 = 5000;
 /// An idle share partition leaves the memory when no request has used it for this long.
 const UNUSED_MS: i64 = 60_000;
 const RETRY: Duration = Duration::from_millis(200);
+/// The latest epochs of the log that a read sends to the share coordinator.
+const SENT_EPOCHS: usize = 200;
 
 pub struct LedShare {
     pub(super) key: ShareKey,
@@ -31,8 +35,10 @@ pub struct LedShare {
     work: Notify,
     /// Wakes fetches: an earlier record is available, or the share partition is closed.
     deliverable: Arc<Notify>,
-    /// Wakes acknowledgements.
-    written: Notify,
+    /// Wakes acknowledgements and dead letters.
+    pub(super) written: Notify,
+    /// The last attempt to write dead letters has failed.
+    pub(super) is_blocked: AtomicBool,
 }
 
 struct State {
@@ -45,6 +51,8 @@ struct State {
 impl LedShare {
     /// The error of a share partition whose state must be read again.
     pub const STALE: ErrorCode = ErrorCode::FencedStateEpoch;
+    /// The error after an administrator's change. The group is empty, so a waiting fetch has no member.
+    pub const RESET: ErrorCode = ErrorCode::UnknownMemberId;
     pub const LOADING: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 
     pub(super) fn new(key: ShareKey, leader_epoch: LeaderEpoch) -> Self {
@@ -59,6 +67,7 @@ impl LedShare {
             work: Notify::new(),
             deliverable: Arc::default(),
             written: Notify::new(),
+            is_blocked: AtomicBool::new(false),
         }
     }
 
@@ -94,14 +103,23 @@ impl LedShare {
         }
     }
 
-    /// Makes the next fetch read the stored state, if that loses nothing. An administrator may have
-    /// changed the state while the group was empty.
+    /// Makes the next fetch read the stored state, if that loses nothing. Below level 4, a leader
+    /// is not told of an administrator's change.
     pub fn close_if_idle(&self) {
         let mut state = lock(&self.state);
         let share = state.partition.as_ref();
         if share.is_some_and(SharePartition::is_idle) {
             self.close_locked(&mut state, Self::STALE);
         }
+    }
+
+    pub(super) fn inspect<T>(
+        &self,
+        look: impl FnOnce(&SharePartition) -> T,
+    ) -> Result<T, ErrorCode> {
+        let state = lock(&self.state);
+        state.closed.map_or(Ok(()), Err)?;
+        state.partition.as_ref().map(look).ok_or(Self::LOADING)
     }
 
     pub(super) fn is_open_in(&self, leader_epoch: LeaderEpoch) -> bool {
@@ -163,14 +181,40 @@ pub(super) async fn run(
 async fn serve(
     service: &ShareService,
     led: &LedShare,
-    partition: &Partition,
+    partition: &Arc<Partition>,
     memory: Reservation,
 ) -> Result<(), ErrorCode> {
     let leader_epoch = led.leader_epoch.0;
-    let read = StateCommand::Read { leader_epoch };
+    let read = ShareCommand::read(leader_epoch, log_epochs(partition, led.leader_epoch));
     let stored = service.states.execute(&led.key, read).await?;
-    lock(&led.state).partition = Some(SharePartition::new(&stored, leader_epoch, memory));
+    let mut share = SharePartition::new(&stored, leader_epoch, memory);
+    share.keep_dead_records();
+    lock(&led.state).partition = Some(share);
     led.deliverable.notify_waiters();
+    tokio::select! {
+        served = write_changes(service, led, partition) => served,
+        failed = dead_letters::write_all(service, led, partition) => failed,
+    }
+}
+
+fn log_epochs(partition: &Partition, leader_epoch: LeaderEpoch) -> Vec<EpochStart> {
+    let view = partition.view();
+    let end = EpochStart {
+        epoch: LeaderEpoch(leader_epoch.0.saturating_add(1)),
+        start_offset: view.log_end_offset,
+    };
+    let entries = view.epochs.entries();
+    let latest = entries
+        .iter()
+        .skip(entries.len().saturating_sub(SENT_EPOCHS));
+    latest.copied().chain([end]).collect()
+}
+
+async fn write_changes(
+    service: &ShareService,
+    led: &LedShare,
+    partition: &Partition,
+) -> Result<(), ErrorCode> {
     while partition.is_leader()
         && !partition.is_offline()
         && partition.leader_epoch() == led.leader_epoch
@@ -179,6 +223,10 @@ async fn serve(
         let now = monotonic();
         let (write, expiry) = led.step(&mut lock(&led.state), &config, |share| {
             share.expire_locks(&config, now);
+            let dead = share.dead_records(&config);
+            if !dead.is_empty() && dead_letters::topic_of(service, &led.key, partition).is_none() {
+                share.archive_below(&dead, Offset::MAX);
+            }
             (share.pending_write(), share.next_expiry())
         })?;
         let Some((ticket, write)) = write else {

@@ -28,12 +28,12 @@ impl Machine for ShareCoordinator {
     }
 
     fn records(append: &StateAppend) -> Vec<RecordToWrite> {
-        let (key, value) = append.log_record();
-        vec![RecordToWrite {
+        let records = append.log_records().map(|(key, value)| RecordToWrite {
             key: Some(key),
             value,
             ..RecordToWrite::default()
-        }]
+        });
+        records.collect()
     }
 
     fn committed(&mut self, append: StateAppend, now: Now) -> Turn<Self> {

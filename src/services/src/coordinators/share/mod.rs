@@ -5,29 +5,39 @@
 //! |---|---|
 //! | this one | sessions; finds or starts the share partition of a group |
 //! | `leader` | one share partition, with the task that loads it, writes it and expires its locks |
+//! | `dead_letters` | the loop of that task that has dead letters written |
+//! | `last_attempts` | keeps the last attempts of two records apart |
+//! | `peer` | requests to the leaders of partitions: resets, lag and last attempts |
 //! | `states`, `remote` | commands to a share coordinator on this broker or on another |
 //! | `machine`, `cleanup` | the coordinator on the common runtime; the state of deleted topics |
 
 mod cleanup;
+mod dead_letters;
+mod last_attempts;
 mod leader;
 mod machine;
+mod peer;
 mod remote;
 mod states;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
 
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::share::{DeliveryConfig, SessionKey, ShareKey, ShareSessions};
 use strandline_replica::partition::Partition;
-use strandline_types::TopicIdPartition;
+use strandline_types::{SharedLogWindow, TopicIdPartition};
 use strandline_wire::ErrorCode;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use cleanup::ShareStateCleanup;
+pub use dead_letters::{DeadLetterWriter, DeadLetters};
 pub use leader::LedShare;
+pub use peer::{ShareRequest, ShareResponse};
 pub use states::ShareStates;
 
 use super::Groups;
@@ -41,6 +51,12 @@ pub struct ShareService {
     pub states: ShareStates,
     /// Offsets by the code of their acknowledge type.
     pub acknowledged: [AtomicU64; 5],
+    /// Records whose dead letters this broker has had written.
+    pub dead_letters: AtomicU64,
+    pub dead_letter_writer: OnceLock<Weak<dyn DeadLetterWriter>>,
+    dead_letter_turns: Semaphore,
+    dead_letter_failures: SharedLogWindow,
+    last_attempts: Mutex<last_attempts::LastAttempts>,
     groups: Arc<Groups>,
     memory: Arc<GroupMemory>,
     sessions: Mutex<ShareSessions>,
@@ -58,6 +74,11 @@ impl ShareService {
         Self {
             states,
             acknowledged: Default::default(),
+            dead_letters: AtomicU64::new(0),
+            dead_letter_writer: OnceLock::new(),
+            dead_letter_turns: Semaphore::new(dead_letters::TURNS),
+            dead_letter_failures: SharedLogWindow::new(10, Duration::from_secs(60)),
+            last_attempts: Mutex::default(),
             groups,
             memory,
             sessions: Mutex::default(),
@@ -108,6 +129,7 @@ impl ShareService {
 
     /// Releases the records of a member whose session has ended.
     pub fn release(&self, member: &SessionKey) {
+        self.end_last_attempt(member, None);
         let of_group = lock(&self.led)
             .get(&*member.group)
             .cloned()
@@ -119,6 +141,18 @@ impl ShareService {
                 share.release_member(&member.member_id, &config);
             });
         }
+    }
+
+    /// For each group, the share partitions whose dead letters cannot be written.
+    pub fn blocked_dead_letters(&self) -> BTreeMap<String, usize> {
+        let all = lock(&self.led);
+        let counts = all.iter().map(|(group, of_group)| {
+            let blocked = of_group
+                .values()
+                .filter(|led| led.is_blocked.load(Ordering::Relaxed));
+            (group.clone(), blocked.count())
+        });
+        counts.collect()
     }
 
     pub fn connection_closed(&self, connection: u64) {

@@ -9,12 +9,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-use strandline_coordinator::share::{ShareKey, ShareSnapshot, StateCommand, StateResult};
+use strandline_coordinator::share::{
+    ShareCommand, ShareKey, ShareSnapshot, StateCommand, StateResult,
+};
 use strandline_replica::BrokerConnections;
 use strandline_types::BrokerId;
 use strandline_wire::share::TopicData;
 use strandline_wire::share_state::{
-    DeleteState, InitializeState, ReadState, ReadSummary, StateRequest, StateResponse, WriteState,
+    DeleteState, InitializeState, LeaderReadState, LogEpoch, ReadSummary, StateRequest,
+    StateResponse, WriteState,
 };
 use strandline_wire::{ApiKey, ErrorCode};
 use tokio::sync::{Semaphore, oneshot};
@@ -29,7 +32,7 @@ const BATCHES_PER_REQUEST: usize = 1 << 16;
 
 struct Waiting {
     key: ShareKey,
-    command: StateCommand,
+    command: ShareCommand,
     result: oneshot::Sender<StateResult>,
 }
 
@@ -58,7 +61,7 @@ impl RemoteCoordinators {
         &self,
         broker: BrokerId,
         key: ShareKey,
-        command: StateCommand,
+        command: ShareCommand,
     ) -> StateResult {
         let new = || {
             Arc::new(Destination {
@@ -104,10 +107,10 @@ impl RemoteCoordinators {
             error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
         };
         let done = |code| of(code, ShareSnapshot::default());
-        match commands.first().map(|first| &first.command) {
+        match commands.first().map(|first| &first.command.command) {
             None => Vec::new(),
             Some(StateCommand::Initialize(_)) => {
-                let entry = |partition, command: &_| match command {
+                let entry = |partition, sent: &ShareCommand| match &sent.command {
                     StateCommand::Initialize(entry) => Some(InitializeState {
                         partition,
                         ..*entry
@@ -118,7 +121,7 @@ impl RemoteCoordinators {
                     .await
             }
             Some(StateCommand::Write(_)) => {
-                let entry = |partition, command: &_| match command {
+                let entry = |partition, sent: &ShareCommand| match &sent.command {
                     StateCommand::Write(entry) => Some(WriteState {
                         partition,
                         ..entry.clone()
@@ -134,12 +137,19 @@ impl RemoteCoordinators {
                     .await
             }
             Some(StateCommand::Read { .. }) => {
-                let entry = |partition, command: &_| match *command {
-                    StateCommand::Read { leader_epoch } => Some(ReadState {
+                let entry = |partition, sent: &ShareCommand| {
+                    let StateCommand::Read { leader_epoch } = sent.command else {
+                        return None;
+                    };
+                    let epochs = sent.epochs.iter().map(|entry| LogEpoch {
+                        epoch: entry.epoch.0,
+                        start_offset: entry.start_offset,
+                    });
+                    Some(LeaderReadState {
                         partition,
                         leader_epoch,
-                    }),
-                    _ => None,
+                        epochs: epochs.collect(),
+                    })
                 };
                 let results = self.call(broker, commands, entry, |read| {
                     let state = ShareSnapshot {
@@ -179,7 +189,7 @@ impl RemoteCoordinators {
         &self,
         broker: BrokerId,
         commands: &[Waiting],
-        entry: impl Fn(i32, &StateCommand) -> Option<P>,
+        entry: impl Fn(i32, &ShareCommand) -> Option<P>,
         result: impl Fn(R) -> StateResult,
     ) -> Vec<StateResult>
     where
@@ -225,13 +235,13 @@ fn take_request(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
         return Vec::new();
     };
     let group = first.key.group.clone();
-    let kind = discriminant(&first.command);
+    let kind = discriminant(&first.command.command);
     let mut batches = 0;
     let fits = |each: &mut Waiting| {
         let fits = each.key.group == group
-            && discriminant(&each.command) == kind
+            && discriminant(&each.command.command) == kind
             && batches < BATCHES_PER_REQUEST;
-        if let (true, StateCommand::Write(write)) = (fits, &each.command) {
+        if let (true, StateCommand::Write(write)) = (fits, &each.command.command) {
             batches += write.batches.len();
         }
         fits

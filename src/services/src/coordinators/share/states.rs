@@ -6,8 +6,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use strandline_coordinator::GroupMemory;
-use strandline_coordinator::share::{ShareCoordinator, ShareKey, StateCommand, StateResult};
+use strandline_coordinator::share::{ShareCommand, ShareCoordinator, ShareKey, StateResult};
 use strandline_metadata::config::keys;
+use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_replica::BrokerConnections;
@@ -28,7 +29,10 @@ pub struct ShareStates {
     pub running: Coordinators<ShareCoordinator>,
     pub(super) node: Arc<Node>,
     topics: Arc<TopicCreator>,
+    pub(super) connections: Arc<BrokerConnections>,
     remote: RemoteCoordinators,
+    /// `share.coordinator.snapshot.update.records.per.snapshot`
+    most_updates: i16,
     /// `share.coordinator.write.timeout.ms`
     pub timeout: Duration,
     failures: SharedLogWindow,
@@ -49,11 +53,15 @@ impl ShareStates {
         let file = node.settings.file();
         let timeout_ms = file.number_of(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS);
         let timeout = Duration::from_millis(timeout_ms.max(1) as u64);
+        let most_updates =
+            file.number_of(keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT);
         Self {
             running: Coordinators::default(),
             node,
             topics,
-            remote: RemoteCoordinators::new(connections, timeout),
+            remote: RemoteCoordinators::new(connections.clone(), timeout),
+            connections,
+            most_updates: most_updates as i16,
             timeout,
             failures: SharedLogWindow::new(1, Duration::from_secs(60)),
         }
@@ -69,7 +77,8 @@ impl ShareStates {
 
     /// Retries while the coordinator moves or loads. After the timeout the error is
     /// `COORDINATOR_NOT_AVAILABLE`, and the command may or may not have taken effect.
-    pub async fn execute(&self, key: &ShareKey, command: StateCommand) -> StateResult {
+    pub async fn execute(&self, key: &ShareKey, command: impl Into<ShareCommand>) -> StateResult {
+        let command = command.into();
         let mut last = ErrorCode::RequestTimedOut;
         let attempts = async {
             let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
@@ -102,15 +111,27 @@ impl ShareStates {
     }
 
     /// Runs the command only if this broker is the key's coordinator.
-    pub async fn execute_locally(&self, key: ShareKey, command: StateCommand) -> StateResult {
+    pub async fn execute_locally(
+        &self,
+        key: ShareKey,
+        command: impl Into<ShareCommand>,
+    ) -> StateResult {
+        let command = command.into();
+        let level = self.node.quorum.image().feature_level(STRANDLINE_VERSION);
+        let most_updates = if level < LEVEL_4 {
+            0
+        } else {
+            self.most_updates
+        };
         let (partition, _) = self.home(&key).ok_or(ErrorCode::NotCoordinator)?;
         let run = move |coordinator: &mut ShareCoordinator, token, now| {
+            coordinator.limit_updates(most_updates);
             coordinator.execute(token, key, command, now).into()
         };
         self.running.command(partition, run).await?
     }
 
-    async fn attempt(&self, key: &ShareKey, command: StateCommand) -> StateResult {
+    async fn attempt(&self, key: &ShareKey, command: ShareCommand) -> StateResult {
         match self.home(key) {
             Some((_, Some(leader))) if leader.0 == self.node.id() => {
                 self.execute_locally(key.clone(), command).await

@@ -1,0 +1,128 @@
+//! Has the dead letters of one share partition written, and then archives their records.
+//!
+//! A failure is retried without end. The records stay in the window meanwhile, so the partition
+//! stops when its window is full, and no record is lost.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use strandline_coordinator::share::{DeadRecords, ShareKey};
+use strandline_metadata::ConfigResource;
+use strandline_metadata::config::dead_letters::DeadLetterTopic;
+use strandline_net::Backoff;
+use strandline_replica::partition::Partition;
+use strandline_types::{LeaderEpoch, Offset};
+use strandline_wire::ErrorCode;
+
+use super::{LedShare, ShareService};
+
+const FIRST_BACK_OFF: Duration = Duration::from_millis(100);
+const LAST_BACK_OFF: Duration = Duration::from_secs(5);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
+/// For one attempt, with its read of either tier.
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Attempts of one broker at a time. Each holds a batch and a connection.
+pub(super) const TURNS: usize = 16;
+
+/// The dead letters that one share partition has to write.
+#[non_exhaustive]
+pub struct DeadLetters {
+    pub group: String,
+    pub topic: DeadLetterTopic,
+    pub source: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
+    pub records: Vec<DeadRecords>,
+}
+
+pub trait DeadLetterWriter: Send + Sync {
+    /// Writes the first dead letters, and returns the offset below which all are durable. An error
+    /// is a sentence for the operator.
+    fn write(self: Arc<Self>, letters: DeadLetters) -> BoxFuture<'static, Result<Offset, String>>;
+}
+
+/// A record of the dead-letter topic itself gets no second dead letter, which could fail again.
+pub(super) fn topic_of(
+    service: &ShareService,
+    key: &ShareKey,
+    source: &Partition,
+) -> Option<DeadLetterTopic> {
+    let image = service.states.node.quorum.image();
+    let topic = DeadLetterTopic::of_group(image.configs(&ConfigResource::Group(key.group.clone())));
+    topic.filter(|topic| *topic.name != *source.topic_partition.topic)
+}
+
+/// Returns only when the share partition is closed.
+pub(super) async fn write_all(
+    service: &ShareService,
+    led: &LedShare,
+    source: &Arc<Partition>,
+) -> Result<(), ErrorCode> {
+    let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
+    let mut logged: Option<(String, Instant)> = None;
+    loop {
+        let written = led.written.notified();
+        let (ticket, records) = led.inspect(|share| {
+            let dead = share
+                .has_dead_records()
+                .then(|| service.delivery_config(&led.key.group));
+            (
+                share.ticket(),
+                dead.map(|config| (share.dead_records(&config), config)),
+            )
+        })?;
+        let due = records.and_then(|records| Some((records, topic_of(service, &led.key, source)?)));
+        let Some(((records, config), topic)) = due else {
+            led.is_blocked.store(false, Ordering::Relaxed);
+            written.await;
+            continue;
+        };
+        // Otherwise the next leader could deliver a record that has a dead letter.
+        led.durable(ticket).await?;
+        let name = topic.name.clone();
+        let letters = DeadLetters {
+            group: led.key.group.clone(),
+            topic,
+            source: source.clone(),
+            leader_epoch: led.leader_epoch,
+            records: records.clone(),
+        };
+        let writer = service
+            .dead_letter_writer
+            .get()
+            .and_then(std::sync::Weak::upgrade);
+        let writing = writer.ok_or(ErrorCode::NotLeaderOrFollower)?.write(letters);
+        let turn = service.dead_letter_turns.acquire().await;
+        let result = tokio::time::timeout(DEADLINE, writing).await;
+        drop(turn);
+        let result = result.unwrap_or_else(|_| Err(format!("No result within {DEADLINE:?}.")));
+        led.is_blocked.store(result.is_err(), Ordering::Relaxed);
+        match result {
+            Ok(end) => {
+                let runs = records
+                    .iter()
+                    .map(|run| run.offsets.start..run.offsets.end.min(end));
+                let count: usize = runs.map(Iterator::count).sum();
+                service
+                    .dead_letters
+                    .fetch_add(count as u64, Ordering::Relaxed);
+                led.change(&config, |share| share.archive_below(&records, end))?;
+                backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
+            }
+            Err(error) => {
+                // A partition that repeats its reason must not use up the lines of the others.
+                let is_known = logged
+                    .as_ref()
+                    .is_some_and(|(known, at)| *known == error && at.elapsed() < REPEAT_INTERVAL);
+                if !is_known && service.dead_letter_failures.admit().is_some() {
+                    logged = Some((error.clone(), Instant::now()));
+                    let partition = &source.topic_partition;
+                    tracing::warn!(group = led.key.group, %partition, topic = name, error, "dead letters cannot be written; their records wait");
+                }
+                tokio::time::sleep(backoff.next_pause()).await;
+            }
+        }
+    }
+}
