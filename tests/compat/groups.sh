@@ -4,7 +4,7 @@
 
 suite_groups() {
     echo "--- group types and client metrics"
-    start_broker group.streams.initial.rebalance.delay.ms=0 || { tail "$WORK/broker.log"; return 1; }
+    start_broker group.streams.initial.rebalance.delay.ms=0 group.streams.min.heartbeat.interval.ms=500 || { tail "$WORK/broker.log"; return 1; }
     "$STRANDLINE" tools install "$WORK/tools" >/dev/null
     check "groups: a tiered topic" built_in topics --create --topic jobs --partitions 2 --config remote.storage.enable=true \
         --config segment.bytes=1048576 --config local.retention.bytes=1
@@ -14,7 +14,9 @@ suite_groups() {
     check_client_metrics
     check_consumer_group
     check_share_group
+    check_dead_letters
     check_streams_group
+    check_streams_instances
     check "groups: all types are listed" both_print groups GroupsCommand --list
     check "groups: the broker stops" stop_broker
     rm -rf "$WORK/data"
@@ -93,6 +95,27 @@ check_share_group() {
     check "share group: it has read nothing again" not grep -q '^000' "$WORK/member.log"
     check "share group: its offsets are deleted" expect 'jobs +Successful' java_tool "${tool[1]}" --delete-offsets --group workers --topic jobs
     check "share group: it is deleted" expect 'successful' java_tool "${tool[1]}" --delete --group workers
+}
+
+check_dead_letters() {
+    local key=errors.deadletterqueue
+    check "dead letters: a topic" java_tool TopicCommand --create --topic dlq.jobs --config $key.group.enable=true
+    check "dead letters: a group" kafka kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter --group picky \
+        --add-config share.auto.offset.reset=earliest,$key.topic.name=dlq.jobs,$key.copy.record.enable=true
+    check "dead letters: Java rejects every record" reads_all_jobs java_tool consumer.ConsoleShareConsumer --group picky --reject
+    check "dead letters: each has its record" reads_all_dead_letters
+}
+
+reads_all_dead_letters() {
+    java_tool consumer.ConsoleConsumer --topic dlq.jobs --from-beginning --max-messages 6000 --timeout-ms 60000 | sort | cmp - "$WORK/jobs"
+}
+
+check_streams_instances() {
+    check "streams instances: a topic" built_in topics --create --topic keys --partitions 12
+    check "streams instances: standbys" built_in configs --alter --group tables \
+        --add-config streams.num.standby.replicas=1,streams.heartbeat.interval.ms=500
+    check "streams instances: queries find every key, and tasks go to their standbys" \
+        timeout 600 java -Xmx512m -cp "$CACHE/streams/*" "$COMPAT/ecosystem/Instances.java" "$BOOTSTRAP" "$WORK/tables" tables keys
 }
 
 check_streams_group() {

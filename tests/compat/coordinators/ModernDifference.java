@@ -56,6 +56,10 @@ class ModernDifference {
         if (words[0].equals("streams") && kafkaReply.equals(ourReply.replaceFirst("^(reply 0 \\d+) \\S+", "$1 -")) && !words[3].equals("-")) {
             allow("a member that reports other tasks gets its assignment again", "reply ");
         }
+        if (!target(ours).isEmpty() && (kafkaReply.startsWith("reply 0 -") || !List.of("consumer", "streams", "share").contains(words[0]))
+                && common.stream().noneMatch(line -> line.contains("MemberMetadataKey"))) {
+            allow("the target assignment of an empty group has the time of the last departure", target(ours).split("\\{")[0]);
+        }
         return kafkas.isEmpty() && ours.isEmpty() ? reasons : null;
     }
 

@@ -224,6 +224,9 @@ impl Cluster {
              group.consumer.min.heartbeat.interval.ms=1000\ngroup.consumer.heartbeat.interval.ms=1000\n\
              group.share.min.record.lock.duration.ms=5000\ngroup.share.record.lock.duration.ms=5000\n\
              group.share.delivery.count.limit=10\n\
+             group.streams.min.session.timeout.ms=6000\ngroup.streams.session.timeout.ms=6000\n\
+             group.streams.min.heartbeat.interval.ms=1000\ngroup.streams.heartbeat.interval.ms=1000\n\
+             group.streams.num.standby.replicas=1\n\
              remote.log.storage.system.enable=true\nremote.log.manager.task.interval.ms=500\n\
              remote.log.manager.task.retry.backoff.ms=200\nremote.log.manager.task.retry.backoff.max.ms=2000\n\
              strandline.remote.store.url=s3://cold/chaos\nstrandline.remote.store.endpoint={}\n\

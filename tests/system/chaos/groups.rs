@@ -1,5 +1,5 @@
 //! A consumer group of KIP-848 (librdkafka) and a share group read the tiered, the transactional and the compacted topic while faults
-//! go on. Members leave and join all the time.
+//! go on. Members leave and join all the time. A streams group reads the tiered topic.
 //!
 //! Each group gets every record that is in the log at the end, unchanged, and no record of an aborted transaction. The share group gets
 //! no record again whose acceptance was confirmed.
@@ -16,6 +16,7 @@ use strandline_client::{ClientError, ShareConsumer};
 use strandline_wire::share::AcknowledgeType;
 
 use crate::direct::Direct;
+use crate::streams::{Observer, StreamsMember};
 use crate::transactional::read_committed;
 use crate::transactional_client::connect;
 use crate::{RECOVERY, compacted, transactional, workload};
@@ -40,6 +41,8 @@ type Records = HashMap<Position, u64>;
 struct Seen {
     consumed: Records,
     shared: Records,
+    streamed: Records,
+    streams_offsets: HashMap<i32, i64>,
     confirmed_at: HashMap<Position, Instant>,
     complaints: Vec<String>,
 }
@@ -69,6 +72,19 @@ impl Groups {
                     shared.consume(&at, Instant::now() + lifetime);
                 }
             });
+            let (shared, at, nodes) = (self.0.clone(), bootstrap.to_owned(), addresses.to_vec());
+            tokio::spawn(async move {
+                while shared.runs() {
+                    let member = StreamsMember::new(nodes.clone(), &at);
+                    if member
+                        .run(Instant::now() + lifetime, &*shared)
+                        .await
+                        .is_err()
+                    {
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                }
+            });
             let (shared, at, addresses) =
                 (self.0.clone(), bootstrap.to_owned(), addresses.to_vec());
             tokio::spawn(async move {
@@ -82,11 +98,11 @@ impl Groups {
         }
     }
 
-    /// Waits until both groups have the whole log. Returns the complaints, and the numbers of records that the groups have read.
+    /// Waits until all groups have the whole log. Returns the complaints, and the numbers of records that the groups have read.
     pub async fn check_at_the_end(
         &self,
         bootstrap: String,
-    ) -> Result<(Vec<String>, (usize, usize)), String> {
+    ) -> Result<(Vec<String>, [usize; 3]), String> {
         let began = Instant::now();
         loop {
             // The log is read each time, because the cleaner may remove a record before a group gets to it.
@@ -103,7 +119,10 @@ impl Groups {
                 .await
                 .map_err(|e| e.to_string())?;
             let (log, seen): (Records, _) = (logs?.into_iter().flatten().collect(), self.0.seen());
+            let mut tiered = log.clone();
+            tiered.retain(|(topic, _, _), _| topic == workload::TOPIC);
             let differences = [
+                difference("streams", &seen.streamed, &tiered),
                 difference("consumer", &seen.consumed, &log),
                 difference("share", &seen.shared, &log),
             ];
@@ -115,7 +134,7 @@ impl Groups {
                     .chain(seen.complaints.iter().take(10).cloned());
                 return Ok((
                     complaints.collect(),
-                    (seen.consumed.len(), seen.shared.len()),
+                    [&seen.consumed, &seen.shared, &seen.streamed].map(Records::len),
                 ));
             }
         }
@@ -209,6 +228,33 @@ impl Shared {
                 .extend(positions.into_iter().map(|position| (position, now)));
         }
         member.close().await
+    }
+}
+
+impl Observer for Shared {
+    fn read(&self, partition: i32, offset: i64, value: &str) {
+        let position = (workload::TOPIC.to_owned(), partition, offset);
+        self.seen()
+            .streamed
+            .insert(position, hash(Some(value.as_bytes())));
+    }
+
+    fn confirmed(&self, partition: i32) -> i64 {
+        self.seen()
+            .streams_offsets
+            .get(&partition)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    fn confirm(&self, partition: i32, offset: i64) {
+        let mut seen = self.seen();
+        let highest = seen.streams_offsets.entry(partition).or_default();
+        *highest = offset.max(*highest);
+    }
+
+    fn complain(&self, complaint: String) {
+        self.seen().complaints.push(complaint);
     }
 }
 

@@ -55,8 +55,8 @@ pub struct Summary {
     pub lists: (Counts, usize),
     /// Records that are left of a compacted topic, and updates that were written to it.
     pub updates: (usize, usize),
-    /// Records that the consumer group and the share group have read.
-    pub groups: (usize, usize),
+    /// Records that the consumer group, the share group and the streams group have read.
+    pub groups: [usize; 3],
 }
 
 pub struct History {

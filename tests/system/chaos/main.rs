@@ -27,6 +27,7 @@ mod secured;
 mod shims;
 mod silence;
 mod slow;
+mod streams;
 mod transactional;
 mod transactional_client;
 mod upgraded_tiers;
@@ -229,8 +230,8 @@ async fn main() -> ExitCode {
                     lists.committed, lists.aborted, lists.unknown
                 );
                 println!(
-                    "  groups: {} records read by a consumer group, {} by a share group",
-                    summary.groups.0, summary.groups.1
+                    "  groups: {} records read by a consumer group, {} by a share group, {} by a streams group",
+                    summary.groups[0], summary.groups[1], summary.groups[2]
                 );
                 if options.secured {
                     let (authorities, users) = summary.replaced;

@@ -29,6 +29,9 @@ pub fn audit(run: &Run, rng: &mut StdRng) -> Result<()> {
     });
     run.in_parallel(auditors.collect(), |(mut auditor, topic)| {
         auditor.audit_topic(topic)?;
+        if run.has_share_group && !run.has_failed() {
+            auditor.check_dead_letters(topic)?;
+        }
         auditor.audit_bucket(topic)
     });
     let mut auditor = Worker::new(run, "audit".into(), rng.random());

@@ -70,7 +70,7 @@ const CLUSTER_ACTION: i8 = 9;
 const ALTER_CONFIGS: i8 = 11;
 
 /// User, resource type and operation. An ACL is about all resources of its type.
-pub const ACLS: [(&str, i8, i8); 12] = [
+pub const ACLS: [(&str, i8, i8); 13] = [
     // The HTTP listener has no authentication.
     ("ANONYMOUS", CLUSTER, ALTER),
     ("Broker", CLUSTER, CLUSTER_ACTION),
@@ -80,6 +80,8 @@ pub const ACLS: [(&str, i8, i8); 12] = [
     ("Application", TRANSACTIONAL_ID, WRITE),
     ("Operator", TOPIC, CREATE),
     ("Operator", TOPIC, DELETE),
+    // To name a dead-letter topic.
+    ("Operator", TOPIC, WRITE),
     ("Operator", TOPIC, ALTER_CONFIGS),
     ("Operator", GROUP, ALTER_CONFIGS),
     ("Operator", CLUSTER, ALTER),

@@ -23,6 +23,7 @@ pub enum Rule {
     MemberEpoch,
     ShareRedelivery,
     ShareRecordLost,
+    DeadLetter,
     RevokedPassword,
     BrokerFailure,
     Liveness,

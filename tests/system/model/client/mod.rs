@@ -6,6 +6,7 @@ mod admin;
 mod connection;
 mod console;
 mod coordinators;
+mod dead_letters;
 mod fetch;
 mod produce;
 mod recovery;

@@ -15,6 +15,7 @@ use strandline_wire::text;
 use uuid::Uuid;
 
 use super::coordinators::GROUP;
+use super::dead_letters::DEAD_LETTERS;
 use super::fetch::{payload, record_id};
 use super::{Client, Unavailable, check, only, topic_name};
 use crate::cluster::NodeId;
@@ -72,7 +73,10 @@ impl ShareSession {
 
 impl Client<'_> {
     pub fn configure_share_group(&mut self) -> Result<()> {
+        self.create_dead_letter_topic()?;
         let configs = [
+            ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+            ("errors.deadletterqueue.copy.record.enable", "true"),
             ("share.auto.offset.reset", "earliest"),
             ("share.isolation.level", "read_committed"),
         ];

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 pub use clones::ClonedTopic;
 pub use fetches::{Content, Fetched, FetchedRecord, Isolation};
-pub use share::Delivered;
+pub use share::{DeadLetter, Delivered};
 pub use timestamps::{Lookup, check_lookup_against_scans};
 
 use crate::violation::{Rule, Violation};
@@ -87,6 +87,8 @@ struct Log {
     removed_tombstones: HashMap<Bytes, (i64, u64)>,
     /// The offsets that a share consumer has accepted or rejected, each with the tick of the confirmation.
     share_settled: HashMap<i64, Option<u64>>,
+    /// The records that members have only rejected, or `None` after another acknowledgement.
+    share_rejected: HashMap<i64, Option<Payload>>,
 }
 
 impl Log {

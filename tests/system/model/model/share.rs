@@ -1,5 +1,9 @@
 //! The checks of one share group, which reads every topic from its start with `read_committed`.
 
+use std::collections::HashSet;
+
+use bytes::Bytes;
+
 use super::{Before, Model, Outcome, Payload, RecordId, TopicId};
 use crate::violation::{Rule, Violation};
 
@@ -11,7 +15,70 @@ pub struct Delivered {
     pub payload: Payload,
 }
 
+pub struct DeadLetter {
+    pub offset: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+}
+
 impl Model {
+    /// Registers the acknowledgement that a record is about to get; `rejected` is `None` for an acceptance.
+    pub fn request_verdict(&mut self, topic: TopicId, offset: i64, rejected: Option<Payload>) {
+        let known = self.logs[topic]
+            .share_rejected
+            .entry(offset)
+            .or_insert(rejected.clone());
+        *known = known.take().and(rejected);
+    }
+
+    /// Checks the dead letters once the group has passed every record. A dead letter lacks its
+    /// record only if that may have left the log.
+    pub fn check_dead_letters(
+        &self,
+        topic: TopicId,
+        letters: &[DeadLetter],
+        now_ms: i64,
+    ) -> Result<(), Violation> {
+        let log = &self.logs[topic];
+        let broken = |offset, problem| {
+            Err(Rule::DeadLetter.broken(format!("offset {offset} of t{topic} {problem}")))
+        };
+        for DeadLetter { offset, key, value } in letters {
+            let Some(Some(payload)) = log.share_rejected.get(offset) else {
+                continue;
+            };
+            let may_be_gone = !self.is_kept(topic, *offset, now_ms);
+            let is_equal =
+                key.clone().unwrap_or_default() == payload.key && *value == payload.value;
+            if !(is_equal || may_be_gone && key.is_none() && value.is_none()) {
+                return broken(offset, "has a dead letter with another record");
+            }
+        }
+        let written: HashSet<_> = letters.iter().map(|letter| letter.offset).collect();
+        let mut rejected = log
+            .share_rejected
+            .iter()
+            .filter(|(_, payload)| payload.is_some());
+        let is_confirmed = |offset| log.share_settled.get(offset).is_some_and(Option::is_some);
+        match rejected.find(|(offset, _)| {
+            is_confirmed(*offset)
+                && !written.contains(offset)
+                && self.is_kept(topic, **offset, now_ms)
+        }) {
+            Some((offset, _)) => broken(offset, "was rejected, and has no dead letter"),
+            None => Ok(()),
+        }
+    }
+
+    fn is_kept(&self, topic: TopicId, offset: i64, now_ms: i64) -> bool {
+        let mut kept = self.records_in(
+            topic,
+            self.deletable_below(topic, now_ms).max(offset),
+            offset + 1,
+        );
+        kept.any(|(at, record)| self.compacted(at, record, now_ms).is_none())
+    }
+
     pub fn check_delivery(
         &mut self,
         before: Before,

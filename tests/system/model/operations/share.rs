@@ -52,6 +52,15 @@ impl Worker<'_> {
         Ok(())
     }
 
+    pub fn check_dead_letters(&mut self, topic: TopicId) -> Result<()> {
+        let letters = self.client.dead_letters(topic)?;
+        self.detail(format!("t{topic} has {} dead letters", letters.len()));
+        Ok(self
+            .run
+            .model()
+            .check_dead_letters(topic, &letters, now_ms())?)
+    }
+
     fn share_start(&mut self, topic: TopicId) -> Result<i64> {
         self.client.join_share_group(&self.name, topic)?;
         let start_offset = self.client.share_start_offset(topic)?;
@@ -121,14 +130,16 @@ impl Worker<'_> {
                 continue;
             };
             self.run.model().check_delivery(before, record, now_ms())?;
-            acknowledgements.push((
-                *offset,
-                if *delivery_count > MAX_VOLUNTARY_DELIVERIES {
-                    Accept
-                } else {
-                    kind
-                },
-            ));
+            let kind = if *delivery_count > MAX_VOLUNTARY_DELIVERIES {
+                Accept
+            } else {
+                kind
+            };
+            if matches!(kind, Accept | Reject) {
+                let rejected = (kind == Reject).then(|| record.payload.clone());
+                self.run.model().request_verdict(topic, *offset, rejected);
+            }
+            acknowledgements.push((*offset, kind));
         }
         let settled = acknowledgements
             .iter()
