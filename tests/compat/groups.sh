@@ -20,6 +20,18 @@ suite_groups() {
     check "groups: all types are listed" both_print groups GroupsCommand --list
     check "groups: the broker stops" stop_broker
     rm -rf "$WORK/data"
+    check_poison_record
+}
+
+check_poison_record() {
+    local node NODE_PROPERTIES=share.coordinator.state.topic.num.partitions=3
+    check "poison record: three brokers" start_cluster
+    TOOL_SECONDS=900 check "poison record: Java's share consumer accepts every other record" \
+        kafka "$COMPAT/ecosystem/Poison.java" "$BOOTSTRAP" "${ROUNDS:-4}"
+    for node in 1 2 3; do
+        check "poison record: node $node stops" stop_node $node
+    done
+    rm -rf "$WORK"/node?
 }
 
 built_in() {
@@ -99,7 +111,7 @@ check_share_group() {
 
 check_dead_letters() {
     local key=errors.deadletterqueue
-    check "dead letters: a topic" java_tool TopicCommand --create --topic dlq.jobs --config $key.group.enable=true
+    check "dead letters: a topic" built_in topics --create --topic dlq.jobs --config $key.group.enable=true
     check "dead letters: a group" kafka kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter --group picky \
         --add-config share.auto.offset.reset=earliest,$key.topic.name=dlq.jobs,$key.copy.record.enable=true
     check "dead letters: Java rejects every record" reads_all_jobs java_tool consumer.ConsoleShareConsumer --group picky --reject
@@ -115,7 +127,7 @@ check_streams_instances() {
     check "streams instances: standbys" built_in configs --alter --group tables \
         --add-config streams.num.standby.replicas=1,streams.heartbeat.interval.ms=500
     check "streams instances: queries find every key, and tasks go to their standbys" \
-        timeout 600 java -Xmx512m -cp "$CACHE/streams/*" "$COMPAT/ecosystem/Instances.java" "$BOOTSTRAP" "$WORK/tables" tables keys
+        timeout 600 java -Xmx512m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$CACHE/streams/*" "$COMPAT/ecosystem/Instances.java" "$BOOTSTRAP" "$WORK/tables" tables keys
 }
 
 check_streams_group() {

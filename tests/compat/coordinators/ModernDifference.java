@@ -40,6 +40,9 @@ class ModernDifference {
         if (mayAssignEarly && before.contains(target(kafkas)) && !target(ours).isEmpty()) {
             return List.of("the first assignment after a load or an initialization does not wait for the interval");
         }
+        if (ourReply.matches(".* \\[(\\d,)*5] \\S+") && !target(kafkas).isEmpty() && before.contains(target(ours))) {
+            return List.of("an assignment waits for the other threads of an instance that leaves");
+        }
         if (words[0].equals("consumer") && words[2].equals("0") && !words[3].equals("-")
                 && line(before, "ConsumerGroupMemberMetadataKey{groupId=g;memberId=" + words[1]).contains("instanceId=null")) {
             allow("a dynamic member that takes over an instance is removed first; Kafka keeps its subscription", "");
@@ -56,9 +59,9 @@ class ModernDifference {
         if (words[0].equals("streams") && kafkaReply.equals(ourReply.replaceFirst("^(reply 0 \\d+) \\S+", "$1 -")) && !words[3].equals("-")) {
             allow("a member that reports other tasks gets its assignment again", "reply ");
         }
-        if (!target(ours).isEmpty() && (kafkaReply.startsWith("reply 0 -") || !List.of("consumer", "streams", "share").contains(words[0]))
-                && common.stream().noneMatch(line -> line.contains("MemberMetadataKey"))) {
-            allow("the target assignment of an empty group has the time of the last departure", target(ours).split("\\{")[0]);
+        String epoch = target(ours).split(";")[0];
+        if (!epoch.isEmpty() && (target(before).isEmpty() || target(before).startsWith(epoch + ";")) && !epoch.startsWith("Share")) {
+            allow("the target assignment of an empty group has the time of the last departure", epoch + ";");
         }
         return kafkas.isEmpty() && ours.isEmpty() ? reasons : null;
     }

@@ -3,6 +3,7 @@
 pub(crate) mod beside_kafka_groups;
 pub(crate) mod compacted_transactions;
 pub(crate) mod consumer_groups;
+pub(crate) mod dead_letters;
 pub(crate) mod hanging_transactions;
 pub(crate) mod loading;
 pub(crate) mod open_transactions;

@@ -174,6 +174,8 @@ async fn a_partition_without_a_leader_keeps_its_earlier_state_in_a_partial_resto
         .unwrap();
     numbered::send(&cluster, "t", 0..5).await;
     let complete = take_point(&cluster.http_address(1)).await;
+    // After two attempts the partition would be idle, and complete without its leader.
+    numbered::send(&cluster, "t", 5..6).await;
     cluster
         .stop(cluster.partition("t", 0).await.unwrap().leader)
         .await;

@@ -99,18 +99,6 @@ const GROUPS: [Row; 3] = [
     ("group.share.assignment.interval.ms", "15000", "0"),
     ("group.streams.assignment.interval.ms", "15000", "0"),
 ];
-const DEAD_LETTERS: [Row; 2] = [
-    (
-        "errors.deadletterqueue.auto.create.topics.enable",
-        "false",
-        "true",
-    ),
-    (
-        "errors.deadletterqueue.topic.name.prefix",
-        "dlq.",
-        "failed.",
-    ),
-];
 /// Defaults of topics, each with a value that differs from its own default.
 const TOPIC_DEFAULTS: [(&str, &str); 23] = [
     ("compression.type", "lz4"),
@@ -166,13 +154,13 @@ async fn a_setting_without_a_row_is_reported() {
         &PRODUCERS,
         &CONNECTIONS,
         &GROUPS,
-        &DEAD_LETTERS,
     ]
     .concat();
     // `cluster::cordon`, `remote::eviction`, `remote::disk_cache` and `remote::cost` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
+        crate::coordinators::dead_letters::BROKER_SETTINGS.into(),
         vec![
             UNCLEAN,
             ("cordoned.log.dirs", "*"),
@@ -261,38 +249,6 @@ async fn an_existing_topic_follows_each_default() {
         response.responses[0].partition_responses[0].error_code,
         ErrorCode::MessageTooLarge.code()
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn dead_letter_topics_follow() {
-    use crate::coordinators::share_groups::{EARLIEST_FIRST, configure, member, poll};
-    let mut broker = TestBroker::start(&of_file(&DEAD_LETTERS)).await;
-    set(&broker, 4, "", &dynamic(&DEAD_LETTERS)).await;
-    let mut client = broker.client().await;
-    client.create_topic("t", 1, &[]).await.unwrap();
-    produce(&mut client, "t", 1, 20).await;
-    configure(
-        &broker.address(),
-        &[
-            EARLIEST_FIRST,
-            ("errors.deadletterqueue.topic.name", "failed.t"),
-        ],
-    )
-    .await;
-    let mut member = member(&broker.address());
-    let records = poll(&mut member, 1).await;
-    member.acknowledge(&records[0], strandline_wire::share::AcknowledgeType::Reject);
-    member.commit().await.unwrap();
-    eventually("the dead letter", || async {
-        let end = broker
-            .client()
-            .await
-            .list_offset("failed.t", 0, LATEST)
-            .await;
-        (end.ok()? == 1).then_some(())
-    })
-    .await;
-    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

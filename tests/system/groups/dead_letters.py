@@ -71,8 +71,8 @@ def causes(machine):
 
 
 def unwritable(machine):
-    """The records leave the disk and all brokers crash while the dead letters wait."""
-    cluster = start(machine, 3)
+    """The records leave the disk and all brokers crash while the dead letters wait. No member returns."""
+    cluster = start(machine, 3, "share.coordinator.state.topic.prune.interval.ms=1000")
     cluster.create("t", 1, "remote.storage.enable=true segment.bytes=1048576 local.retention.bytes=1")
     values = [f"{number:08}" * 500 for number in range(900)]
     write(cluster, "t", values)
@@ -84,15 +84,16 @@ def unwritable(machine):
     cluster.create("dlq.t", 2, "max.message.bytes=100")
     await_report(cluster, f"lacks {ENABLED}")
     wait_for("remote records", lambda: cluster.offsets("t", "earliest-local")[0] > 0)
+    worker.leave()
+    worker.consumer.close()
     cluster.kill()
     cluster.start()
     cluster.alter("dlq.t", ENABLED)
-    worker.work_until("a size error", lambda: any("MessageTooLarge" in node.log() for node in cluster.nodes), reject)
+    await_report(cluster, "MessageTooLarge")
     assert lag(cluster) == len(values)
     cluster.alter("dlq.t", "max.message.bytes=100000")
-    worker.drain(reject)
+    wait_for("lag 0", lambda: lag(cluster) == 0)
     assert [letter["value"].decode() for letter in letters(cluster)] == values
-    assert len(worker.values[REJECT]) == len(values), "a rejected record was delivered again"
     wait_for("no report", lambda: not any(metric(node, "strandline_share_dead_letters_blocked") for node in cluster.nodes))
 
 
@@ -110,7 +111,7 @@ def large(machine):
     worker.work()
     cluster.create("dlq.t", 1, ENABLED)
     worker.drain()
-    assert [(letter["offset"], letter["value"]) for letter in letters(cluster)] == [("0", None), ("1", b"x" * 3000000)]
+    assert [(letter.get("record.missing"), letter["value"]) for letter in letters(cluster)] == [("true", None), (None, b"x" * 3000000)]
 
 
 def acls(machine):

@@ -140,7 +140,7 @@ pub(super) fn apply(
             return Ok(None);
         }
         if runs.iter().any(|(_, kind)| *kind != AcknowledgeType::Renew) {
-            share.end_last_attempt(member, Some(partition));
+            share.end_last_attempt(member, partition);
         }
         let not_held = || {
             GroupError::new(

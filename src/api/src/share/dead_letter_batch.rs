@@ -2,13 +2,15 @@
 //! the headers and the timestamp of its record.
 
 use std::iter::Peekable;
+use std::sync::LazyLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use strandline_coordinator::share::DeadRecords;
-use strandline_types::{Offset, TopicPartition};
+use strandline_types::{Offset, SharedLogWindow, TopicPartition};
 use strandline_wire::batch::{
-    BATCH_HEADER_BYTES, BatchBuilder, RecordHeader, RecordToWrite, Records, split_batches,
-    verify_crc,
+    BATCH_HEADER_BYTES, BatchBuilder, RecordHeader, RecordToWrite, RecordView, Records,
+    split_batches, verify_crc,
 };
 use strandline_wire::compression::Compression;
 
@@ -16,6 +18,11 @@ use strandline_wire::compression::Compression;
 const BATCH_BYTES: usize = 1 << 20;
 /// The most that the lengths, deltas and attributes of a dead letter take.
 const FRAME_BYTES: usize = 80;
+/// Tells the dead letter of a record that the log has lost from that of an empty record.
+const MISSING_HEADER: &str = "__dlq.errors.record.missing";
+
+static MISSING_LINES: LazyLock<SharedLogWindow> =
+    LazyLock::new(|| SharedLogWindow::new(5, Duration::from_secs(60)));
 
 pub(super) struct DeadLetterBatch<'a> {
     pub group: &'a str,
@@ -23,6 +30,7 @@ pub(super) struct DeadLetterBatch<'a> {
     /// `max.message.bytes` of the dead-letter topic.
     pub max_bytes: usize,
     pub timestamp_ms: i64,
+    pub copies_records: bool,
 }
 
 struct Filling<'a, I: Iterator> {
@@ -30,6 +38,7 @@ struct Filling<'a, I: Iterator> {
     due: Peekable<I>,
     builder: BatchBuilder,
     bytes: usize,
+    missing: usize,
 }
 
 impl DeadLetterBatch<'_> {
@@ -49,12 +58,16 @@ impl DeadLetterBatch<'_> {
             due: each.peekable(),
             builder: BatchBuilder::new(Compression::None),
             bytes: BATCH_HEADER_BYTES,
+            missing: 0,
         };
         let has_room = filling
             .copy(log, end_offset)
             .map_err(|error| format!("The record cannot be read: {error}"))?;
         if has_room {
             filling.push_missing(end_offset);
+        }
+        if filling.missing > 0 && MISSING_LINES.admit().is_some() {
+            tracing::warn!(group = self.group, partition = %self.source, records = filling.missing, "dead letters lack their records, which have left the log");
         }
         // The record may have been below the limit only because its producer compressed it.
         if filling.bytes > self.max_bytes {
@@ -115,7 +128,7 @@ impl<'a, I: Iterator<Item = (Offset, &'a DeadRecords)>> Filling<'a, I> {
                         .is_some_and(|(offset, _)| *offset == record.offset)
                 };
                 if !self.push_missing(record.offset)
-                    || is_due(&mut self.due) && !self.push(record.key, record.value)
+                    || is_due(&mut self.due) && !self.push(Some(&record))
                 {
                     return Ok(false);
                 }
@@ -130,7 +143,7 @@ impl<'a, I: Iterator<Item = (Offset, &'a DeadRecords)>> Filling<'a, I> {
             .peek()
             .is_some_and(|(offset, _)| *offset < end_offset)
         {
-            if !self.push(None, None) {
+            if !self.push(None) {
                 return false;
             }
         }
@@ -138,11 +151,18 @@ impl<'a, I: Iterator<Item = (Offset, &'a DeadRecords)>> Filling<'a, I> {
     }
 
     /// Adds the next dead letter. The first one always fits.
-    fn push(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+    fn push(&mut self, record: Option<&RecordView>) -> bool {
         let Some(&(offset, run)) = self.due.peek() else {
             return false;
         };
-        let headers = self.batch.headers(offset, run);
+        let key = record.and_then(|record| record.key);
+        let value = record.and_then(|record| record.value);
+        let is_missing = record.is_none() && self.batch.copies_records;
+        let mut headers = self.batch.headers(offset, run);
+        headers.extend(is_missing.then(|| RecordHeader {
+            key: MISSING_HEADER.into(),
+            value: Some("true".into()),
+        }));
         let of_headers = headers
             .iter()
             .flat_map(|header| [Some(&*header.key), header.value.as_deref()]);
@@ -158,6 +178,7 @@ impl<'a, I: Iterator<Item = (Offset, &'a DeadRecords)>> Filling<'a, I> {
             headers,
         });
         self.bytes = bytes;
+        self.missing += usize::from(is_missing);
         self.due.next();
         true
     }

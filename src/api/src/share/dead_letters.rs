@@ -126,6 +126,7 @@ async fn write(call: &Call, letters: DeadLetters) -> Result<Offset, String> {
             source: &letters.source.topic_partition,
             max_bytes: config.max_message_bytes.max(0) as usize,
             timestamp_ms: now_ms(),
+            copies_records: letters.topic.copies_records,
         };
         let log = into_bytes(log).map_err(|error| format!("The record cannot be read: {error}"))?;
         batch.build(&letters.records, &log, end_offset)

@@ -332,7 +332,7 @@ impl Delivery<'_> {
         if matches!(last, Ok((true, _))) {
             self.records_left = 0;
         } else {
-            service.end_last_attempt(member, Some(id));
+            service.end_last_attempt(member, id);
         }
         last.map(|(_, acquired)| Some(acquired))
     }

@@ -18,6 +18,10 @@ pub trait ClusterView: Debug + Send + Sync {
     fn pauses_retention(&self) -> bool {
         false
     }
+    /// Whether the records of a share group may name topics that do not exist, which needs level 4.
+    fn stores_awaited_topics(&self) -> bool {
+        false
+    }
     /// The broker's settings with the group's own on top.
     fn config(&self, group: &str) -> ConsumerGroupConfig;
     fn share_config(&self, group: &str) -> ShareGroupConfig;

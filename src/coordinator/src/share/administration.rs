@@ -96,6 +96,12 @@ impl GroupCoordinator {
             sets.initialized
                 .retain(|each| !doomed.contains(&each.topic_id));
             sets.deleting.extend(&doomed);
+            sets.awaited.retain(|name| {
+                group
+                    .cluster
+                    .topic(name)
+                    .is_none_or(|(id, _)| !is_meant(&id))
+            });
             group.write_state_sets(&sets);
             let names = doomed
                 .iter()

@@ -1,6 +1,6 @@
 //! A share group as the rest of the coordinator and administrators see it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strandline_types::{MonotonicMs, Now};
@@ -24,8 +24,6 @@ const TOPIC_BYTES: usize = 128;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Volatile {
     pub topics: Counts<String>,
-    /// The topics that are newer than their subscription.
-    pub new_topics: BTreeSet<String>,
     /// The version of the cluster for which the metadata hash was checked.
     pub hashed_version: Option<i64>,
     /// Every partition of the subscribed topics is initialized.
@@ -66,9 +64,6 @@ impl Protocol for Share {
                     let topics = member.into_iter().flat_map(|member| &member.topics);
                     topics.for_each(|topic| volatile.topics.count(topic, change));
                 }
-                volatile
-                    .new_topics
-                    .retain(|topic| volatile.topics.contains(topic));
             }
             Record::Extra(_) => {
                 (volatile.is_initialized, volatile.is_state_deleted) = (false, false);
@@ -79,7 +74,7 @@ impl Protocol for Share {
     }
 
     fn index_bytes(volatile: &Volatile) -> usize {
-        (volatile.topics.keys().len() + volatile.new_topics.len()) * TOPIC_BYTES
+        volatile.topics.keys().len() * TOPIC_BYTES
     }
 
     fn renew_session(group: &mut ShareGroup, member_id: &str, now: Now) {

@@ -8,6 +8,7 @@
 //!
 //! The first step records all partitions that a topic has when the group first uses it. Any other
 //! partition of the topic is newer than the group, skips that step, and starts at offset 0.
+//! So does a topic whose name the group has used or subscribed to before the topic was created.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +22,9 @@ use crate::modern::{ClusterView, Record};
 use crate::outcome::{Outcome, Token};
 use crate::response::Response;
 
+/// Names of topics that never come must not fill the record.
+const MAX_AWAITED: usize = 1000;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Initialization {
     pub state_epoch: i32,
@@ -33,6 +37,8 @@ pub(super) struct StateSets {
     pub initializing: Partitions,
     pub initialized: Partitions,
     pub deleting: BTreeSet<TopicId>,
+    /// The names of topics that were missing or deleted, oldest first.
+    pub awaited: Vec<String>,
 }
 
 impl StateSets {
@@ -108,7 +114,20 @@ impl ShareGroup {
             return None;
         }
         let mut sets = self.state_sets();
-        self.note_new_topics(&sets);
+        let awaited: BTreeSet<_> = sets.awaited.iter().cloned().collect();
+        let missing = self
+            .volatile
+            .topics
+            .keys()
+            .filter(|name| self.cluster.topic(name).is_none());
+        let missing: Vec<_> = missing
+            .filter(|name| !awaited.contains(*name))
+            .cloned()
+            .collect();
+        if !missing.is_empty() && self.cluster.stores_awaited_topics() {
+            sets.awaited.extend(missing);
+            self.write_state_sets(&sets);
+        }
         let topics = self
             .volatile
             .topics
@@ -125,8 +144,7 @@ impl ShareGroup {
         sets.begin_initializing(&partitions, &*self.cluster);
         let is_new = |each: &&TopicIdPartition| {
             let name = self.cluster.topic_name(each.topic_id);
-            !sets.initializing.contains(each)
-                || name.is_some_and(|name| self.volatile.new_topics.contains(name))
+            !sets.initializing.contains(each) || name.is_some_and(|name| awaited.contains(name))
         };
         let new = partitions.iter().filter(is_new).copied().collect();
         self.write_state_sets(&sets);
@@ -139,22 +157,6 @@ impl ShareGroup {
         Some((initialization, new))
     }
 
-    /// Notes the subscribed topics that do not exist yet, or that were created again.
-    fn note_new_topics(&mut self, sets: &StateSets) {
-        let recorded = self
-            .durable
-            .extra
-            .iter()
-            .flat_map(|record| &record.initialized);
-        let recorded: BTreeSet<_> = recorded.map(|each| &each.name).collect();
-        for name in self.volatile.topics.keys() {
-            let topic = self.cluster.topic(name);
-            if topic.is_none_or(|(id, _)| !sets.has_topic(id) && recorded.contains(name)) {
-                self.volatile.new_topics.insert(name.clone());
-            }
-        }
-    }
-
     /// A topic that the group does not have any more has been deleted meanwhile, and stays so.
     pub(super) fn mark_initialized(&mut self, done: &Partitions) {
         let mut sets = self.state_sets();
@@ -164,6 +166,15 @@ impl ShareGroup {
         let moved: Partitions = done.iter().filter(is_moved).copied().collect();
         sets.initializing.retain(|each| !moved.contains(each));
         if !moved.is_empty() {
+            let mut complete: BTreeSet<_> = moved.iter().map(|each| each.topic_id).collect();
+            sets.initializing.iter().for_each(|each| {
+                complete.remove(&each.topic_id);
+            });
+            sets.awaited.retain(|name| {
+                self.cluster
+                    .topic(name)
+                    .is_none_or(|(id, _)| !complete.contains(&id))
+            });
             sets.initialized.extend(moved);
             self.write_state_sets(&sets);
             self.bump_epoch();
@@ -189,7 +200,16 @@ impl ShareGroup {
             });
             each.collect()
         };
+        let topics = record.initializing.iter().chain(&record.initialized);
+        let deleted =
+            topics.filter(|topic| self.cluster.topic_name(TopicId(topic.topic_id)).is_none());
+        let mut seen = BTreeSet::new();
+        let awaited = record
+            .awaited
+            .iter()
+            .chain(deleted.map(|topic| &topic.name));
         StateSets {
+            awaited: awaited.filter(|name| seen.insert(*name)).cloned().collect(),
             initializing: partitions(&record.initializing),
             initialized: partitions(&record.initialized),
             deleting: record
@@ -220,7 +240,17 @@ impl ShareGroup {
                 name: name(*id)?,
             })
         });
+        let kept = if self.cluster.stores_awaited_topics() {
+            MAX_AWAITED
+        } else {
+            0
+        };
+        let awaited = sets
+            .awaited
+            .iter()
+            .skip(sets.awaited.len().saturating_sub(kept));
         let record = Some(StatePartitions {
+            awaited: awaited.cloned().collect(),
             initializing: named(&sets.initializing),
             initialized: named(&sets.initialized),
             deleting: deleting.collect(),

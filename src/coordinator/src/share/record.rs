@@ -50,6 +50,7 @@ flexible! {
         initializing: Vec<NamedPartitions>,
         initialized: Vec<NamedPartitions>,
         deleting: Vec<NamedTopic>,
+        @tag 10000 awaited: Vec<String> = Vec::<String>::new(),
     }
 
     pub struct NamedPartitions {

@@ -166,6 +166,12 @@ impl ShareSnapshot {
         self.batches = Stored::batches(&states);
     }
 
+    /// Whether a record waits for its dead letter.
+    pub fn has_dead_records(&self) -> bool {
+        let mut states = self.batches.iter().map(Stored::of);
+        states.any(|(_, stored)| matches!(stored, Stored::Archiving(_)))
+    }
+
     /// Forgets the progress from `offset` on.
     pub(super) fn truncate(&mut self, offset: Offset) {
         if self.start_offset <= NO_START {

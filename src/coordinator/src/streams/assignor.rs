@@ -2,7 +2,7 @@
 //! where it ran, or else goes where its state is. Each standby of a task is on a process of its own.
 //! The standbys of one process are spread over all others, so that all of them can take over its tasks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::tasks::{Role, Task, Tasks};
@@ -125,7 +125,8 @@ impl<'a> Placement<'a> {
             });
         }
         if role == Role::Active {
-            open.retain(|task| !self.displace_for(task));
+            let mut dead_ends = BTreeSet::new();
+            open.retain(|task| !self.displace_for(task, &mut dead_ends));
         }
         open.sort();
         for task in open {
@@ -137,27 +138,43 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// Gives a task whose member has left to a full member that has its state. The member passes on
-    /// a task that needs no restoration elsewhere. Returns whether it could.
-    fn displace_for(&mut self, task: &Task) -> bool {
+    /// Gives a task whose member has left to a full member that has its state. Each member on the
+    /// shortest path to one with room passes on a task that needs no restoration. Returns whether
+    /// there is such a path. No path leads through the members in `dead_ends`.
+    fn displace_for(&mut self, task: &Task, dead_ends: &mut BTreeSet<usize>) -> bool {
         if self.holders(task, Role::Active).next().is_some() {
             return false;
         }
         let lightest = self.by_load.first().map(|(_, _, position)| *position);
-        let exchange = self.members_with_state(task).into_iter().find_map(|full| {
-            self.targets.get(full)?.iter().find_map(|(_, other)| {
-                let anywhere = lightest.filter(|_| !self.stateful.contains(other));
-                let mut takers = self.members_with_state(other).into_iter().chain(anywhere);
-                let taker = takers.find(|at| self.has_room(*at) && self.may_take(*at, other))?;
-                Some((full, other.clone(), taker))
-            })
-        });
-        let Some((full, other, taker)) = exchange else {
+        // For each member that is reached, the task that it would get, and from whom.
+        let mut reached = BTreeMap::new();
+        let mut offers = VecDeque::from([(task, None)]);
+        let mut end = None;
+        while end.is_none()
+            && let Some((offered, giver)) = offers.pop_front()
+        {
+            let anywhere = lightest.filter(|_| giver.is_some() && !self.stateful.contains(offered));
+            for taker in self.members_with_state(offered).into_iter().chain(anywhere) {
+                if dead_ends.contains(&taker) || reached.contains_key(&taker) {
+                    continue;
+                }
+                reached.insert(taker, (offered.clone(), giver));
+                end = end.or(self.has_room(taker).then_some(taker));
+                let own = self.targets.get(taker).into_iter().flatten();
+                offers.extend(own.map(|(_, own)| (own, Some(taker))));
+            }
+        }
+        if end.is_none() {
+            dead_ends.extend(reached.keys());
             return false;
-        };
-        self.take_back(full, &other);
-        self.give(full, Role::Active, task);
-        self.give(taker, Role::Active, &other);
+        }
+        while let Some((taker, (moved, giver))) = end.and_then(|at| reached.remove_entry(&at)) {
+            if let Some(giver) = giver {
+                self.take_back(giver, &moved);
+            }
+            self.give(taker, Role::Active, &moved);
+            end = giver;
+        }
         true
     }
 

@@ -135,6 +135,16 @@ impl StreamsGroup {
 
     pub(crate) fn fence(&mut self, member_id: &str, now: Now) {
         self.endpoint_changed(member_id);
+        let members = &self.durable.members;
+        let process = members.get(member_id).map(|member| &member.process_id);
+        let threads = members
+            .values()
+            .filter(|member| Some(&member.process_id) == process);
+        // The instance's other threads usually follow. An assignment between them would move the
+        // standbys that the next one needs.
+        if threads.count() > 1 {
+            self.assigned_at = Some(now.monotonic);
+        }
         self.remove_member(member_id);
         self.bump_epoch(self.durable.epoch.clone().unwrap_or_default());
         if self.is_empty() {

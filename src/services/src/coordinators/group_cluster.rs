@@ -11,7 +11,9 @@ use strandline_coordinator::{
 };
 use strandline_metadata::config::keys;
 use strandline_metadata::config::{BrokerConfig, OffsetReset};
-use strandline_metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use strandline_metadata::features::{
+    GROUP_VERSION, LEVEL_4, SHARE_VERSION, STRANDLINE_VERSION, STREAMS_VERSION,
+};
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::TopicId;
 use strandline_wire::ErrorCode;
@@ -206,6 +208,10 @@ impl ClusterView for GroupCluster {
 
     fn pauses_retention(&self) -> bool {
         self.image.recovery().pauses_retention()
+    }
+
+    fn stores_awaited_topics(&self) -> bool {
+        self.image.feature_level(STRANDLINE_VERSION) >= LEVEL_4
     }
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {

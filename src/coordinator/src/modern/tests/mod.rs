@@ -58,6 +58,10 @@ impl Cluster {
 }
 
 impl ClusterView for Cluster {
+    fn stores_awaited_topics(&self) -> bool {
+        true
+    }
+
     fn version(&self) -> i64 {
         self.version
     }

@@ -18,6 +18,7 @@ fn group_records_have_the_bytes_of_kafka() {
     };
     let topic_id = topic(1).0;
     let state = StatePartitions {
+        awaited: Vec::new(),
         initializing: Vec::new(),
         initialized: vec![NamedPartitions {
             topic_id,

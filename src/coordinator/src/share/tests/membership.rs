@@ -184,10 +184,25 @@ fn only_partitions_that_are_newer_than_the_subscription_start_at_offset_zero() {
     })
     .unwrap();
 
-    for (name, id) in [("u", 7), ("t", 8)] {
-        h.change(|cluster| cluster.topics.extend([(name.to_owned(), (topic(id), 1))]));
-        let created = of_topic(id, &[0]);
-        assert_eq!(next(&mut h), (created.clone(), created.clone()));
-        administer(&mut h, |c, _| c.share_state_initialized(0, "g", &created)).unwrap();
+    // A missing topic is created, and then both are created again while the group is empty.
+    for topics in [&[("u", 7)][..], &[("t", 8), ("u", 9)]] {
+        send(&mut h, &heartbeat("a", -1, None)).unwrap();
+        let all = topics
+            .iter()
+            .map(|(name, id)| ((*name).to_owned(), (topic(*id), 1)));
+        h.change(|cluster| cluster.topics.extend(all));
+        for (name, id) in topics {
+            h.fail_over();
+            let response = send(&mut h, &heartbeat("a", 0, Some(&[name]))).unwrap();
+            let created = of_topic(*id, &[0]);
+            assert_eq!(response.new_partitions, created);
+            administer(&mut h, |c, _| c.share_state_initialized(0, "g", &created)).unwrap();
+        }
     }
+    assert!(
+        h.coordinator.modern.share["g"]
+            .state_sets()
+            .awaited
+            .is_empty()
+    );
 }

@@ -257,3 +257,24 @@ fn the_time_of_the_last_departure_outlives_a_failover() {
         Some(left_at)
     );
 }
+
+#[test]
+fn an_assignment_waits_for_the_other_threads_of_an_instance_that_leaves() {
+    let mut h = ready();
+    h.change(|cluster| cluster.streams.assignment_interval_ms = 1000);
+    for (member, process) in [("a", "p"), ("b", "p"), ("c", "q")] {
+        send(&mut h, &join_request(member, process)).unwrap();
+    }
+    h.wait(1000);
+    for (leaving, expected) in [
+        ("a", &[StatusCode::AssignmentDelayed as i8][..]),
+        ("b", &[]),
+    ] {
+        send(&mut h, &beat(leaving, -1, None)).unwrap();
+        assert_eq!(
+            statuses(&send(&mut h, &join_request("c", "q")).unwrap()),
+            expected
+        );
+        h.wait(1000);
+    }
+}

@@ -1,8 +1,9 @@
-//! Deletes the share state of deleted topics.
+//! Deletes the share state of deleted topics, and has new leaders write the dead letters that wait.
 //!
 //! A topic that is missing in this broker's metadata may merely be new. So state is deleted only if
 //! its topic is still missing after the broker has caught up with the quorum.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ impl Task for ShareStateCleanup {
         let mut result = Ok(());
         for partition in states.running.partitions() {
             result = result.and(prune(states, &self.partitions, partition).await);
+            resume_dead_letters(&self.service, partition).await;
         }
         result
     }
@@ -45,6 +47,28 @@ impl Task for ShareStateCleanup {
 #[derive(Debug, Error)]
 #[error("the share state of a deleted topic is still there: {0:?}")]
 pub struct CleanupIncomplete(ErrorCode);
+
+async fn resume_dead_letters(service: &ShareService, partition: i32) {
+    let waiting = service
+        .states
+        .running
+        .query(partition, |coordinator: &ShareCoordinator| {
+            let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for (key, _) in coordinator
+                .states()
+                .filter(|(_, state)| state.has_dead_records())
+            {
+                groups
+                    .entry(key.group.clone())
+                    .or_default()
+                    .push(key.partition);
+            }
+            groups
+        });
+    for (group, partitions) in waiting.await.unwrap_or_default() {
+        service.request_load(&group, partitions).await;
+    }
+}
 
 /// The next round repeats what fails.
 async fn prune(

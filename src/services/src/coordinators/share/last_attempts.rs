@@ -2,13 +2,14 @@
 //!
 //! A client merges the responses of several brokers, and fails on all their records if it fails on
 //! one. So a leader claims the member at the group's coordinator before it delivers a last attempt.
-//! Claims are in no record. Without a response, as below level 4, the leader delivers anyway.
+//! Claims are in no record. Below level 4, only those on the coordinator's own broker count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use strandline_coordinator::share::SessionKey;
 use strandline_node::runtime::clock::monotonic;
+use strandline_replica::peer::PeerError;
 use strandline_types::{BrokerId, MonotonicMs, OFFSETS_TOPIC, TopicIdPartition};
 
 use super::peer::{ShareRequest, ShareResponse};
@@ -16,6 +17,9 @@ use super::{ShareService, lock};
 use crate::coordinators::partition_for;
 
 const DEADLINE: Duration = Duration::from_secs(1);
+/// A claim outlasts its attempt by this. The member may be about to close, and would then never see
+/// a record that a waiting fetch has acquired on another broker.
+const GRACE_MS: i32 = 2000;
 /// Further claims are granted and not recorded.
 const MAX_CLAIM_BYTES: usize = 16 << 20;
 const CLAIM_BYTES: usize = 200;
@@ -31,7 +35,7 @@ pub(super) struct LastAttempts {
 
 #[derive(Clone, Copy)]
 struct Claim {
-    /// Keeps a late release from ending the broker's next claim.
+    /// Keeps a late request from shortening the broker's next claim.
     number: u64,
     expires_at: MonotonicMs,
 }
@@ -46,12 +50,10 @@ impl LastAttempts {
     ) -> bool {
         let now = monotonic();
         self.granted.retain(|_, (_, claim)| now < claim.expires_at);
-        if self
-            .granted
-            .get(&member)
-            .is_some_and(|(holder, _)| *holder != broker)
-        {
-            return false;
+        match self.granted.get(&member) {
+            Some((holder, _)) if *holder != broker => return false,
+            Some((_, claim)) if claim.number > number => return true,
+            _ => {}
         }
         let keys = self.granted.keys().chain([&member]);
         let bytes = keys.map(|key| CLAIM_BYTES + key.group.len() + key.member_id.len());
@@ -61,13 +63,6 @@ impl LastAttempts {
                 .insert(member, (broker, Claim { number, expires_at }));
         }
         true
-    }
-
-    pub fn release(&mut self, member: &SessionKey, broker: BrokerId, number: u64) {
-        let held = self.granted.get(member);
-        if held.is_some_and(|(holder, claim)| (*holder, claim.number) == (broker, number)) {
-            self.granted.remove(member);
-        }
     }
 }
 
@@ -95,39 +90,48 @@ impl ShareService {
             attempts.own.insert(member.clone(), (partition, claim));
             claim.number
         };
-        let Some(coordinator) = self.group_coordinator(&member.group) else {
-            return true;
+        let request = ShareRequest::Claim(
+            self.claimant(member, number),
+            duration_ms.saturating_add(GRACE_MS),
+        );
+        let is_granted = match self.group_coordinator(&member.group) {
+            Some(coordinator) => matches!(
+                self.states
+                    .connections
+                    .request(coordinator, &request, DEADLINE)
+                    .await,
+                Ok(ShareResponse::Done) | Err(PeerError::Unsupported)
+            ),
+            None => false,
         };
-        let request = ShareRequest::Claim(self.claimant(member, number), duration_ms);
-        let response = self
-            .states
-            .connections
-            .request(coordinator, &request, DEADLINE);
-        let is_denied = matches!(response.await, Ok(ShareResponse::Denied));
-        if is_denied {
-            lock(&self.last_attempts).own.remove(member);
+        if !is_granted {
+            self.forget_last_attempt(member);
         }
-        !is_denied
+        is_granted
     }
 
-    /// Ends the member's last attempt on `partition`, or on any partition. Does not wait.
-    pub fn end_last_attempt(&self, member: &SessionKey, partition: Option<TopicIdPartition>) {
+    /// Ends the member's last attempt, if that is on `partition`. Does not wait.
+    pub fn end_last_attempt(&self, member: &SessionKey, partition: TopicIdPartition) {
         let mut attempts = lock(&self.last_attempts);
         let own = attempts.own.get(member).copied();
-        let Some((_, claim)) = own.filter(|(on, _)| partition.is_none_or(|meant| meant == *on))
-        else {
+        let Some((_, claim)) = own.filter(|(on, _)| *on == partition) else {
             return;
         };
         attempts.own.remove(member);
         drop(attempts);
         if let Some(coordinator) = self.group_coordinator(&member.group) {
-            let request = ShareRequest::Release(self.claimant(member, claim.number));
+            let request = ShareRequest::Claim(self.claimant(member, claim.number), GRACE_MS);
             let connections = self.states.connections.clone();
-            // A claim whose release is lost expires.
+            // If the request is lost, the claim lasts as long as the lock would have.
             self.tasks.spawn(async move {
                 drop(connections.request(coordinator, &request, DEADLINE).await);
             });
         }
+    }
+
+    /// The coordinator keeps the claim until it expires.
+    pub(super) fn forget_last_attempt(&self, member: &SessionKey) {
+        lock(&self.last_attempts).own.remove(member);
     }
 
     fn claimant(&self, member: &SessionKey, number: u64) -> super::peer::Claimant {
@@ -154,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_broker_has_a_member_until_its_latest_claim_is_released_or_expires() {
+    fn one_broker_has_a_member_until_its_latest_claim_expires() {
         let member = |id: &str| SessionKey {
             group: "g".into(),
             member_id: id.into(),
@@ -163,10 +167,9 @@ mod tests {
         assert!(attempts.grant(member("a"), BrokerId(1), 1, 60_000));
         assert!(attempts.grant(member("a"), BrokerId(1), 2, 60_000));
         assert!(attempts.grant(member("b"), BrokerId(2), 1, 0));
-        attempts.release(&member("a"), BrokerId(1), 1);
-        attempts.release(&member("a"), BrokerId(2), 2);
+        assert!(attempts.grant(member("a"), BrokerId(1), 1, 0));
         assert!(!attempts.grant(member("a"), BrokerId(2), 2, 60_000));
-        attempts.release(&member("a"), BrokerId(1), 2);
+        assert!(attempts.grant(member("a"), BrokerId(1), 2, 0));
         assert!(attempts.grant(member("a"), BrokerId(2), 3, 60_000));
         assert!(attempts.grant(member("b"), BrokerId(1), 3, 60_000));
     }

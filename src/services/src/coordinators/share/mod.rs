@@ -7,9 +7,9 @@
 //! | `leader` | one share partition, with the task that loads it, writes it and expires its locks |
 //! | `dead_letters` | the loop of that task that has dead letters written |
 //! | `last_attempts` | keeps the last attempts of two records apart |
-//! | `peer` | requests to the leaders of partitions: resets, lag and last attempts |
+//! | `peer` | requests to the leaders of partitions and to group coordinators |
 //! | `states`, `remote` | commands to a share coordinator on this broker or on another |
-//! | `machine`, `cleanup` | the coordinator on the common runtime; the state of deleted topics |
+//! | `machine`, `cleanup` | the coordinator on the common runtime; its periodic work |
 
 mod cleanup;
 mod dead_letters;
@@ -129,7 +129,7 @@ impl ShareService {
 
     /// Releases the records of a member whose session has ended.
     pub fn release(&self, member: &SessionKey) {
-        self.end_last_attempt(member, None);
+        self.forget_last_attempt(member);
         let of_group = lock(&self.led)
             .get(&*member.group)
             .cloned()

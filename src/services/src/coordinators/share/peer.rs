@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -24,8 +25,9 @@ pub enum ShareRequest {
     /// Claims a member for a last attempt of so many milliseconds.
     #[n(0)]
     Claim(#[n(0)] Claimant, #[n(1)] i32),
+    /// These partitions of the group have dead letters to write.
     #[n(1)]
-    Release(#[n(0)] Claimant),
+    Load(#[n(0)] String, #[n(1)] Vec<TopicIdPartition>),
     /// An administrator has changed the group's state of these partitions.
     #[n(2)]
     Reset(#[n(0)] String, #[n(1)] Vec<TopicIdPartition>),
@@ -53,26 +55,29 @@ impl PeerRequest for ShareRequest {
 impl ShareRequest {
     pub async fn serve(
         self,
-        service: &ShareService,
+        service: &Arc<ShareService>,
         partitions: &PartitionManager,
     ) -> Result<ShareResponse, Infallible> {
-        let key = |group: String, member_id: String| SessionKey {
-            group: group.into(),
-            member_id: member_id.into(),
+        let image = service.states.node.quorum.image();
+        let led = |id: TopicIdPartition| {
+            let found = partitions.get(&image.topic_by_id(id.topic_id)?.name, id.partition);
+            found.filter(|partition| partition.is_leader() && partition.id() == id)
         };
         match self {
-            Self::Claim((group, member, broker, number), duration_ms) => {
-                if !lock(&service.last_attempts).grant(
-                    key(group, member),
-                    broker,
-                    number,
-                    duration_ms,
-                ) {
+            Self::Claim((group, member_id, broker, number), duration_ms) => {
+                let member = SessionKey {
+                    group: group.into(),
+                    member_id: member_id.into(),
+                };
+                if !lock(&service.last_attempts).grant(member, broker, number, duration_ms) {
                     return Ok(ShareResponse::Denied);
                 }
             }
-            Self::Release((group, member, broker, number)) => {
-                lock(&service.last_attempts).release(&key(group, member), broker, number);
+            Self::Load(group, wanted) => {
+                for partition in wanted.into_iter().filter_map(led) {
+                    // Without memory, the next request tries again.
+                    let _ = service.find_or_load(&group, &partition);
+                }
             }
             Self::Reset(group, changed) => {
                 let loaded = changed
@@ -81,18 +86,14 @@ impl ShareRequest {
                 loaded.for_each(|led| led.close(LedShare::RESET));
             }
             Self::EpochEnds(wanted) => {
-                let image = service.states.node.quorum.image();
                 let ends = wanted.into_iter().map(|(id, epoch)| {
-                    let partition =
-                        partitions.get(&image.topic_by_id(id.topic_id)?.name, id.partition)?;
-                    let view = partition.view();
+                    let view = led(id)?.view();
                     let later = view
                         .epochs
                         .entries()
                         .iter()
                         .find(|entry| entry.epoch > epoch);
-                    let end = later.map_or(view.log_end_offset, |entry| entry.start_offset);
-                    (partition.is_leader() && partition.id() == id).then_some(end)
+                    Some(later.map_or(view.log_end_offset, |entry| entry.start_offset))
                 });
                 return Ok(ShareResponse::EpochEnds(ends.collect()));
             }
@@ -122,6 +123,19 @@ impl ShareService {
             }
         });
         join_all(each).await.concat()
+    }
+
+    /// Makes the leaders load share partitions that no member may fetch. The caller repeats this.
+    pub(super) async fn request_load(&self, group: &str, wanted: Vec<TopicIdPartition>) {
+        let each = self.by_leader(wanted, |id| *id).into_iter();
+        let each = each.map(|(leader, partitions)| async move {
+            let request = ShareRequest::Load(group.to_owned(), partitions);
+            self.states
+                .connections
+                .request(leader, &request, DEADLINE)
+                .await
+        });
+        join_all(each).await;
     }
 
     /// The lag of each state, given the end offset of its partition. State that an earlier leader
