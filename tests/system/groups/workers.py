@@ -32,7 +32,9 @@ def write(cluster, topic, values, partition=0, options=None):
 
 
 def lag(cluster, group="g"):
-    """None while a partition has no known lag."""
+    """None while a partition has no known lag, or the group does not exist yet."""
+    if group not in cluster.tool("kafka-share-groups", "--list").split():
+        return None
     rows = [line.split() for line in cluster.tool("kafka-share-groups", f"--describe --group {group}").splitlines()]
     lags = [row[-1] for row in rows if row[:1] == [group]]
     return sum(map(int, lags)) if lags and all(map(str.isdigit, lags)) else None
