@@ -24,7 +24,8 @@ suite_groups() {
 }
 
 check_poison_record() {
-    local node NODE_PROPERTIES=share.coordinator.state.topic.num.partitions=3
+    local node
+    local -x NODE_PROPERTIES=share.coordinator.state.topic.num.partitions=3
     check "poison record: three brokers" start_cluster
     TOOL_SECONDS=900 check "poison record: Java's share consumer accepts every other record" \
         kafka "$COMPAT/ecosystem/Poison.java" "$BOOTSTRAP" "${ROUNDS:-4}"
