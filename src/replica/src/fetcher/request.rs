@@ -8,14 +8,20 @@ use kafka_protocol::messages::fetch_request::{
 };
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
-use strandline_types::TopicId;
+use strandline_types::{BrokerId, TopicId};
 
 use super::round::{BACKOFF, Fetcher};
 use super::session::SessionUpdate;
 
+/// The default of `replica.fetch.max.bytes` for a replica in the ISR. Each response costs it a flush,
+/// and producers wait for that. A replica that catches up keeps Kafka's default, because the
+/// other partitions of its fetcher wait for its flush too.
+const IN_SYNC_MAX_BYTES: i32 = 4 << 20;
+
 /// The `replica.fetch.*` settings, which no dynamic change affects.
 pub(super) struct FetchLimits {
     partition_max_bytes: i32,
+    in_sync_max_bytes: i32,
     min_bytes: i32,
     response_max_bytes: i32,
     max_wait_ms: i32,
@@ -24,8 +30,14 @@ pub(super) struct FetchLimits {
 impl FetchLimits {
     pub fn of(config: &BrokerConfig) -> Self {
         let number = |key| config.number_of(key) as i32;
+        let partition_max_bytes = number(keys::REPLICA_FETCH_MAX_BYTES);
         Self {
-            partition_max_bytes: number(keys::REPLICA_FETCH_MAX_BYTES),
+            partition_max_bytes,
+            in_sync_max_bytes: if config.is_set(keys::REPLICA_FETCH_MAX_BYTES.name()) {
+                partition_max_bytes
+            } else {
+                IN_SYNC_MAX_BYTES
+            },
             min_bytes: number(keys::REPLICA_FETCH_MIN_BYTES),
             response_max_bytes: number(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
             max_wait_ms: number(keys::REPLICA_FETCH_WAIT_MAX_MS),
@@ -37,14 +49,20 @@ impl Fetcher {
     pub(super) fn request(&self, telling: &SessionUpdate) -> m::FetchRequest {
         let limits = &self.limits;
         let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
+        let node = &self.parts.node;
         for (id, position) in &telling.positions {
+            let max_bytes = if node.is_in_sync(*id, BrokerId(node.id())) {
+                limits.in_sync_max_bytes
+            } else {
+                limits.partition_max_bytes
+            };
             let wanted = FetchPartition::default()
                 .with_partition(id.partition)
                 .with_current_leader_epoch(position.leader_epoch.0)
                 .with_fetch_offset(position.offset)
                 .with_last_fetched_epoch(position.last_epoch.map_or(-1, |e| e.0))
                 .with_log_start_offset(position.log_start)
-                .with_partition_max_bytes(limits.partition_max_bytes);
+                .with_partition_max_bytes(max_bytes);
             topics.entry(id.topic_id).or_default().push(wanted);
         }
         let topics = topics.into_iter().map(|(id, partitions)| {
@@ -80,5 +98,23 @@ impl Fetcher {
             .with_session_epoch(self.session.epoch)
             .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten.collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_in_sync_fetches_more_unless_the_size_is_set() {
+        let mut config = BrokerConfig::default();
+        let sizes = |config: &BrokerConfig| {
+            let limits = FetchLimits::of(config);
+            [limits.partition_max_bytes, limits.in_sync_max_bytes]
+        };
+        assert_eq!(sizes(&config), [1 << 20, 4 << 20]);
+        let key = keys::REPLICA_FETCH_MAX_BYTES.name();
+        config.file.insert(key.into(), "1048576".into());
+        assert_eq!(sizes(&config), [1 << 20, 1 << 20]);
     }
 }
