@@ -13,6 +13,7 @@ pub mod page_cache;
 mod process;
 mod requests;
 mod s3;
+pub mod segment_files;
 mod shared_tier;
 mod wait;
 

@@ -260,7 +260,11 @@ impl SegmentScan {
 
     /// Another program may have cut the file.
     fn readable_bytes(&self) -> Result<u64, LogError> {
-        let metadata = self.segment.file().and_then(|file| file.metadata());
+        let file = self
+            .segment
+            .write_buffer()
+            .and_then(|()| self.segment.file());
+        let metadata = file.and_then(|file| file.metadata());
         Ok(metadata
             .map_err(LogError::io(&self.segment.log_path))?
             .len()

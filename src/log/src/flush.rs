@@ -11,6 +11,7 @@ use crate::checkpoint::sync_directory;
 use crate::durability::Durable;
 use crate::error::LogError;
 use crate::segment::Segment;
+use crate::write_buffer::before_flush;
 
 /// On ext4, one `syncfs` is ten times faster than hundreds of `fdatasync`, but also writes the files
 /// of others. So no acknowledgement waits for one.
@@ -114,7 +115,7 @@ impl FileSystem {
 /// Flushes every segment in `segments` (all of one log directory), and the directory entries of new ones.
 ///
 /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
-/// that succeeds proves nothing.
+/// that succeeds proves nothing. The exception is [`LogError::postpones_flush`].
 pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
     // A truncation stays pending until the journal has recorded it.
     let flushes = segments.iter().map(SegmentFlush::begin);
@@ -122,6 +123,10 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
     if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
         flush_each(segments, segments.len(), |segment| flush_one(segment))?;
     } else {
+        for segment in segments {
+            let written = segment.write_buffer_for_flush();
+            written.map_err(LogError::io(&segment.log_path))?;
+        }
         FileSystem::watch(directory).sync()?;
         for segment in segments {
             segment.new_in_directory.store(false, Ordering::Release);
@@ -134,7 +139,8 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
 impl Segment {
     /// Flushes the segment's records.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        let file = self.file()?;
+        self.write_buffer_for_flush()?;
+        let file = self.file().map_err(before_flush)?;
         self.durability.flush_with(|| file.sync_data())
     }
 }

@@ -108,3 +108,45 @@ fn records_around_a_failed_flush_are_on_the_disk_after_a_restart() {
         assert_eq!(read_all(&third.log, 0), end_offset);
     }
 }
+
+#[test]
+#[ignore = "needs root, to mount file systems"]
+fn a_disk_that_fills_up_postpones_flushes_and_loses_no_buffered_record() {
+    for (format, crashes) in FORMATS.into_iter().flat_map(|f| [(f, false), (f, true)]) {
+        let disk = ThinDisk::new(format);
+        let path = disk.0.path().join("disk/log");
+        let metadata = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABw\n";
+        fs::write(path.join("t-0/partition.metadata"), metadata).unwrap();
+        let mut process = Process::start(&path, 64 << 10, 0);
+        process.journal.buffer_appends();
+        // Both files of the journal reach their size.
+        (0..100).for_each(|_| process.produce(10).unwrap());
+        process.journal.write_buffers().unwrap();
+        disk.run(
+            "for bytes in 16777216 1048576 65536 4096; do
+                 while fallocate -l $bytes $(mktemp disk/filler.XXXXXX); do :; done
+             done",
+        );
+        let mut acknowledged = process.log.flushed_offset();
+        while append(&mut process.log, batch(1, 1000)).is_ok() {
+            let (segments, end_offset) = process.log.to_flush();
+            match process.journal.flush(&segments) {
+                Ok(()) => acknowledged = end_offset,
+                Err(error) => assert!(error.postpones_flush(), "{error}"),
+            }
+        }
+        assert!(process.journal.clear().unwrap_err().postpones_flush());
+        disk.run("rm disk/filler.*; sync -f disk");
+        if !crashes {
+            (0..100).for_each(|_| process.produce(10).unwrap());
+            acknowledged = process.log.flushed_offset();
+        }
+        // The journal's thread ends before the next process starts.
+        process.journal.wait_for_turn();
+        drop(process);
+
+        let mut next = Process::start(&path, 64 << 10, acknowledged);
+        next.log.advance_high_watermark(Offset::MAX);
+        assert!(read_all(&next.log, 0) >= acknowledged);
+    }
+}

@@ -55,6 +55,7 @@ mod transaction_checksums;
 mod transaction_index;
 mod transaction_repair;
 mod view;
+mod write_buffer;
 
 pub use checkpoint::{
     OffsetCheckpoint, decode_leader_epochs, read_offset_checkpoint, write_atomically,
@@ -75,7 +76,7 @@ pub use flush::{SegmentFlush, flush_segments};
 #[allow(deprecated)]
 pub use freeing::remove_gently;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
-pub use journal::FlushJournal;
+pub use journal::{FlushJournal, check_moved_partitions};
 pub use log_dir::{DiskSpace, LogDir, LogDirError, check_identity, identify, lock_directory};
 pub use open_files::limit_open_files;
 pub use partition_directory::{PartitionDirectories, PartitionDirectory};

@@ -160,7 +160,7 @@ impl LogDir {
             evict_partition_metadata(path).map_err(io)?;
         }
         if restored > 0 {
-            tracing::warn!(directory = %path.display(), bytes = restored, "records that the disk had only in the flush journal are in their segments again");
+            tracing::info!(directory = %path.display(), bytes = restored, "replayed the flush journal into the segments");
         }
         let space = DiskSpace {
             reserve: reserve_bytes.into(),

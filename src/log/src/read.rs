@@ -34,7 +34,10 @@ impl LogSlice {
         if segment.came_back.swap(false, Ordering::AcqRel) {
             segment.checked.forget(0, segment.bytes());
         }
-        if self.length < SMALLEST_SENT_BYTES || !segment.checked.cover(from, limit) {
+        if self.length < SMALLEST_SENT_BYTES
+            || !segment.checked.cover(from, limit)
+            || !segment.buffer.is_written(limit)
+        {
             return Ok(None);
         }
         let file = segment.file_to_send();

@@ -18,6 +18,7 @@ use crate::error::LogError;
 use crate::index::{OffsetIndex, TimeIndex};
 use crate::open_files::PooledFile;
 use crate::transaction_index::TransactionIndex;
+use crate::write_buffer::WriteBuffer;
 
 /// A segment of a partition. The owner of the log appends; any thread may read the first `bytes` bytes.
 #[derive(Debug)]
@@ -25,10 +26,11 @@ pub struct Segment {
     pub base_offset: Offset,
     pub log_path: PathBuf,
     log: PooledFile,
+    pub(crate) buffer: WriteBuffer,
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) transaction_index: TransactionIndex,
-    /// Length of the valid part of the log file.
+    /// Length of the valid part of the log file, with the write buffer.
     bytes: AtomicU64,
     pub(crate) checked: CheckedBytes,
     max_timestamp_ms: AtomicI64,
@@ -155,6 +157,7 @@ impl Segment {
             checked: CheckedBytes::none_of(metadata.len()),
             log_path,
             log,
+            buffer: WriteBuffer::default(),
             offset_index,
             time_index,
             transaction_index,
@@ -301,13 +304,22 @@ impl Segment {
     }
 
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.file()?.read_exact_at(buffer, position)
+        match self.buffer.read(buffer, position)? {
+            [] => Ok(()),
+            in_file => self.file()?.read_exact_at(in_file, position),
+        }
     }
 
     /// Like [`Segment::read_at`], but fails with `WouldBlock` where the bytes are not in the page cache.
     /// Returns how many bytes were read, which may be fewer than asked for.
     pub fn read_at_cached(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        strandline_platform::read_cached(self.file()?, buffer, position)
+        let length = buffer.len();
+        let in_file = self.buffer.read(buffer, position)?;
+        let read = match in_file {
+            [] => 0,
+            _ => strandline_platform::read_cached(self.file()?, in_file, position)?,
+        };
+        Ok(if read == in_file.len() { length } else { read })
     }
 
     /// The batch header at `position`; `None` at or past `limit`.

@@ -8,3 +8,4 @@ mod replication_targets;
 mod rolling_restart;
 pub(crate) mod second_process;
 pub(crate) mod three_brokers;
+mod write_buffers;

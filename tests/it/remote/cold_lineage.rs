@@ -193,7 +193,12 @@ async fn agrees_everywhere(cluster: &TestCluster, expected: &[Bytes]) {
     assert_eq!(read_labels, wanted);
     assert_eq!(read, expected);
     for id in cluster.ids() {
-        let disk = on_disk(&cluster.path(id).join("log"));
+        let disk = eventually(&format!("broker {id} has written the end"), || async {
+            let disk = on_disk(&cluster.path(id).join("log"));
+            let end = disk.keys().next_back().map_or(0, |last| last + 1);
+            (end == expected.len() as i64).then_some(disk)
+        })
+        .await;
         for (offset, value) in &disk {
             assert_eq!(
                 Some(value),
@@ -201,8 +206,6 @@ async fn agrees_everywhere(cluster: &TestCluster, expected: &[Bytes]) {
                 "{id} at {offset}"
             );
         }
-        let end = disk.keys().next_back().map_or(0, |last| last + 1);
-        assert_eq!(end, expected.len() as i64, "broker {id} has the end");
     }
 }
 

@@ -55,11 +55,9 @@ async fn a_topic_made_again_while_a_replica_is_away_has_nothing_of_the_old_one()
     client.create_topic("t", 1, &[]).await.unwrap();
     let mut client = leader(&cluster, "t", 3).await;
     produce(&mut client, "t", 300, 200).await;
-    let old = eventually("broker 3 has the old records", || async {
-        let logs = log_files(&cluster, 3, "t-0");
-        (logs == log_files(&cluster, 1, "t-0")).then_some(logs)
-    })
-    .await;
+    let segment = cluster.path(3).join(format!("log/t-0/{:020}.log", 0));
+    strandline_tests::segment_files::wait_until_written(&segment, 300).await;
+    let old = log_files(&cluster, 3, "t-0");
     cluster.stop(3).await;
     // Broker 3 may have been the active controller: a request that was still sent to it times out.
     eventually("a controller commits", || async {

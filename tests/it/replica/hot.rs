@@ -162,6 +162,7 @@ async fn a_flipped_bit_on_the_disk_is_an_error_and_never_data() {
     client.create_topic("t", 1, &[]).await.unwrap();
     let values = produce(&mut client, "t", 400, 200).await;
     let path = disk.path().join("t-0/00000000000000000000.log");
+    strandline_tests::segment_files::wait_until_written(&path, 400).await;
     let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2 + 100;
     bytes[middle] ^= 1;

@@ -58,6 +58,17 @@ fn on_disk(cluster: &TestCluster, id: i32, start: i64) -> Vec<(i64, Vec<u8>)> {
     found
 }
 
+/// Compares each replica's files with `expected`, once they have as many records.
+async fn all_write(cluster: &TestCluster, start: i64, expected: &[(i64, Vec<u8>)]) {
+    for id in cluster.ids() {
+        let found = eventually("the write buffer is in its file", || async {
+            Some(on_disk(cluster, id, start)).filter(|found| found.len() >= expected.len())
+        })
+        .await;
+        assert_eq!(found, expected, "broker {id}");
+    }
+}
+
 /// Waits until all three replicas are in sync, and compares the records on their disks with those that were produced.
 async fn all_hold(cluster: &TestCluster, start: i64, values: &[bytes::Bytes]) {
     let state = cluster
@@ -69,9 +80,7 @@ async fn all_hold(cluster: &TestCluster, start: i64, values: &[bytes::Bytes]) {
         .filter(|number| *number as i64 >= start)
         .map(|number| (number as i64, values[number].to_vec()))
         .collect();
-    for id in cluster.ids() {
-        assert_eq!(on_disk(cluster, id, start), expected, "broker {id}");
-    }
+    all_write(cluster, start, &expected).await;
     let mut client = cluster.client(state.leader).await;
     assert_eq!(client.list_offset("t", 0, EARLIEST).await.unwrap(), start);
 }
@@ -157,9 +166,7 @@ async fn a_new_disk_of_a_tiered_topic_begins_behind_a_log_start_inside_a_cold_ba
     let tail: Vec<_> = (990..1000)
         .map(|number| (number as i64, values[number].to_vec()))
         .collect();
-    for id in cluster.ids() {
-        assert_eq!(on_disk(&cluster, id, 990), tail, "broker {id}");
-    }
+    all_write(&cluster, 990, &tail).await;
     let mut at = cluster.client(led.leader).await;
     assert_eq!(at.list_offset("t", 0, EARLIEST).await.unwrap(), START);
     let read = crate::read_all(&mut at, "t", START).await;

@@ -3,12 +3,13 @@
 Usage: dead_letters.py DIRECTORY CASE
 """
 
+import re
 import subprocess
 import sys
 
 from cluster import main, measured, metric
 from confluent_kafka import AcknowledgeType, Consumer, TopicPartition
-from machine import sh, wait_for
+from machine import wait_for
 from workers import Worker, configure, lag, reject, start, write
 
 KEY = "errors.deadletterqueue"
@@ -134,9 +135,16 @@ def acls(machine):
     assert [letter["value"] for letter in letters(cluster)] == [b"secret"]
 
 
-def count_batches(cluster, topic):
-    files = ",".join(map(str, cluster.first.directory.glob(f"logs/{topic}-*/*.log")))
-    return sh(f"{cluster.first.binary} kafka-dump-log --files {files}").count("baseOffset:")
+def count_batches(cluster, topic, records):
+    """Waits until the segment files have so many records."""
+
+    def counts():
+        files = ",".join(map(str, cluster.first.directory.glob(f"logs/{topic}-*/*.log")))
+        dump = subprocess.run([cluster.first.binary, "kafka-dump-log", "--files", files], check=False, capture_output=True, text=True)
+        return [int(count) for count in re.findall(r"^baseOffset: .*? count: (\d+)", dump.stdout, re.M)]
+
+    wait_for("complete segment files", lambda: sum(counts()) == records)
+    return len(counts())
 
 
 def scale(machine):
@@ -153,7 +161,7 @@ def scale(machine):
         worker.take(len(values), reject, REJECT)
         worker.drain(reject)
         assert sorted(letter["value"].decode() for letter in letters(cluster, f"dlq.{topic}")) == values
-        batches = count_batches(cluster, f"dlq.{topic}")
+        batches = count_batches(cluster, f"dlq.{topic}", len(values))
         measured(f"{partitions} partitions: {len(values)} dead letters in {batches} batches")
         assert batches <= 3 * partitions
 

@@ -4,6 +4,7 @@ Usage: delivery.py DIRECTORY CASE
 """
 
 import collections
+import json
 import sys
 import time
 
@@ -120,7 +121,8 @@ def state_size(machine):
     cluster = start(machine, 1, "group.share.max.record.lock.duration.ms=600000\ngroup.share.record.lock.duration.ms=600000")
 
     def state_bytes():
-        return sum(path.stat().st_size for path in cluster.first.directory.glob("logs/__share_group_state-*/*.log"))
+        report = json.loads(cluster.tool("kafka-log-dirs", "--describe --topic-list __share_group_state").splitlines()[-1])
+        return sum(partition["size"] for log_dir in report["brokers"][0]["logDirs"] for partition in log_dir["partitions"])
 
     def in_turn(record, _records):
         return AcknowledgeType.REJECT if record.offset() % 2 else AcknowledgeType.ACCEPT
@@ -145,7 +147,7 @@ def state_size(machine):
         worker.work_until("all records", lambda worker=worker, count=count: sum(map(len, worker.values.values())) == count, in_turn, 300)
         each = (state_bytes() - before) / count
         measured(f"{count} records, {kind}: {each:.0f} bytes of state for each")
-        assert each <= 150
+        assert 0 < each <= 150
 
 
 def offset_retention(machine):

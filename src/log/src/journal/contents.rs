@@ -21,6 +21,12 @@ pub(super) struct Range {
     at: u64,
 }
 
+impl Range {
+    pub fn end(&self) -> u64 {
+        self.position.saturating_add(self.length)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     /// The journal's files with their names, the older one first.

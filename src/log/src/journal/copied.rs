@@ -2,6 +2,7 @@
 //!
 //! A segment with a name in the journal is found by that name. Ranges without a name cannot be assigned: two partitions
 //! may end at the same offset and position. Such a copy opens only if its segments lack none of these ranges.
+//! Partition directories that were restored into the original log directory are found by name too.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
@@ -15,9 +16,10 @@ use super::name::partition_name;
 use super::segment_file::{SegmentFile, current_bytes, header_at, read_up_to};
 use crate::durability::FileId;
 use crate::log_dir::{LOCK, META_PROPERTIES};
+use crate::partition_directory::PARTITION_METADATA;
 
 /// Whether the journal was written for other files than those in `directory`.
-pub(super) fn is_copy(directory: &Path, journal: &Contents, files: &[SegmentFile]) -> bool {
+fn is_copy(directory: &Path, journal: &Contents, files: &[SegmentFile]) -> bool {
     let id = |name| Some(FileId::of(&fs::metadata(directory.join(name)).ok()?));
     if let Some(name) = journal.names.values().next() {
         return id(LOCK) != Some(name.lock);
@@ -29,17 +31,34 @@ pub(super) fn is_copy(directory: &Path, journal: &Contents, files: &[SegmentFile
     here.all(|id| id.created_ns == 0 || Some(id.created_ns) > newest_ns)
 }
 
-/// The segments of a copy that get ranges, each with its ranges. Ranges of segments that were deleted are left out.
+/// Whether the partition directory of `file` was created after the segment `original`, which it therefore never held.
+fn is_restored(file: &SegmentFile, original: FileId) -> bool {
+    let metadata = fs::metadata(file.path.with_file_name(PARTITION_METADATA));
+    metadata.is_ok_and(|metadata| FileId::of(&metadata).created_ns > original.created_ns)
+}
+
+/// The copied segments in `directory` that get ranges, each with its ranges. Ranges of segments that were deleted are left out.
 ///
 /// # Errors
 /// A segment may lack ranges that have no name.
 pub(super) fn find_segments<'a>(
+    directory: &Path,
     journal: &'a Contents,
     files: &'a [SegmentFile],
 ) -> io::Result<Vec<(&'a SegmentFile, &'a [Range])>> {
+    let here: HashSet<_> = files.iter().map(|file| file.id).collect();
+    let mut elsewhere: Vec<_> = journal
+        .ranges
+        .iter()
+        .filter(|(id, _)| !here.contains(id))
+        .collect();
+    if elsewhere.is_empty() {
+        return Ok(Vec::new());
+    }
+    let is_copy = is_copy(directory, journal, files);
     let mut partitions = HashMap::new();
     let mut by_name = HashMap::new();
-    for file in files {
+    for file in files.iter().filter(|f| !journal.names.contains_key(&f.id)) {
         let Some(directory) = file.path.parent() else {
             continue;
         };
@@ -48,12 +67,6 @@ pub(super) fn find_segments<'a>(
             by_name.insert((partition.clone(), file.base_offset), file);
         }
     }
-    let here: HashSet<_> = files.iter().map(|file| file.id).collect();
-    let mut elsewhere: Vec<_> = journal
-        .ranges
-        .iter()
-        .filter(|(id, _)| !here.contains(id))
-        .collect();
     // Of two files that had the same name, the later one decides.
     elsewhere.sort_unstable_by_key(|(id, _)| std::cmp::Reverse(id.created_ns));
     let (mut found, mut unnamed) = (Vec::new(), Vec::new());
@@ -63,12 +76,15 @@ pub(super) fn find_segments<'a>(
             continue;
         };
         if let Some(file) = by_name.remove(&(name.partition.clone(), name.base_offset))
+            && (is_copy || is_restored(file, *id))
             && continues(journal, file, ranges)?
         {
             found.push((file, ranges.as_slice()));
         }
     }
-    check_unnamed(journal, files, &unnamed)?;
+    if is_copy {
+        check_unnamed(journal, files, &unnamed)?;
+    }
     Ok(found)
 }
 

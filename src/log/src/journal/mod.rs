@@ -4,6 +4,9 @@
 //! journal takes the appended ranges of all segments instead, one behind the other, into a file that is written again and
 //! again and therefore does not grow. Large appends are flushed where they are: writing them twice would cost more.
 //!
+//! A segment that the journal has taken may keep its appends in a write buffer ([`crate::write_buffer`]). The end of a
+//! turn writes the buffer and flushes the segment.
+//!
 //! Crash consistency. A range that was acknowledged is in its segment's own file or in the journal. [`replay`] writes the
 //! ranges of the journal into the segments before any log is opened, and then removes the journal. Two files take turns;
 //! one is written over only when all segments of which it has ranges were flushed behind its last range. Ranges are
@@ -11,15 +14,19 @@
 //! truncated segment gets a *cut* in the journal before anything is appended: otherwise old ranges would come back
 //! behind the truncation.
 
+#[cfg(test)]
+mod buffer_tests;
 mod contents;
 mod copied;
 mod file;
 mod frame;
+mod moved;
 mod name;
 mod replay;
 #[cfg(test)]
 mod replay_tests;
 mod segment_file;
+mod settling;
 #[cfg(test)]
 mod tests;
 
@@ -28,28 +35,27 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::checkpoint::sync_directory;
 use crate::durability::FileId;
-use crate::error::LogError;
-use crate::flush::{FileSystem, SegmentFlush, flush_each};
+use crate::error::{LogError, is_full};
+use crate::flush::{FileSystem, SegmentFlush};
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
+use crate::write_buffer::WriteBuffers;
 use file::JournalFile;
 use frame::{FrameWriter, Turn};
 use name::{NAME_ENTRY_BYTES, SegmentName};
+use settling::Settling;
 
+pub use moved::check_moved_partitions;
 pub(crate) use replay::replay;
 
 /// The two files, which take turns.
 const NAMES: [&str; 2] = ["flush-journal-0", "flush-journal-1"];
 /// The longest range, and the ranges of one frame together.
 const MOST_BYTES: u64 = 1 << 20;
-/// At the end of a turn, one more thread flushes segments for each so many of them.
-const SEGMENTS_PER_THREAD: usize = 128;
-const MOST_THREADS: usize = 8;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
 const TURN_TIME: Duration = Duration::from_millis(100);
 const TURN_TIME_EACH: Duration = Duration::from_millis(10);
@@ -75,10 +81,25 @@ impl FlushJournal {
         journal.names_segments = true;
     }
 
+    /// As [`FlushJournal::name_segments`], and the segments that the journal takes keep small appends in
+    /// memory. Their files are complete after [`FlushJournal::write_buffers`] or a flush of their own.
+    pub fn buffer_appends(&mut self) {
+        let mut journal = self.lock();
+        // Without names, a copy of the directory could not replay the only copy of a record.
+        journal.names_segments = true;
+        journal.buffers_appends = true;
+    }
+
+    /// Writes all buffered appends into their segments, without a flush.
+    pub fn write_buffers(&self) -> Result<(), LogError> {
+        let buffers = self.lock().buffers.clone();
+        buffers.write_all()
+    }
+
     /// Makes all bytes of `segments`, which lie in this directory, durable, and the names of new segments.
     ///
     /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
-    /// that succeeds proves nothing.
+    /// that succeeds proves nothing. The exception is [`LogError::postpones_flush`].
     pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         self.lock().flush(segments)
     }
@@ -99,6 +120,11 @@ impl FlushJournal {
         self.lock().created.map(|created| created.elapsed())
     }
 
+    #[cfg(test)]
+    pub(crate) fn wait_for_turn(&self) {
+        self.lock().settled().unwrap();
+    }
+
     fn lock(&self) -> MutexGuard<'_, Journal> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -109,9 +135,19 @@ impl FlushJournal {
 pub(crate) fn flush_truncation(segment: &Arc<Segment>) -> Result<(), LogError> {
     // The file first: with the cut alone, a crash could leave a file of the old length that lacks the ranges.
     segment.sync().map_err(LogError::io(&segment.log_path))?;
-    match segment.durability.journal() {
-        Some(journal) => FlushJournal(journal).flush(std::slice::from_ref(segment)),
-        None => Ok(()),
+    let Some(journal) = segment.durability.journal() else {
+        return Ok(());
+    };
+    let flushed = FlushJournal(journal).flush(std::slice::from_ref(segment));
+    flushed.map_err(|error| cut_is_missing(error, segment))
+}
+
+/// Nothing repeats a cut, so one that cannot be recorded fails the directory.
+fn cut_is_missing(error: LogError, segment: &Segment) -> LogError {
+    if error.postpones_flush() {
+        error.unfinished(segment.directory())
+    } else {
+        error
     }
 }
 
@@ -131,7 +167,8 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
     if journal.write()? {
         Ok(())
     } else {
-        journal.clear()
+        let cleared = journal.clear();
+        cleared.map_err(|error| cut_is_missing(error, segment))
     }
 }
 
@@ -144,6 +181,8 @@ pub(crate) struct Journal {
     /// The identity of the directory's lock file.
     lock: FileId,
     names_segments: bool,
+    buffers_appends: bool,
+    buffers: Arc<WriteBuffers>,
     /// The files whose names the active file has.
     named: HashSet<FileId>,
     /// Bytes of each of the two files. Only cuts are written behind it.
@@ -165,20 +204,23 @@ pub(crate) struct Journal {
     /// The files of which the other file has ranges.
     earlier: HashSet<FileId>,
     /// The flush of segments after which the other file may be written over.
-    settling: Option<JoinHandle<Result<(), LogError>>>,
+    settling: Settling,
     frame: FrameWriter,
 }
 
 impl Journal {
     fn new(directory: &LogDir, bytes: u64, itself: Weak<Mutex<Self>>) -> Self {
+        let limit = bytes.min(directory.space.total_bytes() / SHARE_OF_DISK) / 2;
         Self {
             itself,
             directory: directory.path.clone(),
             file_system: FileSystem::watch(&directory.path),
             lock: directory.lock_id,
             names_segments: false,
+            buffers_appends: false,
+            buffers: WriteBuffers::new(limit / 2),
             named: HashSet::new(),
-            limit: bytes.min(directory.space.total_bytes() / SHARE_OF_DISK) / 2,
+            limit,
             active: None,
             other: None,
             created: None,
@@ -187,7 +229,7 @@ impl Journal {
             generation: 1,
             segments: HashMap::new(),
             earlier: HashSet::new(),
-            settling: None,
+            settling: Settling::default(),
             frame: FrameWriter::default(),
         }
     }
@@ -216,7 +258,7 @@ impl Journal {
 
     /// Writes one frame: the small appends, and the truncations of the others, which it returns.
     fn commit_frame(&mut self, flushes: Vec<SegmentFlush>) -> Result<Vec<SegmentFlush>, LogError> {
-        if self.settling.as_ref().is_some_and(JoinHandle::is_finished) {
+        if self.settling.has_ended() {
             self.settled()?;
         }
         let (small, mut others): (Vec<_>, Vec<_>) = flushes
@@ -261,6 +303,9 @@ impl Journal {
         }
         for f in journaled {
             f.segment.durability.flushed(&f.began, f.end, true);
+            if self.buffers_appends && self.named.contains(&f.segment.file_id()) {
+                f.segment.buffer.enable(&self.buffers);
+            }
             let segment = Arc::downgrade(&f.segment);
             self.segments.insert(f.segment.file_id(), segment);
         }
@@ -294,13 +339,16 @@ impl Journal {
         let names_bytes = names.saturating_mul(NAME_ENTRY_BYTES);
         let frame = frame::bytes_with_headers(bytes, segments).saturating_add(names_bytes);
         let is_full = self.position.saturating_add(frame) > self.limit;
-        if frame > self.limit || is_full && self.settling.is_some() {
+        if frame > self.limit {
             return Ok(false);
         }
-        if self.settling.is_none() && (is_full || self.should_turn()) {
-            return self.turn();
+        if is_full || self.should_turn() {
+            if self.settling.is_complete() {
+                return self.turn();
+            }
+            self.settling.resume()?;
         }
-        Ok(true)
+        Ok(!is_full)
     }
 
     /// The turn as frames name it: the file that was written before may still be needed.
@@ -333,16 +381,8 @@ impl Journal {
         }
         self.earlier = self.segments.keys().copied().collect();
         self.named.clear();
-        let segments: Arc<[_]> = self.segments.drain().map(|(_, segment)| segment).collect();
-        #[expect(clippy::disallowed_methods, reason = "`settled` joins it")]
-        let settling = std::thread::Builder::new().name("journal".into()).spawn({
-            let segments = segments.clone();
-            move || settle(&segments)
-        });
-        match settling {
-            Ok(settling) => self.settling = Some(settling),
-            Err(_) => settle(&segments)?,
-        }
+        let segments = self.segments.drain().map(|(_, segment)| segment);
+        self.settling.begin(segments.collect())?;
         std::mem::swap(&mut self.active, &mut self.other);
         self.generation += 1;
         self.position = 0;
@@ -352,11 +392,7 @@ impl Journal {
 
     /// Waits for the flush of segments that is under way.
     fn settled(&mut self) -> Result<(), LogError> {
-        let Some(settling) = self.settling.take() else {
-            return Ok(());
-        };
-        let ended = settling.join();
-        ended.unwrap_or_else(|_| Err(LogError::io(&self.directory)(io::Error::other("panicked"))))
+        self.settling.wait(&self.directory)
     }
 
     /// Writes the frame and flushes it. Returns whether there was room on the disk.
@@ -393,11 +429,13 @@ impl Journal {
     fn clear(&mut self) -> Result<(), LogError> {
         self.settled()?;
         self.named.clear();
+        self.buffers.write_all()?;
         self.created = None;
         if self.active.is_none() && self.other.is_none() {
             return Ok(());
         }
         self.file_system.sync()?;
+        self.settling = Settling::default();
         let names = self.file_names();
         (self.active, self.other) = (None, None);
         self.segments.clear();
@@ -406,21 +444,6 @@ impl Journal {
         self.generation += 1;
         remove(&self.directory, names).map_err(LogError::io(&self.directory))
     }
-}
-
-/// Flushes segments a few at a time: a flush of the whole file system would hold up those of the journal for longer.
-fn settle(segments: &[Weak<Segment>]) -> Result<(), LogError> {
-    let threads = segments.len().div_ceil(SEGMENTS_PER_THREAD);
-    flush_each(segments, threads.min(MOST_THREADS), |segment| {
-        let Some(segment) = segment.upgrade() else {
-            return Ok(());
-        };
-        match segment.sync() {
-            // The partition has left this directory.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            flushed => flushed.map_err(LogError::io(&segment.log_path)),
-        }
-    })
 }
 
 /// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without
@@ -433,11 +456,4 @@ fn remove(directory: &Path, names: impl IntoIterator<Item = &'static str>) -> io
         }
     }
     Ok(())
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
 }

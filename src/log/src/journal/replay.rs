@@ -29,11 +29,7 @@ pub(crate) fn replay(directory: &Path) -> io::Result<u64> {
         return Ok(0);
     };
     let files = segment_files(directory)?;
-    let copies = if copied::is_copy(directory, &journal, &files) {
-        copied::find_segments(&journal, &files)?
-    } else {
-        Vec::new()
-    };
+    let copies = copied::find_segments(directory, &journal, &files)?;
     // Opened before the writes, so that it reports each of their errors.
     let file_system = File::open(directory)?;
     let mut missing = 0;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use strandline_types::{TopicId, TopicPartition};
 use tempfile::TempDir;
@@ -15,7 +15,7 @@ use super::{FlushJournal, NAMES, replay};
 use crate::durability::FileId;
 use crate::scenario_tests::{append, batch, open};
 use crate::segment::file_name;
-use crate::{LogDir, PartitionLog};
+use crate::{LogDir, PartitionLog, check_moved_partitions, write_offset_checkpoint};
 
 /// Batches of each partition: the first is flushed in its segment, the others in the journal.
 const BATCHES: i64 = 6;
@@ -216,6 +216,47 @@ fn a_copy_of_a_crashed_directory_opens_whole() {
         LogDir::open(copy.path(), 1, None, 0).unwrap();
         assert_eq!(records(copy.path()), records(crashed.path()), "{turns}");
     }
+}
+
+#[test]
+fn partitions_that_are_restored_into_the_original_directory_get_their_ranges() {
+    let crashed = Crashed::named();
+    let wanted = records(crashed.path());
+    let backup = crashed.copy();
+    keep_batches(backup.path(), 0, 1);
+    fs::remove_dir_all(crashed.path().join("t-0")).unwrap();
+    fs::rename(backup.path().join("t-0"), crashed.path().join("t-0")).unwrap();
+    LogDir::open(crashed.path(), 1, None, 0).unwrap();
+    assert_eq!(records(crashed.path()), wanted);
+}
+
+#[test]
+fn a_partition_that_was_moved_away_from_its_journal_keeps_the_broker_from_starting() {
+    let crashed = Crashed::named();
+    let other = tempfile::tempdir().unwrap();
+    let log_dirs = [other.path(), crashed.path()].map(Path::to_path_buf);
+    let checkpoint = |partitions: &[i32]| {
+        let points = partitions.iter().map(|p| (TopicPartition::new("t", *p), 1));
+        let path = crashed.path().join(crate::log_dir::RECOVERY_POINTS);
+        write_offset_checkpoint(&path, &points.collect()).unwrap();
+    };
+    checkpoint(&[0, 1]);
+    keep_batches(crashed.path(), 0, 1);
+    fs::rename(crashed.path().join("t-1"), other.path().join("t-1")).unwrap();
+    check_moved_partitions(&log_dirs).expect("the moved segment has all its records");
+    keep_batches(other.path(), 1, BATCHES as u64 - 1);
+    let error = check_moved_partitions(&log_dirs).unwrap_err().to_string();
+    assert!(error.contains("t-1") && error.contains("Move"), "{error}");
+    checkpoint(&[0]);
+    check_moved_partitions(&log_dirs).expect_err("the checkpoint does not know a new partition");
+    let metadata = File::open(other.path().join("t-1/partition.metadata")).unwrap();
+    let created = metadata.metadata().unwrap().modified().unwrap();
+    metadata
+        .set_modified(created + Duration::from_secs(3600))
+        .unwrap();
+    check_moved_partitions(&log_dirs).expect("the broker itself has moved the partition");
+    checkpoint(&[0, 1]);
+    check_moved_partitions(&log_dirs).expect_err("a copy without the times of its files");
 }
 
 #[test]

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use strandline_types::Offset;
+use strandline_types::{Offset, TopicId, TopicPartition};
 use strandline_wire::batch::split_batches;
+use uuid::Uuid;
 
 use super::frame::{self, Change, FRAME_HEADER_BYTES};
 use super::{FlushJournal, NAMES, TURN_TIME};
@@ -36,7 +37,7 @@ impl Random {
 }
 
 /// A batch, by its offset and checksum.
-type Batches = Vec<(Offset, u32)>;
+pub(super) type Batches = Vec<(Offset, u32)>;
 
 struct Partition {
     path: PathBuf,
@@ -58,7 +59,7 @@ struct World {
     turns: u64,
 }
 
-fn batches(log: &PartitionLog) -> Batches {
+pub(super) fn batches(log: &PartitionLog) -> Batches {
     let mut all = Vec::new();
     for segment in log.view().segments.iter() {
         let mut bytes = vec![0; segment.bytes() as usize];
@@ -92,7 +93,11 @@ impl World {
         let dir = LogDir::open(directory, 1, None, 0).unwrap();
         let partitions = (0..PARTITIONS).map(|number| {
             let path = directory.join(format!("t-{number}"));
-            fs::create_dir_all(&path).unwrap();
+            if !path.exists() {
+                let name = TopicPartition::new("t", number as i32);
+                let id = TopicId(Uuid::from_u128(7));
+                dir.create_partition(&name, id).unwrap();
+            }
             let mut log = open(&path, 0, false).unwrap();
             log.start_leader_epoch(EPOCH);
             Partition {
@@ -143,6 +148,16 @@ impl World {
         }
     }
 
+    /// Compares every log with its appends. Returns how many logs are longer than their files.
+    fn read(&self) -> usize {
+        let is_buffered = |partition: &&Partition| {
+            assert_eq!(batches(&partition.log), partition.written);
+            let active = partition.log.view().segments.last().unwrap().clone();
+            fs::metadata(&active.log_path).unwrap().len() < active.bytes()
+        };
+        self.partitions.iter().filter(is_buffered).count()
+    }
+
     fn segments(&self) -> Vec<PathBuf> {
         let files = self
             .partitions
@@ -162,11 +177,6 @@ impl World {
             .map(|at| self.partitions[*at].log.to_flush())
             .collect();
         let segments: Vec<Arc<Segment>> = requests.iter().flat_map(|r| r.0.clone()).collect();
-        let cached: Vec<_> = self
-            .segments()
-            .into_iter()
-            .map(|p| (p.clone(), fs::read(p).unwrap()))
-            .collect();
         let journaled = self.journal.lock().segments.clone().into_values();
         let journaled = journaled.filter_map(|segment| segment.upgrade());
         let journaled: HashSet<_> = journaled.map(|s| s.log_path.clone()).collect();
@@ -181,12 +191,10 @@ impl World {
         if self.journal.lock().generation != generation {
             // The segments were flushed behind what the other file has of them.
             self.turns += 1;
-            (self.disk).extend(
-                cached
-                    .into_iter()
-                    .filter(|(path, _)| journaled.contains(path)),
-            );
             self.journal.lock().settled().unwrap();
+            for path in journaled.into_iter().filter(|path| path.exists()) {
+                self.disk.insert(path.clone(), fs::read(path).unwrap());
+            }
         }
         let journaled = self.in_last_frame();
         self.journaled += journaled.len() as u64;
@@ -274,13 +282,18 @@ impl World {
 
 #[test]
 fn no_acknowledged_batch_is_lost_with_the_power_and_none_comes_back() {
-    let (mut journaled, mut turns) = (0, 0);
+    let (mut journaled, mut turns, mut buffered) = (0, 0, 0);
     for seed in 0..60 {
         let mut world = World::new(seed);
         for _ in 0..400 {
+            if seed % 3 > 0 {
+                world.journal.buffer_appends();
+            }
             match world.random.below(100) {
-                0..60 => world.append(),
-                60..95 => world.flush(),
+                0..58 => world.append(),
+                58..60 => buffered += world.read(),
+                60..94 => world.flush(),
+                94 => world.journal.write_buffers().unwrap(),
                 95..98 => world.truncate(),
                 _ => world.lose_power(),
             }
@@ -289,6 +302,7 @@ fn no_acknowledged_batch_is_lost_with_the_power_and_none_comes_back() {
         turns += world.turns;
     }
     assert!(journaled > 5_000 && turns > 100, "{journaled} {turns}");
+    assert!(buffered > 100, "{buffered}");
 }
 
 /// A directory with a segment, and a journal that has ranges of it.

@@ -1,9 +1,10 @@
 //! Appends: a leader's batches get their sequences checked and their offsets; a follower's are written as they come.
 //!
 //! Crash consistency: a batch is in the log when its bytes are published. A crash before its flush leaves a torn tail,
-//! which recovery truncates.
+//! which recovery truncates, or a shorter log if the batch was in the write buffer.
 
 use std::io::IoSlice;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -45,8 +46,37 @@ impl PartitionLog {
         epoch: LeaderEpoch,
         now_ms: TimestampMs,
     ) -> Vec<Result<AppendInfo, AppendError>> {
+        self.append_by(self.writes(), batches, epoch, now_ms)
+    }
+
+    /// As [`PartitionLog::append`], for batches that are acknowledged before their flush. They bypass
+    /// the write buffer, so they survive a crash of the process.
+    pub fn append_unbuffered(
+        &mut self,
+        batches: &[ValidatedBatch],
+        epoch: LeaderEpoch,
+        now_ms: TimestampMs,
+    ) -> Vec<Result<AppendInfo, AppendError>> {
+        self.append_by(Writes::Unbuffered, batches, epoch, now_ms)
+    }
+
+    fn writes(&self) -> Writes {
+        if self.config.flushes_every_append() {
+            Writes::Buffered
+        } else {
+            Writes::Unbuffered
+        }
+    }
+
+    fn append_by(
+        &mut self,
+        writes: Writes,
+        batches: &[ValidatedBatch],
+        epoch: LeaderEpoch,
+        now_ms: TimestampMs,
+    ) -> Vec<Result<AppendInfo, AppendError>> {
         let mut results = Vec::with_capacity(batches.len());
-        let mut run = PendingWrite::default();
+        let mut run = PendingWrite::new(writes);
         for batch in batches {
             let result = self.stage(batch, epoch, now_ms, &mut run, &mut results);
             results.push(result);
@@ -132,7 +162,7 @@ impl PartitionLog {
         records: &Bytes,
         now_ms: TimestampMs,
     ) -> Result<(), FetchedError> {
-        let mut run = PendingWrite::default();
+        let mut run = PendingWrite::new(self.writes());
         let mut results = Vec::new();
         let mut bad = None;
         let mut epochs = LeaderEpochs::clone(&self.epochs);
@@ -215,7 +245,7 @@ impl PartitionLog {
         now_ms: TimestampMs,
         results: &mut [Result<AppendInfo, AppendError>],
     ) -> Result<(), LogError> {
-        let run = std::mem::take(run);
+        let run = std::mem::replace(run, PendingWrite::new(run.writes));
         if run.batches.is_empty() {
             return Ok(());
         }
@@ -275,9 +305,18 @@ impl PartitionLog {
     }
 }
 
+/// Whether an append may stay in its segment's write buffer.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Writes {
+    Buffered,
+    #[default]
+    Unbuffered,
+}
+
 /// Batches of one append that go to the same segment.
 #[derive(Default)]
 struct PendingWrite {
+    writes: Writes,
     batches: Vec<StagedBatch>,
     result_at: Vec<usize>,
     bytes: u64,
@@ -293,6 +332,13 @@ struct StagedBatch {
 }
 
 impl PendingWrite {
+    fn new(writes: Writes) -> Self {
+        Self {
+            writes,
+            ..Self::default()
+        }
+    }
+
     fn push(&mut self, header: BatchHeader, front: [u8; 16], bytes: &Bytes, result_at: usize) {
         debug_assert!(bytes.len() >= BATCH_HEADER_BYTES);
         self.bytes += bytes.len() as u64;
@@ -305,11 +351,19 @@ impl PendingWrite {
         });
     }
 
-    fn write(&self, segment: &Segment, mut position: u64) -> std::io::Result<()> {
+    fn write(&self, segment: &Arc<Segment>, mut position: u64) -> std::io::Result<()> {
         let mut slices = Vec::with_capacity(self.batches.len() * 2);
         for batch in &self.batches {
             slices.push(IoSlice::new(&batch.front));
             slices.push(IoSlice::new(&batch.rest));
+        }
+        let buffer = || self.writes == Writes::Buffered && segment.buffer_append(&slices, position);
+        if buffer() {
+            return Ok(());
+        }
+        segment.write_buffer()?;
+        if buffer() {
+            return Ok(());
         }
         let file = segment.file()?;
         let mut left = &mut slices[..];

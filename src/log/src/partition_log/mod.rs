@@ -69,6 +69,13 @@ impl PartitionLog {
             .expect("a log has at least one segment")
     }
 
+    /// Completes the file of the active segment, which alone has a write buffer.
+    pub fn write_buffer(&self) -> Result<(), LogError> {
+        let active = self.active();
+        let written = active.write_buffer();
+        written.map_err(LogError::io(&active.log_path))
+    }
+
     /// Counts the times that records were taken away at the end: bytes that were read before may not be there any more.
     pub fn cuts(&self) -> u64 {
         self.cuts

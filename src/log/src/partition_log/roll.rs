@@ -53,6 +53,7 @@ impl PartitionLog {
 
     /// Seals the active segment and begins a new one.
     pub(super) fn roll(&mut self) -> Result<(), LogError> {
+        self.write_buffer()?;
         self.active().finish_indexes()?;
         let snapshot = file_name(&self.directory, self.log_end_offset, "snapshot");
         self.producers

@@ -35,6 +35,7 @@ impl PartitionLog {
             self.restart_at(offset)?;
             return Ok(true);
         }
+        self.write_buffer()?;
         self.cuts += 1;
         let keep = self.segments.partition_point(|s| s.base_offset < offset);
         // The newest first: a crash must not leave a hole in front of one that stays.

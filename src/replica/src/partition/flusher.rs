@@ -1,7 +1,7 @@
 //! Makes the appends of a log directory durable (ADR 46).
 //!
-//! One thread commits small appends to the flush journal: those that gather during a commit share the
-//! next one. A large append goes to the [`FlushPool`], which flushes its segment. A partition has at
+//! One thread commits small appends to the flush journal: those that gather in the [`CommitQueue`]
+//! share a commit. A large append goes to the [`FlushPool`], which flushes its segment. A partition has at
 //! most one request in either, so its results arrive in order.
 
 use std::collections::HashMap;
@@ -13,12 +13,17 @@ use std::time::{Duration, Instant};
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_types::Offset;
-use tokio::sync::mpsc;
 
+use super::commit_queue::{CommitQueue, ExpectedGroup};
 use super::flush_pool::FlushPool;
 use super::health::Health;
 use super::owner::WeakOwner;
 use super::shard::ShardMessage;
+
+/// After this time without a commit, the write buffers are written into their segments.
+const IDLE: Duration = Duration::from_millis(250);
+/// The pause before a postponed flush is requested again.
+const RETRY: Duration = Duration::from_millis(100);
 
 /// A request to make these segments durable and to report the result to the owner.
 pub struct FlushRequest {
@@ -37,14 +42,28 @@ pub struct FlushRequest {
 #[derive(Clone, Copy, Debug)]
 pub struct FlushFailed;
 
+/// Why segments are not durable.
+#[derive(Clone, Copy, Debug)]
+enum NotFlushed {
+    /// See [`LogError::postpones_flush`].
+    Postponed,
+    Failed,
+}
+
 impl FlushRequest {
-    fn report(self, result: Result<(), FlushFailed>) {
+    fn report(self, result: Result<(), NotFlushed>) {
+        let result = match result {
+            Ok(()) => Ok(self.offset),
+            // The flushed offset stays, so the owner requests the flush again.
+            Err(NotFlushed::Postponed) => Ok(0),
+            Err(NotFlushed::Failed) => Err(FlushFailed),
+        };
         if let Some(owner) = self.owner.upgrade() {
             let _ = owner.do_or_blocking_send(ShardMessage::Flushed {
                 key: self.key,
                 generation: self.generation,
                 cuts: self.cuts,
-                result: result.map(|()| self.offset),
+                result,
             });
         }
     }
@@ -56,8 +75,17 @@ type PoolJob = (FlushRequest, Vec<SegmentFlush>);
 /// The way of requests to a [`Flusher`]. Both queues are bounded by the number of partitions.
 #[derive(Clone)]
 pub(super) struct FlushQueue {
-    journal: mpsc::UnboundedSender<FlushRequest>,
+    journal: Arc<CommitSender>,
     pool: Arc<FlushPool<PoolJob>>,
+}
+
+/// Closes the queue when the last partition is gone.
+struct CommitSender(Arc<CommitQueue<FlushRequest>>);
+
+impl Drop for CommitSender {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
 impl FlushQueue {
@@ -65,7 +93,7 @@ impl FlushQueue {
         let large = request.segments.iter().map(SegmentFlush::of_large_append);
         match large.collect() {
             Some(flushes) => self.pool.push((request, flushes)),
-            None => drop(self.journal.send(request)),
+            None => self.journal.0.push(request),
         }
     }
 }
@@ -81,10 +109,7 @@ pub struct Flusher {
 
 impl Flusher {
     /// Of the log directory at `index`, with its journal.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "one request for each partition; `stop` joins the thread"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "`stop` joins the thread")]
     pub fn start(
         journal: FlushJournal,
         index: usize,
@@ -103,18 +128,19 @@ impl Flusher {
                 request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
             }
         })?;
-        let (requests, receiver) = mpsc::unbounded_channel();
+        let requests = Arc::new(CommitQueue::new());
         let thread = std::thread::Builder::new()
             .name("flusher".into())
             .spawn({
                 let journal = journal.clone();
                 let disk = disk.clone();
                 let pool = pool.clone();
-                move || run(journal, &disk, receiver, &pool, &has_level_3)
+                let requests = requests.clone();
+                move || run(journal, &disk, &requests, &pool, &has_level_3)
             })
             .inspect_err(|_| pool.stop())?;
         let queue = FlushQueue {
-            journal: requests,
+            journal: Arc::new(CommitSender(requests)),
             pool,
         };
         Ok(Self {
@@ -131,6 +157,11 @@ impl Flusher {
             // An error fails the directory.
             let _ = self.disk.flush(|| self.journal.clone().clear());
         }
+    }
+
+    /// Completes the files of all segments. Returns whether that has succeeded. Blocks.
+    pub(super) fn write_buffers(&self) -> bool {
+        self.disk.write(|| self.journal.write_buffers()).is_ok()
     }
 
     pub(super) fn sender(&self) -> Option<FlushQueue> {
@@ -155,17 +186,29 @@ struct Disk {
 }
 
 impl Disk {
-    /// Runs a flush, unless the directory has failed. An error fails the directory.
-    fn flush<T>(&self, flush: impl FnOnce() -> Result<T, LogError>) -> Result<T, FlushFailed> {
+    /// Runs a flush as [`Disk::write`] does, and records its time.
+    fn flush<T>(&self, flush: impl FnOnce() -> Result<T, LogError>) -> Result<T, NotFlushed> {
+        self.write(|| {
+            let began = Instant::now();
+            let flushed = flush();
+            self.times.record(began.elapsed());
+            flushed
+        })
+    }
+
+    /// Runs a write, unless the directory has failed. [`Health`] gets its error.
+    fn write<T>(&self, write: impl FnOnce() -> Result<T, LogError>) -> Result<T, NotFlushed> {
         if self.health.is_failed(self.index) {
-            return Err(FlushFailed);
+            return Err(NotFlushed::Failed);
         }
-        let began = Instant::now();
-        let flushed = flush();
-        self.times.record(began.elapsed());
-        flushed.map_err(|error| {
+        write().map_err(|error| {
             self.health.flush_failed(self.index, &error);
-            FlushFailed
+            if error.postpones_flush() {
+                std::thread::sleep(RETRY);
+                NotFlushed::Postponed
+            } else {
+                NotFlushed::Failed
+            }
         })
     }
 }
@@ -173,27 +216,38 @@ impl Disk {
 fn run(
     mut journal: FlushJournal,
     disk: &Disk,
-    mut requests: mpsc::UnboundedReceiver<FlushRequest>,
+    requests: &CommitQueue<FlushRequest>,
     pool: &FlushPool<PoolJob>,
     has_level_3: &AtomicBool,
 ) {
-    let (mut batch, mut segments) = (Vec::new(), Vec::new());
-    while requests.blocking_recv_many(&mut batch, usize::MAX) > 0 {
+    let mut group = ExpectedGroup::default();
+    let mut segments = Vec::new();
+    while let Some(batch) = requests.take(group, IDLE) {
+        if batch.is_empty() {
+            // `Health` has the error.
+            let _ = disk.write(|| journal.write_buffers());
+            continue;
+        }
         if has_level_3.load(Ordering::Acquire) {
-            journal.name_segments();
+            journal.buffer_appends();
         }
         segments.extend(batch.iter().flat_map(|r| r.segments.iter().cloned()));
+        let began = Instant::now();
         let committed = disk.flush(|| journal.commit(&segments));
+        group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());
         segments.clear();
-        let Ok(left) = committed else {
-            batch.drain(..).for_each(|r| r.report(Err(FlushFailed)));
-            continue;
+        let left = match committed {
+            Ok(left) => left,
+            Err(error) => {
+                batch.into_iter().for_each(|r| r.report(Err(error)));
+                continue;
+            }
         };
         let mut left: HashMap<_, _> = left
             .into_iter()
             .map(|flush| (Arc::as_ptr(flush.segment()), flush))
             .collect();
-        for request in batch.drain(..) {
+        for request in batch {
             let own = request.segments.iter().map(Arc::as_ptr);
             let own: Vec<_> = own.filter_map(|segment| left.remove(&segment)).collect();
             if own.is_empty() {
@@ -205,9 +259,6 @@ fn run(
     }
     // First, because a flush that fails there must keep the journal for the next start.
     pool.stop();
-    if !disk.health.is_failed(disk.index)
-        && let Err(error) = journal.clear()
-    {
-        disk.health.flush_failed(disk.index, &error);
-    }
+    // After an error the journal stays, and the next start replays it.
+    let _ = disk.write(|| journal.clear());
 }

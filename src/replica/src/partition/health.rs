@@ -65,6 +65,8 @@ struct Directory {
     failure: Mutex<Option<String>>,
     failed: AtomicBool,
     full: AtomicBool,
+    /// A flush has waited for file descriptors or memory.
+    has_postponed: AtomicBool,
 }
 
 impl Health {
@@ -75,6 +77,7 @@ impl Health {
             failure: Mutex::default(),
             failed: AtomicBool::new(false),
             full: AtomicBool::new(!dir.space.has_room()),
+            has_postponed: AtomicBool::new(false),
         });
         Arc::new(Self {
             directories: directories.collect(),
@@ -165,9 +168,17 @@ impl Health {
     }
 
     /// A flush has failed. After any error, the kernel may have dropped the pages, so the directory has failed.
+    /// A flush that is only postponed has lost nothing.
     pub(super) fn flush_failed(&self, index: usize, error: &LogError) {
-        if let Some(directory) = self.directories.get(index) {
+        let Some(directory) = self.directories.get(index) else {
+            return;
+        };
+        if !error.postpones_flush() {
             self.note_failed(directory, &error.to_string());
+        } else if error.is_full() {
+            self.note_full(directory);
+        } else if !directory.has_postponed.swap(true, Ordering::AcqRel) {
+            tracing::warn!(directory = %directory.path.display(), %error, "a flush is postponed and retried; further cases are not logged");
         }
     }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use strandline_log::{FlushJournal, LogDir, LogDirError, PartitionDirectories};
+use strandline_log::{
+    FlushJournal, LogDir, LogDirError, PartitionDirectories, check_moved_partitions,
+};
 use strandline_metadata::controller::FoundReplica;
 use strandline_metadata::features::LEVEL_3;
 use strandline_node::telemetry::latencies::Latencies;
@@ -54,6 +56,7 @@ impl LogDirs {
         set_apart: SetApart,
         indispensable: &Path,
     ) -> Result<Self, LogDirError> {
+        check_moved_partitions(paths)?;
         let (mut dirs, mut found, mut absent) = (Vec::new(), Vec::new(), Vec::new());
         let mut last_error = None;
         for path in paths {
@@ -134,6 +137,11 @@ impl LogDirs {
 
     pub(super) fn flusher(&self, index: usize) -> Option<FlushQueue> {
         self.flushers[index].sender()
+    }
+
+    /// Completes the segment files of a directory. Returns whether that has succeeded. Blocks.
+    pub(super) fn write_buffers(&self, index: usize) -> bool {
+        self.flushers.get(index).is_some_and(Flusher::write_buffers)
     }
 
     /// Blocks.

@@ -5,6 +5,7 @@ mod by_name;
 mod checkpoints;
 mod cleaned;
 mod closing;
+mod commit_queue;
 mod corrupt;
 mod deletions;
 mod directories;

@@ -236,7 +236,13 @@ impl OwnedPartition {
             self.refuse(refused, &not_enough_replicas(ErrorCode::NotEnoughReplicas));
             others
         };
-        let results = self.log.append(&appends.batches, epoch, now_ms());
+        let is_early = |(_, acks, _): &(_, Acks, _)| *acks == Acks::Leader && !alone;
+        let results = if appends.requests.iter().any(is_early) {
+            self.log
+                .append_unbuffered(&appends.batches, epoch, now_ms())
+        } else {
+            self.log.append(&appends.batches, epoch, now_ms())
+        };
         let is_fatal = |result: &Result<AppendInfo, AppendError>| matches!(result, Err(AppendError::Log(error)) if self.is_fatal(error));
         if results.iter().any(is_fatal) {
             // Appends that wait are answered after this change.

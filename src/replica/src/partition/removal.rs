@@ -155,7 +155,7 @@ impl PartitionManager {
             let keeps = |(partition, _, disposal): &(Arc<Partition>, _, Disposal)| {
                 *disposal == Disposal::KeepUnsaved && partition.log_dir() == index
             };
-            if closed.iter().any(keeps) {
+            if closed.iter().any(keeps) && self.log_dirs.write_buffers(index) {
                 match dir.sync() {
                     Ok(()) => flushed.extend([index]),
                     Err(error) => {

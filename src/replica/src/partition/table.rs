@@ -30,6 +30,7 @@ use super::leadership::{Assignment, IsrRequest};
 use super::log_dirs::LogDirs;
 use super::membership::disposal;
 use super::opening::log_config;
+use super::owned::not_leader;
 use super::removal::{Disposal, Removals};
 use super::shard::ShardPool;
 use super::unsaved::{UnsavedLog, takes_restore_points};
@@ -428,6 +429,10 @@ async fn reconfigure(partition: &Arc<Partition>, config: TopicConfig, broker: &B
     partition.set_config(config);
     let _ = partition
         .run(move |owned| {
+            // Appends that wait for their flush are acknowledged now, and must survive a crash of the process.
+            if !log.flushes_every_append() && owned.change_log(|log| log.write_buffer()).is_err() {
+                owned.fail_waiting(&not_leader());
+            }
             owned.log.config = log;
             owned.configuration_changed();
         })
