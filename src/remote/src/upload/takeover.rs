@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strandline_log::LogError;
-use strandline_metadata::controller::{RemoteLogCut, TierAction, tier_command};
+use strandline_metadata::controller::{Refusal, RemoteLogCut, TierAction, tier_command};
 use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
+use strandline_quorum::SubmitError;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::machine::Takeover;
@@ -77,7 +78,9 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
             continue;
         };
         let quorum = &reconciler.node.quorum;
-        if quorum.image().pending_tail(partition.id()).is_some() {
+        if let RemoteLogError::Commit(SubmitError::Refused(Refusal::Fenced(_))) = &error {
+            tracing::info!(partition = %partition.topic_partition, %error, "the metadata changed during a takeover");
+        } else if quorum.image().pending_tail(partition.id()).is_some() {
             tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
         } else {
             tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its local log and its remote segments do not match");
