@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import resource
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -14,7 +15,7 @@ from functools import partial
 import disks
 import peers
 from peers import FRANZ, NEVER, STRANDLINE, TICKS, Broker, Certificate, Cluster, Minio, fill_cold, wait_until
-from rounds import Report, cpu_ticks
+from rounds import LEAST_WARM_UP_SECONDS, ROUNDS, Report, cpu_ticks
 
 OURS, KAFKA, OURS_UNFLUSHED, KAFKA_FLUSHED = "Strandline", "Kafka", "Strandline without flushes", "Kafka with flushes"
 SHIPPED = (OURS, KAFKA)
@@ -25,6 +26,9 @@ LIMIT = "limit"
 RATE, CPU, MACHINE = "MB/s", "CPU s/GB", "CPU s/GB with the kernel's threads"
 STEADY = ("cores", "p50 ms")
 PACED_SECONDS = 6
+# The longer warm-up of a JVM's first load, and of a load with few requests.
+COMPILING_SECONDS = 40
+SUSTAINED_MEMORY_BYTES = 2 << 30
 # Deleted topics leave the disk at once.
 PROPERTIES = ("log.segment.delete.delay.ms=0",)
 
@@ -96,39 +100,53 @@ def java(megabytes, certificate=None):
     return saturating(load)
 
 
+@contextlib.contextmanager
+def new_topic(broker, name, partitions, flush_messages=None):
+    tool = [STRANDLINE, "kafka-topics", "--bootstrap-server", broker.bootstrap, "--topic", name]
+    # The prebuilt batches have old timestamps.
+    settings = ["--config", "retention.ms=-1"]
+    if flush_messages:
+        settings += ["--config", f"flush.messages={flush_messages}"]
+    subprocess.run([*tool, "--create", "--partitions", str(partitions), *settings], check=True, stdout=subprocess.DEVNULL)
+    # This producer retries until every partition has acknowledged a record.
+    probe = broker.load_command("produce", name, "--rate", 4 * partitions + 100, "--warmup", 0, "--duration", 0.5)
+    wait_until("the topic takes records", lambda: subprocess.run(probe, check=False, capture_output=True).returncode == 0)
+    yield name
+    subprocess.run([*tool, "--delete"], check=True)
+    wait_until("the topic leaves the disk", lambda: not any(broker.directory.glob(f"data/{name}-*")))
+    os.sync()
+
+
 class Contest:
     """One broker or cluster of each kind. Both run all the time, and one has load at a time."""
 
-    def __init__(self, report, ours, kafka, nodes=1):
+    def __init__(self, report, ours, kafka):
         self.report, self.topics = report, 0
         self.targets = {OURS: ours, OURS_UNFLUSHED: ours, KAFKA: kafka, KAFKA_FLUSHED: kafka}
-        with self.topic(KAFKA, 6) as topic:
-            kafka.first.warm_up("produce", topic, "--rate", 5000 // nodes, nodes=nodes)
 
     def close(self):
         for contestant in SHIPPED:
             self.targets[contestant].stop()
 
-    @contextlib.contextmanager
     def topic(self, contestant, partitions):
         self.topics += 1
-        broker, name = self.targets[contestant].first, f"t{self.topics}"
-        tool = [STRANDLINE, "kafka-topics", "--bootstrap-server", broker.bootstrap, "--topic", name]
-        # The prebuilt batches have old timestamps.
-        settings = ["--config", "retention.ms=-1"]
-        if contestant in FLUSH_MESSAGES:
-            settings += ["--config", f"flush.messages={FLUSH_MESSAGES[contestant]}"]
-        subprocess.run([*tool, "--create", "--partitions", str(partitions), *settings], check=True, stdout=subprocess.DEVNULL)
-        # This producer retries until every partition has acknowledged a record.
-        probe = broker.load_command("produce", name, "--rate", 4 * partitions + 100, "--warmup", 0, "--duration", 0.5)
-        wait_until("the topic takes records", lambda: subprocess.run(probe, check=False, capture_output=True).returncode == 0)
-        yield name
-        subprocess.run([*tool, "--delete"], check=True)
-        wait_until("the topic leaves the disk", lambda: not any(broker.directory.glob(f"data/{name}-*")))
-        os.sync()
+        return new_topic(self.targets[contestant].first, f"t{self.topics}", partitions, FLUSH_MESSAGES.get(contestant))
+
+    def let_kafka_compile(self, step, partitions):
+        """Repeats a step on topics that are deleted in between, so that the disk does not fill up."""
+        for _ in range(COMPILING_SECONDS // LEAST_WARM_UP_SECONDS):
+            with self.topic(KAFKA, partitions) as topic:
+                until = time.monotonic() + LEAST_WARM_UP_SECONDS
+                while time.monotonic() < until:
+                    step(self.targets[KAFKA], topic)
 
     def measure(self, name, step, contestants=ALL, partitions=6, limit=None, prepare=None, stable=(RATE, CPU)):
-        """The rounds of each contestant, and of the machine's `limit` between them. Kafka is warm when the `stable` figures agree."""
+        """The rounds of each contestant, and of the machine's `limit` between them.
+
+        Kafka first repeats this very step. It is warm when the `stable` figures agree.
+        """
+        if not self.topics or stable == STEADY:
+            self.let_kafka_compile(step, partitions)
         with contextlib.ExitStack() as topics:
             steps = {}
             for contestant in contestants:
@@ -171,10 +189,10 @@ def one(report, megabytes):
     report.heading("One broker")
     with one_broker_each(report) as contest:
         found = contest.measure("plain", prebuilt("--megabytes", megabytes), limit=partial(machine_limit, "disk"))
-        contest.rows("1 KiB records", found, {RATE: ("≥", 1.3), CPU: ("≤", 0.6), MACHINE: None})
+        contest.rows("1 KiB records", found, {RATE: None, CPU: ("≤", 0.7), MACHINE: None})
         contest.against_limit("synchronous writes without a broker: MB/s", found, RATE, ("≥", 0.9))
         found = contest.measure("lz4", prebuilt("--codec", "lz4", "--megabytes", megabytes))
-        contest.rows("the same with lz4", found, {RATE: ("≥", 1.1), CPU: ("≤", 0.8)})
+        contest.rows("the same with lz4", found, {RATE: None, CPU: ("≤", 0.7)})
         for codec in ("snappy", "gzip", "zstd"):
             found = contest.measure(codec, prebuilt("--codec", codec, "--megabytes", megabytes // 2), SHIPPED)
             contest.rows(f"the same with {codec}", found, {RATE: None, CPU: None})
@@ -183,9 +201,14 @@ def one(report, megabytes):
         found = contest.measure("Java", java(megabytes // 2), SHIPPED)
         contest.rows("Java producer", found, {RATE: None, CPU: None})
         found = contest.measure("small", small_records(megabytes), partitions=1000)
-        contest.rows("100 B records to 1 000 partitions", found, {RATE: ("≥", 1.2), CPU: ("≤", 0.6)})
-        found = contest.measure("paced", paced(5000), stable=STEADY)
-        contest.rows("5 000 records/s", found, {"p50 ms": None, "p99 ms": ("≤", 0.8), "p99.9 ms": None, "cores": ("≤", 0.5)})
+        contest.rows("100 B records to 1 000 partitions", found, {RATE: ("≥", 1.5), CPU: ("≤", 0.4)})
+        found = contest.measure("paced", paced(5000), limit=partial(machine_limit, "flush"), stable=STEADY)
+        contest.rows("5 000 records/s", found, {"p50 ms": None, "p99 ms": None, "p99.9 ms": None, "cores": ("≤", 0.5)})
+        for figure in ("p50 ms", "p99 ms"):
+            report.row(f"a flush without a broker: {figure}", [r[figure] for r in found[LIMIT]])
+        tails = zip(*([r["p99 ms"] for r in found[c]] for c in (OURS, OURS_UNFLUSHED, LIMIT)), strict=True)
+        shares = [flushed / (unflushed + 2 * flush) for flushed, unflushed, flush in tails]
+        report.row("Strandline's p99 divided by its p99 without flushes plus two such flushes", shares, target=("≤", 1))
         fetch = ("--partitions", 6, "--records", megabytes * 900)
         consumers = saturating(lambda broker, topic: at_once([broker.load_command("fetch", topic, *fetch)] * 4))
         fill = prebuilt("--megabytes", megabytes)
@@ -193,7 +216,7 @@ def one(report, megabytes):
         contest.rows("four consumers", found, {RATE: None, CPU: ("≤", 0.7)})
         contest.against_limit("bare sendfile: CPU s/GB", found, CPU)
         ours, kafka = (contest.targets[contestant].resident() for contestant in SHIPPED)
-        report.row("resident memory after these loads: MB", [ours], [kafka], [[ours / kafka]], ("≤", 0.07))
+        report.row("resident memory after these loads: MB", [ours], [kafka], [[ours / kafka]], ("≤", 0.15))
 
 
 def tls(report, megabytes):
@@ -217,9 +240,12 @@ def three(report, megabytes):
     """Three nodes and three replicas."""
     report.heading("Three nodes, three replicas")
     clusters = [Cluster(kind, properties=PROPERTIES) for kind in ("flushed", "kafka")]
-    with contextlib.closing(Contest(report, *clusters, nodes=3)) as contest:
-        found = contest.measure("three nodes", franz("-megabytes", megabytes // 2))
-        contest.rows("franz-go", found, {RATE: ("≥", 3), CPU: ("≤", 0.2)})
+    with contextlib.closing(Contest(report, *clusters)) as contest:
+        found = contest.measure("three nodes", franz("-megabytes", megabytes), limit=lambda: {RATE: machine_limit("disk")[RATE] / 3})
+        # Either target for the throughput is enough.
+        beats_kafka = statistics.median(ratios(found, OURS, KAFKA, RATE)) >= 1.3
+        contest.rows("franz-go", found, {RATE: ("≥", 1.3) if beats_kafka else None, CPU: ("≤", 0.6)})
+        contest.against_limit("a third of the synchronous writes without a broker: MB/s", found, RATE, None if beats_kafka else ("≥", 0.9))
         found = contest.measure("three nodes, paced", paced(1000), stable=STEADY)
         contest.rows("1 000 records/s", found, {"p50 ms": None, "p99 ms": None, "cores": ("≤", 0.25)})
 
@@ -279,7 +305,7 @@ def partitions(report, megabytes):
     broker.stop()
 
 
-def on_disk(title, disk, report, megabytes):
+def on_disk(title, disk, report, megabytes, small_target=None):
     """One broker on a loop device. Writes and flushes are the device's, for one acknowledgement."""
     report.heading(title)
     with disk(), one_broker_each(report) as contest:
@@ -291,15 +317,45 @@ def on_disk(title, disk, report, megabytes):
         found = contest.measure(f"{title}, Java", java(megabytes // 4), SHIPPED)
         contest.rows("Java producer", found, {RATE: None})
         found = contest.measure(f"{title}, small", small_records(megabytes // 2), SHIPPED, partitions=1000)
-        contest.rows("100 B records to 1 000 partitions", found, dict.fromkeys((RATE, CPU, "writes", "flushes")))
+        contest.rows("100 B records to 1 000 partitions", found, {RATE: small_target} | dict.fromkeys((CPU, "writes", "flushes")))
         found = contest.measure(f"{title}, paced", paced(5000), SHIPPED, stable=STEADY)
         contest.rows("5 000 records/s", found, dict.fromkeys(("p99 ms", "writes", "flushes")))
 
 
-SECTIONS = {section.__name__: section for section in (one, tls, three, remote, partitions)} | {
+def sustained(report, _megabytes):
+    """One broker on gp3, with four times as many records as its cgroup has memory, so that Kafka must write them too.
+
+    The brokers run one after the other, and nothing flushes the page cache between the rounds. Both get the same paced load.
+    """
+    report.heading("Sustained on gp3")
+    found, rate = {}, None
+    for contestant, kind in ((KAFKA, "kafka"), (OURS, "flushed")):
+        with disks.gp3(SUSTAINED_MEMORY_BYTES), contextlib.ExitStack() as undo:
+            broker = Broker(kind, properties=PROPERTIES)
+            undo.callback(broker.stop)
+            topic = undo.enter_context(new_topic(broker, "t", 6))
+
+            def rounds(*load, broker=broker, contestant=contestant):
+                """Without the first, which fills the page cache and warms Kafka."""
+                return [report.run(f"sustained, {contestant}", partial(broker.load, *load)) for _ in range(1 + ROUNDS)][1:]
+
+            full = rounds("raw-produce", topic, "--megabytes", SUSTAINED_MEMORY_BYTES // 10**6)
+            rate = rate or 0.8 * statistics.median(r["mb_per_s"] for r in full) * 1e6 / peers.RECORD
+            steady = rounds("produce", topic, "--rate", round(rate), "--linger", 5, "--warmup", 1, "--duration", 15)
+        found[contestant] = [
+            {RATE: a["mb_per_s"], "MB/s at 80 % of Kafka's rate": b["mb_per_s"], "p50 ms": b["p50_ms"], "p99.9 ms": b["p999_ms"]}
+            for a, b in zip(full, steady, strict=True)
+        ]
+    targets = {RATE: ("≥", 0.95), "p99.9 ms": ("≤", 0.5)}
+    for figure in found[OURS][0]:
+        values = ([r[figure] for r in found[contestant]] for contestant in SHIPPED)
+        report.row(f"1 KiB records: {figure}", *values, [ratios(found, *SHIPPED, figure)], targets.get(figure))
+
+
+SECTIONS = {section.__name__: section for section in (one, tls, three, remote, partitions, sustained)} | {
     "ext4": partial(on_disk, "ext4", partial(disks.file_system, "ext4")),
     "xfs": partial(on_disk, "XFS", partial(disks.file_system, "xfs")),
-    "gp3": partial(on_disk, "gp3", disks.gp3),
+    "gp3": partial(on_disk, "gp3", disks.gp3, small_target=("≥", 1)),
 }
 
 

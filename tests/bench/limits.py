@@ -1,6 +1,6 @@
 """The limits of this machine without a broker. Prints one JSON object.
 
-Usage: limits.py disk DIRECTORY | sendfile DIRECTORY
+Usage: limits.py disk DIRECTORY | flush DIRECTORY | sendfile DIRECTORY
 """
 
 import json
@@ -13,8 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 SECONDS = 1.5
 MIB = 1 << 20
-# Files that are written at once, and the bytes before each flush. Each is about the load that the benchmark has in flight.
-WRITERS = ((1, 1280 << 10), (6, 256 << 10))
+# The benchmark's producer has ten batches of 128 KiB in flight.
+IN_FLIGHT_BYTES = 1280 << 10
+# Files that are written at once.
+WRITERS = (1, 6)
+FLUSHES = 2000
 FILE_BYTES = 256 * MIB
 CONSUMERS = 4
 
@@ -30,16 +33,30 @@ def append_and_flush(file, piece):
 def disk(directory):
     """The throughput of synchronous appends, by the better of two methods."""
     rates = []
-    for count, size in WRITERS:
+    for count in WRITERS:
         files = [tempfile.TemporaryFile(dir=directory) for _ in range(count)]  # noqa: SIM115
         began = time.monotonic()
         with ThreadPoolExecutor(count) as pool:
-            written = sum(pool.map(append_and_flush, files, [os.urandom(size)] * count))
+            written = sum(pool.map(append_and_flush, files, [os.urandom(IN_FLIGHT_BYTES // count)] * count))
         rates.append(written / 1e6 / (time.monotonic() - began))
         for file in files:
             file.close()
         os.sync()
     return {"MB/s": max(rates)}
+
+
+def flush(directory):
+    """The time to write one block again and flush it, about once a millisecond."""
+    block, times = os.urandom(4096), []
+    with tempfile.TemporaryFile(dir=directory) as file:
+        for _ in range(FLUSHES):
+            time.sleep(0.0005)
+            began = time.monotonic()
+            os.pwrite(file.fileno(), block, 0)
+            os.fdatasync(file.fileno())
+            times.append((time.monotonic() - began) * 1000)
+    times.sort()
+    return {"p50 ms": times[FLUSHES // 2], "p99 ms": times[FLUSHES * 99 // 100]}
 
 
 def receive(address):
@@ -82,4 +99,4 @@ def sendfile(directory):
 
 
 if __name__ == "__main__":
-    print(json.dumps({"disk": disk, "sendfile": sendfile}[sys.argv[1]](sys.argv[2])))
+    print(json.dumps({"disk": disk, "flush": flush, "sendfile": sendfile}[sys.argv[1]](sys.argv[2])))
