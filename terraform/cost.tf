@@ -17,7 +17,7 @@ locals {
   restore_point_puts = local.hours * 60 * (1 + local.brokers) + local.gb_in * 1000 / 16
   restore_point_gb   = local.gb_in / local.hours * 25
 
-  # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/FIGURES.md).
+  # Measured: PUT-class requests per GB offloaded and GETs per GB read from remote storage (docs/TESTING.md).
   puts_per_gb = 50
   gets_per_gb = 46
 
