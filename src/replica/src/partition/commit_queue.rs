@@ -3,7 +3,7 @@
 //! Appends arrive in groups: the partitions of one request, or the next requests of the producers
 //! that a commit has just acknowledged. A commit that begins with the first of a group makes the
 //! others wait for two flushes. So a commit waits briefly for as many requests as were in flight
-//! before. A single producer never waits.
+//! before. With one request in flight, a commit never waits.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
