@@ -41,6 +41,7 @@ mod share;
 mod table;
 pub mod telemetry;
 mod topics;
+pub mod traffic;
 mod transactions;
 mod validation;
 

@@ -14,6 +14,7 @@ use strandline_security::delegation::TokenSecret;
 use super::fetch_session::FetchSessions;
 use super::forwarding::Outbox;
 use super::telemetry::ClientTelemetry;
+use super::traffic::Traffic;
 use strandline_remote::Recovery;
 use strandline_remote::Tier;
 use strandline_services::balancing::Balancer;
@@ -47,6 +48,7 @@ pub struct Services {
     pub dynamic_security: Arc<DynamicSecurity>,
     pub listeners: Arc<ListenerTable>,
     pub outbox: Outbox,
+    pub traffic: Arc<Traffic>,
 }
 
 impl Services {

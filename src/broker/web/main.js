@@ -5,12 +5,13 @@ import { call, SESSION_ENDED } from "./lib/api.js";
 import { fill, h } from "./lib/dom.js";
 import { field, select } from "./lib/fields.js";
 import { currentRoute, href } from "./lib/route.js";
-import { announcements, button, empty, failure, heading, note } from "./lib/widgets.js";
+import { announcements, badge, button, empty, failure, heading, note } from "./lib/widgets.js";
 import { brokersView, brokerView, overviewView } from "./views/cluster.js";
 import { costView } from "./views/cost.js";
 import { forgetLag, groupsView, groupView } from "./views/groups.js";
 import { loginForm } from "./views/login.js";
 import { restoreView } from "./views/restore.js";
+import { securityView } from "./views/security.js";
 import { topicView } from "./views/topic.js";
 import { topicsView } from "./views/topics.js";
 
@@ -23,6 +24,7 @@ const SECTIONS = [
   { label: "Brokers", views: { brokers: brokersView, broker: brokerView }, needsCluster: true },
   { label: "Topics", views: { topics: topicsView, topic: topicView } },
   { label: "Groups", views: { groups: groupsView, group: groupView } },
+  { label: "Security", views: { security: securityView } },
   { label: "Cost", views: { cost: costView }, needsCluster: true },
   { label: "Restore points", views: { restore: restoreView }, needsCluster: true },
 ];
@@ -41,7 +43,7 @@ function replaceFrame(...content) {
 
 /** @type {() => HTMLElement} */
 const brand = () =>
-  h("div", { class: "brand" }, h("img", { src: "/console/assets/icon.svg", alt: "", width: 28, height: 28 }), "Strandline");
+  h("div", { class: "brand" }, h("img", { src: new URL("icon.svg", import.meta.url).href, alt: "", width: 28, height: 28 }), "Strandline");
 
 /** @type {(title: string, ...content: Child[]) => void} */
 function showAlone(title, ...content) {
@@ -81,7 +83,8 @@ function showConsole(session, user) {
   const account = user.has_session
     ? button("Log out", () => call("logout", {}).then(start, showFailure))
     : (session.takes_password || session.takes_token) && button("Log in", () => showLogin(session));
-  const footer = h("div", { class: "account" }, note(h("bdi", {}, user.principal), h("br"), `on broker ${user.broker}`), THEME, account);
+  const who = note(h("bdi", {}, user.principal), h("br"), `on broker ${user.broker} `, user.read_only && badge("read-only", "warn"));
+  const footer = h("div", { class: "account" }, who, THEME, account);
   replaceFrame(h("header", {}, button("Skip to content", focusTitle, { class: "skip" }), brand(), nav, footer), main, announcements);
   let visit = new AbortController();
 
@@ -98,7 +101,7 @@ function showConsole(session, user) {
         h("a", { href: href(Object.keys(section.views)[0] ?? ""), "aria-current": section === current && "page" }, section.label),
       ),
     );
-    const content = current?.views[name]?.(parameters, AbortSignal.any([frame.signal, visit.signal]));
+    const content = current?.views[name]?.(parameters, AbortSignal.any([frame.signal, visit.signal]), user);
     fill(main, content ?? [heading("Not found"), empty("The console has no such page", "Choose a section from the menu.")]);
     document.title = `${main.querySelector("h1")?.textContent} · Strandline`;
   };

@@ -6,38 +6,66 @@ interface Operations {
   login: [{ user: string; password: string } | { token: string }, Empty];
   logout: [Empty, Empty];
   describe_cluster: [Empty, Cluster];
-  list_topics: [{ filter?: string; internal?: boolean; sort?: string; page?: number }, Paged & Warned & { topics: Topic[] }];
-  describe_topic: [{ topic: string }, Warned & { topic: Topic }];
+  describe_traffic: [{ topic?: string }, Warned & TrafficSeries & { step_ms: number }];
+  preview_balance: [Empty, BalancePlan];
+  start_balance: [Empty, Empty];
+  cancel_balance: [Empty, Empty];
+  preview_decommission: [{ broker: number }, BalancePlan];
+  start_decommission: [{ broker: number }, Empty];
+  cancel_decommission: [{ broker: number }, Empty];
+  list_topics: [{ filter?: string; internal?: boolean; sort?: string; page?: number }, Paged & Warned & Deniable & { topics: Topic[] }];
+  describe_topic: [{ topic: string }, Warned & { topic: Topic; denials: Record<TopicAction, Denial> }];
   describe_partitions: [{ topic: string; page: number }, Paged & Warned & { partitions: Partition[]; tiered: boolean }];
   create_topic: [{ topic: string; partitions?: number; replication_factor?: number; settings: Record<string, string> }, Empty];
+  add_partitions: [{ topic: string; topic_id: string; partitions: number }, Empty];
+  preview_record_deletion: [{ topic: string; partition?: number; before: Seek }, RecordDeletion];
+  delete_records: [{ topic: string; topic_id: string; offsets: Record<number, number> }, Empty];
   preview_deletion: [{ topic: string }, { saved_at_ms: number | null }];
   delete_topic: [{ id: string }, Empty];
-  describe_settings: [SettingsOwner, { settings: Setting[] }];
+  describe_settings: [SettingsOwner, Deniable & { settings: Setting[] }];
   preview_setting: [SettingChange, Warned & { before: string | null; after: string | null; effects: string[] }];
   change_setting: [SettingChange, Empty];
   search: [Search, SearchResult];
   produce: [NewRecord, { partition: number; offset: number }];
-  list_groups: [{ filter: string; page: number }, Paged & Warned & { groups: GroupSummary[] }];
+  send_again: [Resending, { partition: number; offset: number }];
+  list_groups: [ListQuery, Paged & Warned & { groups: GroupSummary[] }];
   describe_group: [{ group: string; page: number; member_page: number }, GroupDetails];
   preview_reset: [{ group: string; topic: string; partition?: number; to: Seek }, { changes: OffsetChange[] }];
   reset_offsets: [{ group: string; topic: string; offsets: Record<number, number> }, Empty];
+  delete_group: [{ group: string }, Empty];
   cost: [{ topic?: string; what_if?: string; page: number }, Cost];
-  list_restore_points: [Empty, Warned & { points: RestorePoint[] }];
+  list_restore_points: [Empty, Warned & Deniable & { points: RestorePoint[] }];
   describe_restore_point: [{ point: number; filter: string; page: number }, Paged & { topics: SavedTopic[] }];
   take_restore_point: [Empty, { id: number }];
   clone_topic: [CloneRequest, CloneReport];
   undelete_topic: [CloneRequest, CloneReport];
+  /** `operations` has those of each resource type. */
+  list_acls: [ListQuery, Paged & Deniable & { acls: Acl[]; operations: [string, string[]][] }];
+  preview_acls: [AclChange, { acls: Acl[]; effects: string[] }];
+  change_acls: [AclChange, Empty];
+  describe_access: [{ principal: string; host?: string; name?: string; page: number }, Access];
+  list_users: [ListQuery, Paged & Deniable & { users: ScramUser[] }];
+  set_password: [{ user: string; password: string; is_new: boolean }, Empty];
+  delete_user: [{ user: string }, Empty];
+  list_quotas: [ListQuery, Paged & Deniable & { quotas: Quota[] }];
+  /** A null value removes a quota. */
+  change_quotas: [{ entity: QuotaEntity; values: Record<string, string | null> }, Empty];
 }
 
 type Empty = Record<string, never>;
 type Paging = { page: number; pages: number; total: number };
 type Paged = { paging: Paging };
 type Warned = { warnings: string[] };
+type ListQuery = { filter: string; page: number };
+/** The reason why the user may not take an action. */
+type Denial = string | null;
+/** For the changes that a page offers. */
+type Deniable = { denial: Denial };
 
-type User = { principal: string; has_session: boolean; describes_cluster: boolean; broker: number };
+type User = { principal: string; has_session: boolean; describes_cluster: boolean; read_only: boolean; broker: number };
 type Session = { user: User | null; takes_password: boolean; takes_token: boolean };
 
-interface Cluster {
+interface Cluster extends Deniable {
   topics: number;
   remote_bytes: number;
   listeners: Record<number, string[]>;
@@ -69,6 +97,30 @@ interface Broker {
   leaders: number;
   local_bytes: number | null;
   free_bytes: number | null;
+}
+
+/** The steps of the last hour, oldest first. */
+type TrafficSeries = Record<"bytes_in" | "bytes_out" | "remote_bytes" | "copy_lag_bytes", (number | null)[]>;
+
+type BrokerShare = { replicas: number; preferred_leaders: number; local_bytes: number };
+type BrokerChange = { id: number; before: BrokerShare; after: BrokerShare };
+
+interface BalancePlan {
+  brokers: BrokerChange[];
+  moves: number;
+  copies: number;
+  bytes: number;
+  largest_moves: { topic: string; partition: number; from: number[]; to: number[]; bytes: number }[];
+  unmovable_partitions: number;
+}
+
+type TopicAction = "produce" | "add_partitions" | "delete_records" | "delete" | "clone";
+
+interface RecordDeletion extends Warned {
+  topic_id: string;
+  /** The offsets from `start` to `before` are deleted. */
+  partitions: { partition: number; start: number; before: number; end: number }[];
+  groups_behind: string[];
 }
 
 interface Topic {
@@ -123,7 +175,8 @@ interface Search {
   direction: "forward" | "backward";
   from?: Seek;
   ranges?: OffsetRange[];
-  filter?: { pattern: string; regex: boolean; field?: string };
+  filter?: { pattern: string; regex: boolean; field?: string; path?: string; comparison: string };
+  formats: { key?: string; value?: string };
   isolation: string;
   limit: number;
   max_bytes: number;
@@ -138,6 +191,11 @@ interface SearchResult extends Warned {
   /** The readable offsets of each partition whose leader has responded. */
   logs: OffsetRange[];
   stop: "end" | "limit" | "bytes" | "time" | "error";
+  /** The reason why the filter could not read a record. */
+  undecoded: string | null;
+  /** No record has had the filter's field. */
+  missed_path: boolean;
+  resend_denial: Denial;
   /** Behind open transactions, and so hidden from `read_committed`. */
   unstable_offsets: number;
   /** A quota has delayed the search. */
@@ -148,7 +206,14 @@ interface SearchResult extends Warned {
 }
 
 /** The first bytes of a field of `size` bytes. */
-type Excerpt = { base64: string; size: number };
+interface Excerpt {
+  base64: string;
+  size: number;
+  /** `text` is JSON of `size` bytes, unless it is truncated. */
+  decoded?: { format: string; text: string; size: number; is_truncated: boolean };
+  /** The reason why `decoded` is missing or lacks a part. */
+  problem?: string;
+}
 
 interface KafkaRecord {
   partition: number;
@@ -163,6 +228,16 @@ interface KafkaRecord {
 /** Key and value are Base64. */
 type NewRecord = { topic: string; partition?: number; key: string | null; value: string | null; headers: [string, string][] };
 
+interface Resending {
+  topic: string;
+  topic_id?: string;
+  partition: number;
+  offset: number;
+  to: string;
+  to_partition?: number;
+  without_error_headers: boolean;
+}
+
 interface GroupSummary {
   group: { id: string; kind: "classic" | "consumer" | "share" | "streams"; state: string; coordinator: number };
   topics: string[];
@@ -170,7 +245,8 @@ interface GroupSummary {
 }
 
 interface GroupDetails extends GroupSummary, Paged, Warned {
-  offsets: { topic: string; partition: number; offset: number; end_offset: number | null; lag: number | null }[];
+  denials: Record<"reset" | "delete", Denial>;
+  offsets: { topic: string; partition: number; offset: number | null; end_offset: number | null; lag: number | null }[];
   members: { id: string; client_id: string; host: string; assignment: Record<string, number[]> }[];
   member_paging: Paging;
 }
@@ -208,3 +284,19 @@ type RestorePoint = { id: number; time_ms: number; complete: boolean; precedes_d
 type SavedTopic = { name: string; partitions: number; deleted: boolean; name_is_taken: boolean };
 type CloneRequest = { topic: string; to: string; point?: number; retention_ms?: number };
 type CloneReport = Warned & { topic: string; restore_point: { id: number; time_ms: number } };
+
+type Acl = Record<"principal" | "host" | "permission" | "operation" | "resource_type" | "pattern_type" | "name", string>;
+type AclChange = { create: Acl[] } | { delete: Acl[] };
+
+interface Access extends Paged, Warned {
+  principal: string;
+  host: string | null;
+  super_user: boolean;
+  resources: { resource_type: string; name: string; operations: string[] }[];
+  decisions: { resource_type: string; operation: string; allowed: boolean; reason: string; acl: Acl | null }[];
+}
+
+type ScramUser = { name: string; mechanisms: string[] };
+/** Names by type. Null is the default entity. */
+type QuotaEntity = Record<string, string | null>;
+type Quota = { entity: QuotaEntity; values: Record<string, number> };

@@ -1,10 +1,12 @@
 //! Committed positions: commit, look-up, deletion. A position is set or removed only once its record is committed.
 
+use std::collections::BTreeSet;
+
 use strandline_types::{Now, TopicPartition};
 use strandline_wire::ErrorCode;
 
 use crate::batch_kind::{BatchKind, ProducerMarker};
-use crate::classic::{GroupState, check_member, tombstone};
+use crate::classic::{GroupState, Subscription, check_member, tombstone};
 use crate::coordinator::GroupCoordinator;
 use crate::modern::{CommitKind, GroupType};
 use crate::outcome::{Effect, Outcome, Token};
@@ -189,6 +191,25 @@ impl GroupCoordinator {
             .get(group)
             .into_iter()
             .flat_map(|g| g.offsets.iter())
+    }
+
+    /// The topics whose partitions are all the group's to consume: those with a subscription or a
+    /// committed offset. Consumers that assign partitions themselves have none, and neither has a share group.
+    pub fn consumed_topics(&self, id: &str) -> BTreeSet<String> {
+        let mut topics = match (self.modern.get(id), self.groups.get(id)) {
+            (Some(group), _) if group.group_type() != GroupType::Share => group.subscribed_topics(),
+            (None, Some(group)) if group.uses_consumer_protocol() => match group.subscription() {
+                Subscription::Topics(topics) => topics,
+                Subscription::Unknown => BTreeSet::new(),
+            },
+            _ => return BTreeSet::new(),
+        };
+        for (partition, _) in self.offsets(id) {
+            if !topics.contains(&*partition.topic) {
+                topics.insert(partition.topic.to_string());
+            }
+        }
+        topics
     }
 
     pub fn delete_offsets(

@@ -169,6 +169,17 @@ impl TierStatus {
         lock(&self.partitions).get(partition)?.last_error.clone()
     }
 
+    /// The topic and the bytes of each partition that this broker leads and has yet to upload.
+    pub fn copy_lags(&self) -> Vec<(Arc<str>, u64)> {
+        let partitions = lock(&self.partitions);
+        let behind = partitions
+            .iter()
+            .filter(|(_, status)| status.leads && status.copy_lag_bytes > 0);
+        behind
+            .map(|(tp, status)| (tp.topic.clone(), status.copy_lag_bytes))
+            .collect()
+    }
+
     pub fn all(&self) -> Vec<PartitionTierStatus> {
         lock(&self.partitions).values().cloned().collect()
     }

@@ -6,6 +6,7 @@ pub mod authorizer;
 mod client_security;
 pub mod delegation;
 mod files;
+pub mod http;
 pub mod jaas;
 mod links;
 mod principal;

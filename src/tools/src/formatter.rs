@@ -7,8 +7,8 @@ use strandline_client::Consumed;
 
 use crate::command::Failure;
 use crate::deserializer::Deserializer;
-use crate::internal_records::{InternalRecord, RecordKind};
 use crate::properties::Properties;
+use strandline_decode::internal::{InternalRecord, RecordKind};
 
 const PROPERTIES: [&str; 15] = [
     "print.timestamp",

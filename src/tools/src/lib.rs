@@ -29,7 +29,6 @@ mod get_offsets;
 mod group_options;
 mod groups;
 mod include_list;
-mod internal_records;
 mod leader_election;
 mod log_dirs;
 mod metadata_quorum;

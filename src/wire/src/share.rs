@@ -45,6 +45,7 @@ pub fn next_session_epoch(epoch: i32) -> i32 {
 }
 
 flexible! {
+    #[derive(serde::Serialize)]
     pub struct TopicData<P> {
         topic_id: Uuid,
         partitions: Vec<P>,

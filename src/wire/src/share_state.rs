@@ -16,6 +16,7 @@ flexible! {
     }
 
     /// Offsets with one delivery state.
+    #[derive(serde::Serialize)]
     pub struct StateBatch {
         first_offset: i64,
         last_offset: i64,

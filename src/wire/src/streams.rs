@@ -36,11 +36,13 @@ flexible! {
         shutdown_application: bool,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Topology {
         epoch: i32,
         subtopologies: Vec<Subtopology>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Subtopology {
         id: String,
         source_topics: Vec<String>,
@@ -52,12 +54,14 @@ flexible! {
     }
 
     /// Positions in the lists of the subtopology.
+    #[derive(serde::Serialize)]
     pub struct CopartitionGroup {
         source_topics: Vec<i16>,
         source_topic_regex: Vec<i16>,
         repartition_source_topics: Vec<i16>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct TopicInfo {
         name: String,
         /// 0 leaves the number to the coordinator.
@@ -67,11 +71,13 @@ flexible! {
         configs: Vec<KeyValue>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct KeyValue {
         key: String,
         value: String,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Endpoint {
         host: String,
         port: u16,
@@ -83,6 +89,7 @@ flexible! {
         offset: i64,
     }
 
+    #[derive(serde::Serialize)]
     pub struct TaskIds {
         subtopology_id: String,
         partitions: Vec<i32>,
@@ -174,6 +181,7 @@ flexible! {
         is_classic: bool,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Assignment {
         active_tasks: Vec<TaskIds>,
         standby_tasks: Vec<TaskIds>,

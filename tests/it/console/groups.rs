@@ -69,72 +69,194 @@ async fn every_type_of_group_shows_members_and_lag_and_is_reset_only_when_empty(
         Browser::at(brokers.http_address(leader % 3 + 1)),
         ["classic", "consumer", "share", "streams"],
     );
-    let until = async |operation, parameters: Value, pointer, expected: Value| {
-        eventually(
-            &format!("{operation} {parameters}: {pointer} is {expected}"),
-            || async {
-                (*browser
-                    .call(operation, parameters.clone())
-                    .await
-                    .ok()?
-                    .pointer(pointer)?
-                    == expected)
-                    .then_some(())
-            },
+    browser
+        .until(
+            "describe_group",
+            json!({"group": "classic"}),
+            "/lag",
+            json!(93),
         )
         .await;
-    };
-    until(
-        "describe_group",
-        json!({"group": "classic"}),
-        "/lag",
-        json!(93),
-    )
-    .await;
     for kind in kinds {
         let reset = json!({"group": kind, "topic": "t", "offsets": {"0": 40}});
         if kind != "classic" {
             heartbeat(&cluster, kind, 0).await;
-            until(
-                "describe_group",
-                json!({"group": kind}),
-                "/members/0/id",
-                json!("a"),
-            )
-            .await;
+            browser
+                .until(
+                    "describe_group",
+                    json!({"group": kind}),
+                    "/members/0/id",
+                    json!("a"),
+                )
+                .await;
             browser
                 .fails("reset_offsets", reset.clone(), "stop its members")
+                .await;
+            browser
+                .fails("delete_group", json!({"group": kind}), "stop its members")
                 .await;
             heartbeat(&cluster, kind, -1).await;
         }
         let by_time = json!({"group": kind, "topic": "t", "to": {"time": timestamp(40)}});
-        until("preview_reset", by_time, "/changes/0/after", json!(40)).await;
-        until("reset_offsets", reset, "", json!({})).await;
-        until(
-            "list_groups",
-            json!({"filter": kind}),
-            "/groups/0/group/kind",
-            json!(kind),
-        )
-        .await;
-        until(
-            "list_groups",
-            json!({"filter": kind}),
-            "/groups/0/lag",
-            json!(60),
-        )
-        .await;
+        browser
+            .until("preview_reset", by_time, "/changes/0/after", json!(40))
+            .await;
+        browser.until("reset_offsets", reset, "", json!({})).await;
+        browser
+            .until(
+                "list_groups",
+                json!({"filter": kind}),
+                "/groups/0/group/kind",
+                json!(kind),
+            )
+            .await;
+        browser
+            .until(
+                "list_groups",
+                json!({"filter": kind}),
+                "/groups/0/lag",
+                json!(60),
+            )
+            .await;
     }
     let marks = kinds.map(|group| json!({"group": group, "offset": 40}));
-    until(
-        "describe_partitions",
-        json!({"topic": "t"}),
-        "/partitions/0/committed",
-        json!(marks),
-    )
-    .await;
+    browser
+        .until(
+            "describe_partitions",
+            json!({"topic": "t"}),
+            "/partitions/0/committed",
+            json!(marks),
+        )
+        .await;
     let committed = strandline_client::committed(&cluster, "classic", None)
         .await
         .unwrap();
     assert_eq!(committed[&("t".into(), 0)].offset, 40);
+
+    for (kind, left) in kinds.into_iter().zip([3, 2, 1, 0]) {
+        browser.ok("delete_group", json!({"group": kind})).await;
+        assert_eq!(
+            browser.ok("list_groups", json!({})).await["paging"]["total"],
+            left
+        );
+    }
+    // Every type of record that these groups have written is decoded.
+    for (topic, types) in [
+        (
+            "__consumer_offsets",
+            &[
+                "commitTimestamp",
+                "ConsumerGroupCurrent",
+                "ShareGroupMember",
+                "StreamsGroupExtra",
+            ][..],
+        ),
+        ("__share_group_state", &["ShareSnapshot"]),
+    ] {
+        for wanted in types.iter().chain(&[""]) {
+            let query = json!({"topic": topic, "filter": {"pattern": wanted}, "limit": 500});
+            let found = browser.ok("search", search(query)).await;
+            assert!(!offsets(&found).is_empty(), "{wanted}");
+            assert!(!found.to_string().contains("problem"), "{found}");
+        }
+    }
+    let query = json!({"topic": "__consumer_offsets", "filter": {"path": "offset", "comparison": "equals", "pattern": "7"}});
+    let found = browser.ok("search", search(query)).await;
+    assert_eq!(
+        found["records"][0]["key"]["decoded"]["text"],
+        r#"{"group":"classic","topic":"t","partition":0}"#
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_without_a_committed_offset_counts_in_the_lag_and_in_its_metric() {
+    let brokers = TestCluster::start(3, &[]).await;
+    let leader = brokers.create_in_sync("t", &[]).await;
+    produce(&mut brokers.client(leader).await, "t", 1030, 20).await;
+    let browser = Browser::at(brokers.http_address(leader % 3 + 1));
+    let topic_id = browser.ok("describe_topic", json!({"topic": "t"})).await["topic"]["id"].take();
+    let deletion = json!({"topic": "t", "topic_id": topic_id, "offsets": {"0": 30}});
+    browser.ok("delete_records", deletion).await;
+    browser
+        .ok(
+            "add_partitions",
+            json!({"topic": "t", "topic_id": topic_id, "partitions": 2}),
+        )
+        .await;
+    let cluster = Cluster::new(&brokers.bootstrap(), ClientOptions::default());
+    let second = [(("t".into(), 1), 0)].into();
+    for group in ["consumer", "assigning"] {
+        eventually("an offset is committed", || async {
+            commit_offsets(&cluster, group, ("", -1), &second)
+                .await
+                .ok()
+        })
+        .await;
+    }
+    let metrics = async |group: &str, expected: &[&str]| {
+        eventually(
+            &format!("the metrics of {group} are {expected:?}"),
+            || async {
+                let mut lines = Vec::new();
+                for id in brokers.ids() {
+                    let page = brokers.http_get(id, "/metrics").await;
+                    let label = format!("{{group=\"{group}\",topic=\"t\",partition=");
+                    let own = page.lines().filter(|line| line.contains(&label));
+                    lines.extend(own.map(|line| {
+                        line.replace(&label, " ")
+                            .replace("kafka_consumergroup_", "")
+                    }));
+                }
+                (lines == expected).then_some(())
+            },
+        )
+        .await;
+    };
+    let committed = [r#"current_offset "1"} 0"#, r#"lag "1"} 0"#];
+    let whole = [committed[0], r#"lag "0"} 1000"#, committed[1]];
+
+    // The lag stays when the last member has left.
+    for epoch in [0, -1] {
+        heartbeat(&cluster, "consumer", epoch).await;
+        browser
+            .until(
+                "list_groups",
+                json!({"filter": "consumer"}),
+                "/groups/0/lag",
+                json!(1000),
+            )
+            .await;
+        let row =
+            json!({"topic": "t", "partition": 0, "offset": null, "end_offset": 1030, "lag": 1000});
+        browser
+            .until(
+                "describe_group",
+                json!({"group": "consumer"}),
+                "/offsets/0",
+                row,
+            )
+            .await;
+        metrics("consumer", &whole).await;
+    }
+    // A group may have no offset at all.
+    heartbeat(&cluster, "streams", 0).await;
+    browser
+        .until(
+            "describe_group",
+            json!({"group": "streams"}),
+            "/lag",
+            json!(1000),
+        )
+        .await;
+    metrics("streams", &[whole[1], whole[2]]).await;
+    // Consumers that assign partitions themselves may have left the others out on purpose.
+    browser
+        .until(
+            "describe_group",
+            json!({"group": "assigning"}),
+            "/lag",
+            json!(0),
+        )
+        .await;
+    metrics("assigning", &committed).await;
 }

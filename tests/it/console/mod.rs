@@ -1,13 +1,18 @@
 //! The console's API. `tests/it/security/console.rs` has its access rules, and `tests/system/console` its pages.
 
+mod administration;
+mod decoding;
+mod filters;
 mod groups;
 mod partitions;
 mod records;
+mod resending;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use strandline_security::ClientSecurity;
+use strandline_wire::batch::RecordHeader;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
@@ -87,6 +92,16 @@ impl Browser {
         );
     }
 
+    /// Repeats a request until the part of its response at `pointer` is `expected`.
+    pub async fn until(&self, operation: &str, parameters: Value, pointer: &str, expected: Value) {
+        let wanted = format!("{operation} {parameters}: {pointer} is {expected}");
+        eventually(&wanted, || async {
+            let response = self.call(operation, parameters.clone()).await.ok()?;
+            (*response.pointer(pointer)? == expected).then_some(())
+        })
+        .await;
+    }
+
     pub async fn log_in(&self, credentials: Value) -> Option<Self> {
         let (head, _) = self.post("login", &credentials).await;
         let cookie = head
@@ -116,5 +131,35 @@ pub(crate) fn values(found: &Value) -> Vec<Bytes> {
                 .unwrap()
                 .into()
         })
+        .collect()
+}
+
+fn record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[(&str, &[u8])]) -> RecordToWrite {
+    let headers = headers.iter().map(|(key, value)| RecordHeader {
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        value: Some(Bytes::copy_from_slice(value)),
+    });
+    RecordToWrite {
+        timestamp: timestamp(0),
+        key: key.map(Bytes::copy_from_slice),
+        value: value.map(Bytes::copy_from_slice),
+        headers: headers.collect(),
+    }
+}
+
+/// Appends to partition 0 of a topic, which it creates if need be.
+async fn append(broker: &TestBroker, topic: &str, records: &[RecordToWrite]) {
+    let mut client = broker.client().await;
+    client.create_topic(topic, 1, &[]).await.unwrap();
+    client
+        .produce(topic, 0, Compression::Lz4, records)
+        .await
+        .unwrap();
+}
+
+fn offsets(found: &Value) -> Vec<u64> {
+    let records = found["records"].as_array().unwrap().iter();
+    records
+        .map(|record| record["offset"].as_u64().unwrap())
         .collect()
 }

@@ -13,6 +13,24 @@ fn password(user: &str) -> Value {
     json!({"user": user, "password": user})
 }
 
+fn acl(
+    principal: &str,
+    permission: &str,
+    operation: &str,
+    resource_type: &str,
+    name: &str,
+) -> Value {
+    json!({
+        "principal": principal,
+        "host": "*",
+        "permission": permission,
+        "operation": operation,
+        "resource_type": resource_type,
+        "pattern_type": "LITERAL",
+        "name": name,
+    })
+}
+
 async fn principal(browser: &Browser) -> Option<String> {
     let session = browser.call("session", json!({})).await.ok()?;
     session["user"]["principal"].as_str().map(str::to_owned)
@@ -55,6 +73,21 @@ async fn without_authentication_only_the_own_page_on_this_machine_is_served() {
     broker.set_property("strandline.console.allowed.hosts", hosts);
     broker.resume().await;
     let proxied = Browser::at(broker.http_address()).with("x-forwarded-for", "192.0.2.1");
+    // A proxy may drop the port from the host.
+    for (host, is_served) in [
+        ("url.example", true),
+        ("url.example:81", false),
+        ("other", false),
+    ] {
+        let browser = proxied
+            .with("origin", "http://url.example:8080")
+            .with("host", host);
+        assert_eq!(
+            browser.call("describe_topic", topic.clone()).await.is_ok(),
+            is_served,
+            "{host}"
+        );
+    }
     for host in ["console.example:9644", "url.example"] {
         let browser = proxied.with("host", host);
         browser.ok("describe_topic", topic.clone()).await;
@@ -130,6 +163,9 @@ async fn a_user_has_the_acls_and_the_audit_log_of_a_kafka_client() {
         written
     );
     let setting = json!({"topic": "t", "name": "retention.ms", "value": "1"});
+    let id = &listed["topics"][0]["id"];
+    let acls = [acl("alice", "ALLOW", "ALL", "TOPIC", "*")];
+    let copy = |from: &str| json!({"topic": from, "partition": 0, "offset": 0, "to": "t"});
     for (operation, parameters) in [
         (
             "search",
@@ -162,6 +198,48 @@ async fn a_user_has_the_acls_and_the_audit_log_of_a_kafka_client() {
         ("take_restore_point", json!({})),
         ("clone_topic", json!({"topic": "t", "to": "u"})),
         ("undelete_topic", json!({"topic": "u"})),
+        ("describe_traffic", json!({})),
+        ("describe_traffic", json!({"topic": "hidden"})),
+        ("send_again", copy("hidden")),
+        (
+            "add_partitions",
+            json!({"topic": "t", "topic_id": id, "partitions": 2}),
+        ),
+        (
+            "preview_record_deletion",
+            json!({"topic": "hidden", "before": "latest"}),
+        ),
+        (
+            "delete_records",
+            json!({"topic": "t", "topic_id": id, "offsets": {"0": 5}}),
+        ),
+        ("delete_group", json!({"group": "g"})),
+        ("preview_balance", json!({})),
+        ("start_balance", json!({})),
+        ("cancel_balance", json!({})),
+        ("preview_decommission", json!({"broker": 1})),
+        ("start_decommission", json!({"broker": 1})),
+        ("cancel_decommission", json!({"broker": 1})),
+        ("list_acls", json!({})),
+        ("preview_acls", json!({"create": acls})),
+        ("change_acls", json!({"create": acls})),
+        ("change_acls", json!({"delete": acls})),
+        ("describe_access", json!({"principal": "bob"})),
+        (
+            "describe_access",
+            json!({"principal": "alice", "host": "192.0.2.1"}),
+        ),
+        ("list_users", json!({})),
+        (
+            "set_password",
+            json!({"user": "u", "password": "hunter2", "is_new": true}),
+        ),
+        ("delete_user", json!({"user": "u"})),
+        ("list_quotas", json!({})),
+        (
+            "change_quotas",
+            json!({"entity": {"user": null}, "values": {"producer_byte_rate": "1"}}),
+        ),
     ] {
         alice.fails(operation, parameters, "403").await;
     }
@@ -296,4 +374,110 @@ async fn credentials_for_metrics_open_the_console_only_if_a_setting_says_so() {
             );
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_preview_of_acls_names_who_is_locked_out_and_mistakes_are_rejected() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut broker = start_with_users(&[
+        ("allow.everyone.if.no.acl.found", "true"),
+        (
+            "sasl.enabled.mechanisms",
+            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+        ),
+        ("strandline.audit.log", file.path().to_str().unwrap()),
+    ])
+    .await;
+    let browser = Browser::at(broker.http_address());
+    let alice = browser.log_in(password("alice")).await.unwrap();
+    let effects =
+        async |change: Value| alice.ok("preview_acls", change).await["effects"].to_string();
+    let for_bob = [acl("bob", "ALLOW", "READ", "TOPIC", "t")];
+    assert!(
+        effects(json!({"create": for_bob}))
+            .await
+            .contains("only super users and users with an ACL")
+    );
+    alice.ok("change_acls", json!({"create": for_bob})).await;
+    let stored = alice.ok("list_acls", json!({})).await["acls"].take();
+    assert_eq!(
+        stored,
+        json!([acl("User:bob", "ALLOW", "READ", "TOPIC", "t")])
+    );
+    assert!(
+        effects(json!({"delete": stored}))
+            .await
+            .contains("last ACL")
+    );
+    assert_eq!(
+        effects(json!({"create": [acl("*", "DENY", "WRITE", "TOPIC", "t")]})).await,
+        "[]"
+    );
+    let on_cluster = [acl("bob", "ALLOW", "ALTER", "CLUSTER", "kafka-cluster")];
+    assert!(
+        effects(json!({"create": on_cluster}))
+            .await
+            .contains("You lose Alter")
+    );
+
+    let access = alice
+        .ok("describe_access", json!({"principal": "bob", "name": "t"}))
+        .await;
+    let decisions = access["decisions"].as_array().unwrap().iter();
+    let allowed = decisions.filter(|one| one["resource_type"] == "TOPIC" && one["allowed"] == true);
+    let allowed: Vec<_> = allowed
+        .map(|one| (&one["operation"], &one["acl"]))
+        .collect();
+    assert_eq!(
+        json!(allowed),
+        json!([["READ", stored[0]], ["DESCRIBE", stored[0]]])
+    );
+
+    for (key, value, expected) in [
+        ("principal", "user:bob", "no principal"),
+        ("principal", " ", "no principal"),
+        ("host", "10.0.0.0/8", "one IP address"),
+        ("name", "orders-*", "choose PREFIXED"),
+        ("operation", "ANY", "400"),
+    ] {
+        let mut wrong = for_bob[0].clone();
+        wrong[key] = value.into();
+        alice
+            .fails("change_acls", json!({"create": [wrong]}), expected)
+            .await;
+    }
+
+    // A new password replaces the old one in every mechanism.
+    let set = |password: &str, is_new: bool| json!({"user": "carol", "password": password, "is_new": is_new});
+    alice
+        .fails("set_password", set("hunter1", false), "404 user carol")
+        .await;
+    alice.ok("set_password", set("hunter1", true)).await;
+    alice
+        .fails("set_password", set("hunter2", true), "exists already")
+        .await;
+    alice.fails("set_password", set("", false), "empty").await;
+    alice.ok("set_password", set("hunter2", false)).await;
+    let logs_in = async |password: &str| {
+        browser
+            .log_in(json!({"user": "carol", "password": password}))
+            .await
+            .is_some()
+    };
+    assert_eq!(
+        [logs_in("hunter1").await, logs_in("hunter2").await],
+        [false, true]
+    );
+    alice.ok("delete_user", json!({"user": "carol"})).await;
+    assert!(!logs_in("hunter2").await);
+    broker.stop().await;
+    let lines = lines_of(file.path());
+    assert_eq!(
+        count(
+            &lines,
+            &json!({"request": "CreateAcls", "principal": "User:alice", "errors": []})
+        ),
+        1
+    );
+    assert!(!json!(lines).to_string().contains("hunter"));
 }

@@ -16,6 +16,8 @@ for (const width of [1360, 390]) {
         ["partitions", "topic?name=orders", "Partition 4", () => page.getByText("Partition 1", { exact: true }).click()],
         ["records", "topic?name=orders&tab=records", "Showing 50 records"],
         ["record", "topic?name=orders&tab=records&from=earliest&partition=0", "Showing 50", () => ui.click("Partition 0, offset 1")],
+        ["traffic", "topic?name=orders&tab=traffic", "Remote reads"],
+        ["quotas", "security?tab=quotas", "No quotas", () => ui.click("Set quota")],
         ["settings", "topic?name=orders&tab=settings", "(30 d)"],
         ["delete", "topic?name=orders&tab=cost", "Per month", () => ui.click("Delete")],
         ["groups", "groups", "backfill"],
@@ -71,6 +73,7 @@ test("empty lists, missing things and a broker that is down are explained", asyn
     ["no-topic", "topic?name=missing", "topic missing does not exist"],
     ["no-group", "group?id=%25%3F", "group %? does not exist"],
     ["no-broker", "broker?id=9", "broker 9 is not registered"],
+    ["no-authorizer", "security", "this cluster has no authorizer"],
     ["no-page", "constructor", "no such page"],
     ["new-cluster", "overview", "healthy"],
   ]) {

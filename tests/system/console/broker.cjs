@@ -1,4 +1,4 @@
-// A `strandline dev` process, and Kafka's tools against it.
+// A `strandline dev` process, and Kafka's tools against it or a cluster.
 
 const { execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");

@@ -39,7 +39,7 @@ test("a topic is created, and a shorter retention shows its effect before it app
   await ui.inspect("review");
   expect(stored()).toContain("retention.ms=86400000");
   await ui.click("Back");
-  await ui.enter({ Value: "7200000" });
+  await ui.enter({ Value: "2h" });
   await ui.click("Review");
   await ui.click("Apply");
   await ui.sees("Changed retention.ms");
@@ -67,14 +67,13 @@ test("a reset commits the offsets that it has shown, and the lag chart follows",
 
 test("a what-if changes the projection and no setting", async ({ page, ui, broker }) => {
   await ui.open(broker, "topic?name=orders&tab=cost");
-  await ui.enter({ Retention: "365 d" });
-  await ui.click("What if?");
+  await ui.enter({ Retention: "365 d", "Tiered storage": "Off" });
+  const isWhatIf = (response) => response.request().postData()?.includes("what_if");
+  const [response] = await Promise.all([page.waitForResponse(isWhatIf), ui.click("What if?")]);
   await ui.sees("nothing was changed");
-  const [longer, current] = (await page.locator(".stats dd").nth(1).textContent())
-    .replaceAll(",", "")
-    .match(/\d+\.\d\d/g)
-    .map(Number);
-  expect(longer).toBeGreaterThan(current);
+  // The page rounds both amounts to less than a cent.
+  const { projected, current_projected } = await response.json();
+  expect(projected).toBeGreaterThan(current_projected);
   expect(broker.tool("configs", "--describe --topic orders")).toContain("retention.ms=2592000000");
   await ui.enter({ "Other settings": "nonsense" });
   await ui.click("What if?");
@@ -112,6 +111,8 @@ test("a restore point gives a clone, and undeletes a topic", async ({ page, ui, 
   await ui.enter({ "New topic": "ledger-then" });
   await ui.click("Undelete");
   await ui.sees(`Created ledger-then from restore point ${point}`);
+  await ui.sees("from offset 2 are lost");
+  await ui.click("Close");
   await ui.follow("Restore points");
   await ui.click("Undelete a topic");
   await ui.enter({ "Deleted topic": "ledger" });
@@ -140,10 +141,7 @@ test("a user logs in, sees what the ACLs allow, and is logged out by a deletion"
   await ui.follow("open");
   await ui.follow("Records");
   await ui.sees("payload");
-  await ui.click("Produce record");
-  await ui.click("Produce");
-  await ui.sees("TOPIC_AUTHORIZATION_FAILED");
-  await ui.click("Cancel");
+  await expect(ui.button("Produce record")).toBeDisabled();
 
   broker.tool("configs", "--alter --user reader --delete-config SCRAM-SHA-512");
   await logIn("dev", /password="(\w+)"/.exec(fs.readFileSync(`${broker.directory}/client.properties`, "utf8"))[1]);

@@ -53,7 +53,7 @@ test("keys, values, headers and names stay text", async ({ page, ui, broker }) =
   broker.tool("topics", "--create --topic texts");
   await ui.open(broker, "topic?name=texts");
   await ui.click("Produce record");
-  await ui.enter({ Key: markup, Value: value, Headers: `h=${markup}` });
+  await ui.enter({ Key: markup, Value: value, Headers: `h = ${markup}` });
   await ui.inspect("produce");
   await ui.click("Produce");
   await ui.click("Partition 0, offset 0");

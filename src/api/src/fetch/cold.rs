@@ -162,6 +162,9 @@ pub(super) async fn read_remote(
     room.add(bytes);
     for (answer, partition, records, aborted) in found {
         remote.advance(&partition, records.next_offset);
+        call.services
+            .traffic
+            .count_remote_read(partition.id().topic_id, records.bytes);
         answer.records = records.slices.into_iter().map(Piece::Bytes).collect();
         if reader.is_read_committed() {
             answer.aborted_transactions = Some(aborted);

@@ -19,6 +19,7 @@ use thiserror::Error;
 
 pub use self::envelope::Outbox;
 use self::envelope::{Envelope, Ticket};
+use super::traffic::Rates;
 use super::{RequestHandler, Services};
 use strandline_remote::PartitionLayout;
 
@@ -54,6 +55,9 @@ pub(crate) enum ConsoleRequest {
     Sizes,
     #[n(3)]
     Layouts(#[n(0)] String, #[n(1)] Vec<i32>),
+    /// Of one topic, or of all. From level 4 on.
+    #[n(4)]
+    Traffic(#[n(0)] Option<TopicId>),
 }
 
 #[derive(Encode, Decode)]
@@ -67,6 +71,8 @@ pub(crate) enum ConsoleResponse {
     Sizes(#[n(0)] BTreeMap<TopicId, TopicSize>),
     #[n(4)]
     Layouts(#[n(0)] BTreeMap<i32, PartitionLayout>),
+    #[n(5)]
+    Traffic(#[n(0)] Vec<Option<Rates>>),
 }
 
 /// Of the partitions that one broker leads.
@@ -137,6 +143,19 @@ impl RequestHandler {
         }
     }
 
+    /// The steps of the last hour, oldest first. `broker` must be this one below level 4.
+    pub async fn traffic(
+        &self,
+        broker: BrokerId,
+        topic: Option<TopicId>,
+    ) -> Result<Vec<Option<Rates>>, ForwardError> {
+        let request = ConsoleRequest::Traffic(topic);
+        match self.call(broker, request, REPORT_TIMEOUT).await? {
+            ConsoleResponse::Traffic(steps) => Ok(steps),
+            _ => Err(ForwardError::Unexpected),
+        }
+    }
+
     async fn call(
         &self,
         broker: BrokerId,
@@ -156,6 +175,7 @@ impl RequestHandler {
             partitions,
             tier,
             outbox,
+            traffic,
             ..
         } = &*self.0;
         match request {
@@ -172,6 +192,7 @@ impl RequestHandler {
                 let envelope = outbox.take(ticket).ok_or(ForwardError::Collected)?;
                 Ok(ConsoleResponse::Envelope(envelope))
             }
+            ConsoleRequest::Traffic(topic) => Ok(ConsoleResponse::Traffic(traffic.report(topic))),
             ConsoleRequest::Sizes => {
                 let mut sizes = BTreeMap::<_, TopicSize>::new();
                 for partition in partitions.all().iter().filter(|p| p.is_leader()) {

@@ -272,6 +272,10 @@ impl Delivery<'_> {
         };
         self.remote.advance(partition, last.last_offset + 1);
         let records = read.into_batches_of(first.first_offset..=last.last_offset);
+        if from < view.local_log_start_offset {
+            let traffic = &self.call.services.traffic;
+            traffic.count_remote_read(partition.id().topic_id, records.len());
+        }
         self.records_left -= acquired
             .iter()
             .map(|run| run.last_offset - run.first_offset + 1)

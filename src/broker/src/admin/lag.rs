@@ -2,18 +2,19 @@
 
 use strandline_coordinator::GroupCoordinator;
 use strandline_coordinator::share::{ShareCoordinator, ShareSnapshot};
+use strandline_metadata::ClusterImage;
 use strandline_types::TopicPartition;
 
 use strandline_api::Services;
-use strandline_services::coordinators::end_offsets;
+use strandline_services::coordinators::{end_offsets, start_offsets};
 
 /// A group's progress in one partition.
 pub struct GroupLag {
     pub group: String,
     pub partition: TopicPartition,
     /// The committed offset, or the start offset of a share group.
-    pub committed: i64,
-    /// Records that the group has yet to consume, in both tiers.
+    pub committed: Option<i64>,
+    /// Records that the group has yet to consume, in both tiers. Without a committed offset, these are all.
     pub lag: i64,
 }
 
@@ -29,7 +30,9 @@ pub struct Lags {
 pub async fn group_lags(broker: &Services) -> Lags {
     let mut offsets = Vec::new();
     for partition in broker.groups.running.partitions() {
-        let found = broker.groups.running.query(partition, committed_offsets);
+        let image = broker.node.quorum.image();
+        let read = move |coordinator: &GroupCoordinator| committed_offsets(coordinator, &image);
+        let found = broker.groups.running.query(partition, read);
         offsets.extend(found.await.unwrap_or_default());
     }
     let mut states = Vec::new();
@@ -54,18 +57,24 @@ pub async fn group_lags(broker: &Services) -> Lags {
         .iter()
         .map(|(_, partition, _)| partition)
         .chain(states.iter().map(|(_, partition, _)| partition));
-    let ends = end_offsets(
-        &broker.node,
-        &broker.partitions,
-        &broker.connections,
-        wanted.cloned().collect(),
-    )
-    .await;
+    let uncommitted = offsets.iter().filter(|(_, _, offset)| offset.is_none());
+    let uncommitted = uncommitted.map(|(_, partition, _)| partition.clone());
+    let Services {
+        node,
+        partitions,
+        connections,
+        ..
+    } = broker;
+    let (ends, starts) = tokio::join!(
+        end_offsets(node, partitions, connections, wanted.cloned().collect()),
+        start_offsets(node, partitions, connections, uncommitted.collect()),
+    );
     offsets.sort();
     let committed = offsets
         .into_iter()
         .filter_map(|(group, partition, committed)| {
-            let lag = ends.get(&partition)?.saturating_sub(committed).max(0);
+            let next = committed.or_else(|| starts.get(&partition).copied())?;
+            let lag = ends.get(&partition)?.saturating_sub(next).max(0);
             Some(GroupLag {
                 group,
                 partition,
@@ -85,7 +94,7 @@ pub async fn group_lags(broker: &Services) -> Lags {
             Some(GroupLag {
                 group: key.group,
                 partition,
-                committed: state.start_offset,
+                committed: Some(state.start_offset),
                 lag: lag?,
             })
         });
@@ -95,12 +104,27 @@ pub async fn group_lags(broker: &Services) -> Lags {
     }
 }
 
-fn committed_offsets(coordinator: &GroupCoordinator) -> Vec<(String, TopicPartition, i64)> {
+/// Includes the partitions that a group consumes and has no offset for.
+fn committed_offsets(
+    coordinator: &GroupCoordinator,
+    image: &ClusterImage,
+) -> Vec<(String, TopicPartition, Option<i64>)> {
     let modern = coordinator.list_modern().map(|(id, _, _)| id.to_owned());
     let mut all = Vec::new();
     for group in coordinator.list().map(|group| group.group).chain(modern) {
         let offsets = coordinator.offsets(&group);
-        all.extend(offsets.map(|(partition, at)| (group.clone(), partition.clone(), at.offset)));
+        all.extend(
+            offsets.map(|(partition, at)| (group.clone(), partition.clone(), Some(at.offset))),
+        );
+        let consumed = coordinator.consumed_topics(&group);
+        for topic in consumed.iter().filter_map(|name| image.topic(name)) {
+            let partitions = topic
+                .partitions
+                .keys()
+                .map(|n| TopicPartition::new(topic.name.clone(), *n));
+            let uncommitted = partitions.filter(|p| coordinator.offset(&group, p).is_none());
+            all.extend(uncommitted.map(|partition| (group.clone(), partition, None)));
+        }
     }
     all
 }

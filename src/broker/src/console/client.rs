@@ -13,6 +13,7 @@ use strandline_security::authorizer::{Requester, Resource};
 use strandline_types::BrokerId;
 use strandline_types::acl::{AclOperation, ResourceType};
 use strandline_wire::{ApiKey, text};
+use uuid::Uuid;
 
 use super::ConsoleError;
 use strandline_api::CONSOLE_CLIENT_ID;
@@ -92,11 +93,11 @@ impl UserClient {
         };
         let decision = authorizer.authorize(self.requester(), operation, resource);
         let is_allowed = decision.is_allowed;
-        let (api, kind) = match (resource.resource_type, operation) {
-            (ResourceType::Topic, AclOperation::Read) => (ApiKey::Fetch, "topic"),
-            (ResourceType::Topic, _) => (ApiKey::Metadata, "topic"),
-            (ResourceType::Group, _) => (ApiKey::DescribeGroups, "group"),
-            _ => (ApiKey::DescribeCluster, "cluster"),
+        let api = match (resource.resource_type, operation) {
+            (ResourceType::Topic, AclOperation::Read) => ApiKey::Fetch,
+            (ResourceType::Topic, _) => ApiKey::Metadata,
+            (ResourceType::Group, _) => ApiKey::DescribeGroups,
+            _ => ApiKey::DescribeCluster,
         };
         self.services().audit.note(&Event {
             peer: &self.peer,
@@ -105,27 +106,34 @@ impl UserClient {
             resource,
             decision,
         });
-        is_allowed.then_some(()).ok_or_else(|| {
-            ConsoleError::Denied(format!(
-                "{} lacks the ACL {operation:?} on {kind} {}",
-                self.peer.principal, resource.name
-            ))
-        })
+        let denied = || ConsoleError::Denied(self.lacks(operation, resource));
+        is_allowed.then_some(()).ok_or_else(denied)
+    }
+
+    pub(super) fn lacks(&self, operation: AclOperation, resource: Resource<'_>) -> String {
+        let kind = resource.resource_type.name().to_lowercase();
+        format!(
+            "{} lacks the ACL {operation:?} on {kind} {}",
+            self.peer.principal, resource.name
+        )
     }
 
     /// `Alter` on the cluster is enough for a clone, unless an ACL denies the user its source.
     pub fn check_clone_source(&self, topic: &str) -> Result<(), ConsoleError> {
-        let Some(authorizer) = self.services().authorization.current() else {
-            return Ok(());
-        };
-        for operation in [AclOperation::Read, AclOperation::Describe] {
-            let source = Resource::topic(topic);
-            let decision = authorizer.authorize(self.requester(), operation, source);
-            if matches!(decision.rule, Rule::Entry(_)) {
-                self.require(operation, source)?;
-            }
-        }
-        Ok(())
+        let denied = self.denied_by_entry(topic);
+        denied.map_or(Ok(()), |operation| {
+            self.require(operation, Resource::topic(topic))
+        })
+    }
+
+    pub(super) fn denied_by_entry(&self, topic: &str) -> Option<AclOperation> {
+        let authorizer = self.services().authorization.current()?;
+        let mut operations = [AclOperation::Read, AclOperation::Describe].into_iter();
+        operations.find(|operation| {
+            let decision =
+                authorizer.authorize(self.requester(), *operation, Resource::topic(topic));
+            !decision.is_allowed && matches!(decision.rule, Rule::Entry(_))
+        })
     }
 
     /// A user who may not describe the topic does not learn whether it exists.
@@ -133,6 +141,21 @@ impl UserClient {
         self.require(AclOperation::Describe, Resource::topic(name))?;
         let topic = self.image().topic(name).cloned();
         topic.ok_or_else(|| ConsoleError::NotFound(format!("topic {name} does not exist")))
+    }
+
+    /// The topic that a preview or a search has shown, and not a successor with its name.
+    pub(super) fn same_topic(
+        &self,
+        name: &str,
+        id: Option<Uuid>,
+    ) -> Result<Arc<TopicImage>, ConsoleError> {
+        let topic = self.topic(name)?;
+        if id.is_some_and(|id| id != topic.id.0) {
+            return Err(ConsoleError::NotFound(format!(
+                "topic {name} was deleted and created again; start anew"
+            )));
+        }
+        Ok(topic)
     }
 
     pub(super) fn sees_topic(&self, name: &str) -> bool {
@@ -159,7 +182,7 @@ impl UserClient {
             .collect()
     }
 
-    fn requester(&self) -> Requester<'_> {
+    pub(super) fn requester(&self) -> Requester<'_> {
         Requester {
             principal: &self.peer.principal,
             host: &self.peer.host,

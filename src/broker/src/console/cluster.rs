@@ -27,6 +27,7 @@ impl UserClient {
             .map(|(_, log)| log.readable_bytes());
         Ok(json!({
             "status": status,
+            "denial": self.cluster_denial(),
             "topics": image.topics().filter(|topic| !is_internal_topic(&topic.name)).count(),
             "remote_bytes": remote_bytes.fold(0, u64::saturating_add),
             "listeners": listeners.collect::<BTreeMap<_, Vec<_>>>(),

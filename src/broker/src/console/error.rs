@@ -4,6 +4,7 @@ use strandline_wire::ErrorCode;
 use thiserror::Error;
 
 use strandline_remote::RecoveryError;
+use strandline_services::balancing::BalancingError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ConsoleError {
@@ -18,6 +19,8 @@ pub(crate) enum ConsoleError {
     Unavailable(String),
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
+    #[error(transparent)]
+    Balancing(#[from] BalancingError),
 }
 
 impl ConsoleError {

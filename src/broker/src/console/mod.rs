@@ -4,21 +4,27 @@
 //! `api` layer applies ACLs, quotas and the audit log. An operation without a Kafka API calls
 //! [`UserClient::require`] first. HTTP and authentication are in `admin/http/console`.
 
+mod balancing;
 mod client;
 mod cluster;
+mod denials;
 mod error;
 mod groups;
 mod offsets;
 mod page;
 mod produce;
+mod registry;
 mod search;
+mod security;
 mod settings;
 mod storage;
 mod topics;
+mod traffic;
 mod warnings;
 
 pub(crate) use client::UserClient;
 pub(crate) use error::ConsoleError;
+pub(crate) use registry::{Registry, SchemaCache};
 
 /// The parameters of an operation that has none.
 #[derive(serde::Deserialize)]

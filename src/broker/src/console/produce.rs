@@ -1,4 +1,4 @@
-//! Produces one record, with `acks=all` and without retries.
+//! Produces a new record or a copy of a stored one, with `acks=all` and without retries.
 
 use std::time::Duration;
 
@@ -12,13 +12,20 @@ use serde::Deserialize;
 use serde_json::json;
 use strandline_client::partition_of_key;
 use strandline_node::runtime::clock::now_ms;
+use strandline_security::authorizer::Resource;
+use strandline_types::Offset;
+use strandline_types::acl::AclOperation;
 use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
 use strandline_wire::text;
+use uuid::Uuid;
 
 use super::client::REQUEST_TIMEOUT_MS;
 use super::error::{check, only};
 use super::{ConsoleError, Reply, UserClient};
+
+/// A larger stored value may have passed `max.message.bytes` only because it was compressed.
+const MAX_UNCOMPRESSED_BYTES: usize = 64 << 10;
 
 /// Key and value are Base64.
 #[derive(Deserialize)]
@@ -33,6 +40,29 @@ pub(crate) struct NewRecord {
     value: Option<String>,
     #[serde(default)]
     headers: Vec<(String, String)>,
+}
+
+/// The headers of the dead letters of share groups, Kafka Connect, Kafka Streams and Spring.
+const ERROR_HEADERS: [&str; 4] = [
+    SHARE_ERROR_HEADERS,
+    "__connect.errors.",
+    "__streams.errors.",
+    "kafka_dlt-",
+];
+const SHARE_ERROR_HEADERS: &str = "__dlq.errors.";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Resending {
+    topic: String,
+    topic_id: Option<Uuid>,
+    partition: i32,
+    offset: Offset,
+    to: String,
+    /// As the partition of a [`NewRecord`].
+    to_partition: Option<i32>,
+    #[serde(default)]
+    without_error_headers: bool,
 }
 
 fn decode(name: &str, field: Option<String>) -> Result<Option<Bytes>, ConsoleError> {
@@ -53,7 +83,6 @@ fn in_doubt(error: ConsoleError) -> ConsoleError {
 
 impl UserClient {
     pub async fn produce(self, new: NewRecord) -> Reply {
-        let topic = self.topic(&new.topic)?;
         let headers = new.headers.into_iter().map(|(key, value)| RecordHeader {
             key: key.into(),
             value: Some(value.into()),
@@ -64,7 +93,65 @@ impl UserClient {
             value: decode("value", new.value)?,
             headers: headers.collect(),
         };
-        let partition = match (new.partition, &record.key) {
+        self.append(new.topic, new.partition, record, Compression::None)
+            .await
+    }
+
+    /// Copies the bytes of the key, the value and the headers. The timestamp is new.
+    pub async fn send_again(self, resending: Resending) -> Reply {
+        self.require(AclOperation::Read, Resource::topic(&resending.topic))?;
+        let source = self.same_topic(&resending.topic, resending.topic_id)?;
+        let mut stored = self
+            .read_record(&source, resending.partition, resending.offset)
+            .await?;
+        let has_prefix =
+            |header: &RecordHeader, prefix: &str| header.key.starts_with(prefix.as_bytes());
+        if stored.key.is_none()
+            && stored.value.is_none()
+            && stored
+                .headers
+                .iter()
+                .any(|header| has_prefix(header, SHARE_ERROR_HEADERS))
+        {
+            let reason =
+                "this dead letter has no copy of its record; send the original record instead";
+            return Err(ConsoleError::Invalid(reason.into()));
+        }
+        if resending.without_error_headers {
+            stored.headers.retain(|header| {
+                !ERROR_HEADERS
+                    .iter()
+                    .any(|prefix| has_prefix(header, prefix))
+            });
+        }
+        let record = RecordToWrite {
+            timestamp: now_ms(),
+            key: stored.key,
+            value: stored.value,
+            headers: stored.headers,
+        };
+        let is_large = record
+            .value
+            .as_ref()
+            .is_some_and(|value| value.len() > MAX_UNCOMPRESSED_BYTES);
+        let compression = if is_large {
+            Compression::Zstd
+        } else {
+            Compression::None
+        };
+        self.append(resending.to, resending.to_partition, record, compression)
+            .await
+    }
+
+    async fn append(
+        &self,
+        name: String,
+        partition: Option<i32>,
+        record: RecordToWrite,
+        compression: Compression,
+    ) -> Reply {
+        let topic = self.topic(&name)?;
+        let partition = match (partition, &record.key) {
             (Some(partition), _) => partition,
             (None, _) if record.value.is_none() && topic.partitions.len() > 1 => {
                 let reason = "a tombstone needs the partition that has its key, because clients hash keys differently; search for the key to find it";
@@ -79,13 +166,13 @@ impl UserClient {
             }
         };
         let leader = self.leader(&topic.name, partition)?;
-        let mut batch = BatchBuilder::new(Compression::None);
+        let mut batch = BatchBuilder::new(compression);
         batch.push(&record);
         let data = PartitionProduceData::default()
             .with_index(partition)
             .with_records(Some(batch.build()));
         let data = TopicProduceData::default()
-            .with_name(m::TopicName(text(new.topic)))
+            .with_name(m::TopicName(text(name)))
             .with_partition_data(vec![data]);
         let request = m::ProduceRequest::default()
             .with_acks(-1)

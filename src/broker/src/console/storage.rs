@@ -11,6 +11,7 @@ use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
 
+use super::denials::NO_TIERED_STORAGE;
 use super::page::{name_filter, page_of};
 use super::{ConsoleError, NoParameters, Reply, UserClient};
 use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError};
@@ -120,7 +121,9 @@ impl UserClient {
                 "precedes_deletion": point.precedes_deletion,
             })
         });
-        Ok(json!({"points": points.collect::<Vec<_>>(), "warnings": warnings}))
+        Ok(
+            json!({"points": points.collect::<Vec<_>>(), "warnings": warnings, "denial": self.cluster_denial()}),
+        )
     }
 
     /// The topics in a restore point, the deleted ones first.
@@ -176,9 +179,8 @@ impl UserClient {
 
     fn recovery(&self, operation: AclOperation) -> Result<&Arc<Recovery>, ConsoleError> {
         self.require(operation, Resource::CLUSTER)?;
-        let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
         let recovery = self.services().recovery.as_ref();
-        recovery.ok_or_else(|| ConsoleError::NotFound(reason.into()))
+        recovery.ok_or_else(|| ConsoleError::NotFound(NO_TIERED_STORAGE.into()))
     }
 }
 

@@ -14,6 +14,7 @@ use strandline_node::security::{
 use strandline_security::SecurityProtocol;
 use strandline_tiering::cache::DiskCache;
 
+use crate::console::Registry;
 use crate::network::BindError;
 use crate::network::endpoints::{bind_blocking, bind_http};
 use crate::server::founding::{Founding, first_records, founding};
@@ -36,6 +37,7 @@ impl Prepared {
         if settings.roles.broker {
             token_secret(&file)?;
             Audit::of(&file)?;
+            Registry::of(&file)?;
         }
         check_no_restore(settings)?;
         let founding = founding(settings)??;

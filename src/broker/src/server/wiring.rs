@@ -34,6 +34,7 @@ use crate::network::{Reconfigurer, SocketServer};
 use strandline_api::fetch_session::FetchSessions;
 use strandline_api::forwarding::Outbox;
 use strandline_api::telemetry::ClientTelemetry;
+use strandline_api::traffic::TrafficSampler;
 use strandline_api::{RequestHandler, Services};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
@@ -163,6 +164,7 @@ impl Components {
         });
         let handler = RequestHandler::new(Services {
             outbox: Outbox::default(),
+            traffic: Arc::default(),
             balancer,
             recovery,
             node,
@@ -274,6 +276,8 @@ impl Components {
         };
         tasks.schedule(node, cleanup);
         tasks.schedule(node, HangingTransactions::new(transactions()));
+        let sampler = TrafficSampler::new(broker.traffic.clone(), broker.tier.clone());
+        tasks.schedule(node, sampler);
 
         if let Some(recovery) = &broker.recovery {
             let tier = &recovery.tier;

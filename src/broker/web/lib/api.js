@@ -3,6 +3,8 @@
 /** The event on `window` after the broker has rejected the session. */
 export const SESSION_ENDED = "session-ended";
 
+/** Relative to this file, because a proxy may serve the console under any path. */
+const API = new URL("../../api/", import.meta.url);
 /** Longer than the largest budget of a search. */
 const TIMEOUT_MS = 75_000;
 /** These operations copy records, and the broker limits their time. */
@@ -19,7 +21,7 @@ export async function call(operation, parameters, signal) {
   const deadline = LONG_OPERATIONS.includes(operation) ? undefined : AbortSignal.timeout(TIMEOUT_MS);
   let response, body;
   try {
-    response = await fetch(`/console/api/${operation}`, {
+    response = await fetch(new URL(operation, API), {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify(parameters),

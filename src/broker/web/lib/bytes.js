@@ -1,5 +1,7 @@
 // The bytes of keys, values and headers as JSON, text or hex, and back.
 
+import { h } from "./dom.js";
+
 const HEX_ROW_BYTES = 16;
 const MAX_INDENT = 40;
 
@@ -8,6 +10,11 @@ export const bytesOf = (excerpt) => Uint8Array.from(atob(excerpt.base64), (chara
 
 /** @type {(excerpt: Excerpt | null) => boolean} */
 export const isTruncated = (excerpt) => excerpt !== null && atob(excerpt.base64).length < excerpt.size;
+
+/** @type {(record: KafkaRecord) => boolean} */
+export function isPartial({ key, value, headers, header_count }) {
+  return headers.length < header_count || [key, value, ...headers.flat()].some((one) => isTruncated(one) || one?.decoded?.is_truncated);
+}
 
 /** @type {(bytes: Uint8Array) => string} */
 export const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
@@ -40,20 +47,37 @@ export function hexDump(bytes) {
 }
 
 /**
- * Changes only white space: parsed values would lose large numbers, duplicate keys and the order of keys.
+ * Replaces the escapes that JSON does not demand, as the broker's filter does. The text may be truncated.
+ * @type {(text: string) => string}
+ */
+export function unescapeJson(text) {
+  if (!/^\s*[[{"]/.test(text)) return text;
+  return text.replace(/((?:\\u[0-9a-fA-F]{4})+|\\\/)|\\./g, (escape, isOptional) =>
+    isOptional ? JSON.stringify(JSON.parse(`"${escape}"`)).slice(1, -1) : escape,
+  );
+}
+
+/** @type {(text: string) => boolean} */
+export function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Changes only white space and escapes: parsed values would lose large numbers, duplicate keys and the order of keys.
  * Null if the text is not JSON.
  * @type {(text: string) => string | null}
  */
 export function indentJson(text) {
-  try {
-    JSON.parse(text);
-  } catch {
-    return null;
-  }
+  if (!isJson(text)) return null;
   let depth = 0;
   /** @type {(change: number) => string} */
   const newLine = (change) => `\n${"  ".repeat(Math.min((depth += change), MAX_INDENT))}`;
-  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[[\]{},:]|\s+/g, (token) => {
+  return unescapeJson(text).replace(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[[\]{},:]|\s+/g, (token) => {
     if (token === "{" || token === "[") return token + newLine(1);
     if (token === "}" || token === "]") return newLine(-1) + token;
     if (token === ",") return token + newLine(0);
@@ -71,4 +95,11 @@ export function toBase64(text, encoding) {
 function parseHex(text) {
   if (text.replace(/[0-9a-f]{2}|\s/gi, "")) throw new Error("Hex needs two digits for each byte, such as 00 ff.");
   return Uint8Array.from(text.match(/\S\S/g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+/** @type {(name: string, parts: BlobPart[]) => void} */
+export function download(name, parts) {
+  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
+  h("a", { href, download: name }).click();
+  URL.revokeObjectURL(href);
 }

@@ -4,6 +4,10 @@ import { h, svg } from "./dom.js";
 import { count, dateTime } from "./format.js";
 
 /** @typedef {{ time: number, value: number | null }} Sample */
+/** @typedef {{ name: string, format: (value: number | null) => string }} Quantity */
+
+/** @type {Quantity} */
+const LAG = { name: "Lag", format: count };
 
 /** @type {(start: number, end: number) => (value: number) => string} */
 export const scale = (start, end) => (value) => `${100 * Math.min(1, Math.max(0, (value - start) / (end - start || 1)))}%`;
@@ -37,9 +41,9 @@ const peak = (samples) => Math.max(1, ...samples.map((sample) => sample.value ??
 
 /**
  * An unknown value leaves a gap.
- * @type {(samples: Sample[]) => SVGElement}
+ * @type {(samples: Sample[], quantity?: Quantity) => SVGElement}
  */
-export function sparkline(samples) {
+export function sparkline(samples, { name, format } = LAG) {
   const [x, y] = [scale(samples[0]?.time ?? 0, samples.at(-1)?.time ?? 0), scale(peak(samples), 0)];
   const lines = samples.map(({ time, value }, index) => {
     const before = samples[index - 1];
@@ -49,11 +53,12 @@ export function sparkline(samples) {
       svg(
         "line",
         { x1: x(from.time), y1: y(from.value ?? value), x2: x(time), y2: y(value) },
-        svg("title", {}, `${dateTime(time)}: ${count(value)}`),
+        svg("title", {}, `${dateTime(time)}: ${format(value)}`),
       )
     );
   });
-  const label = `Lag from ${count(samples[0]?.value ?? null)} to ${count(samples.at(-1)?.value ?? null)}`;
+  const known = samples.filter((sample) => sample.value !== null);
+  const label = `${name} from ${format(known[0]?.value ?? null)} to ${format(known.at(-1)?.value ?? null)}`;
   return svg("svg", { class: "sparkline", role: "img", "aria-label": label }, lines);
 }
 
@@ -65,8 +70,8 @@ export const axis = (...labels) =>
     labels.map((label) => h("span", {}, label)),
   );
 
-/** @type {(samples: Sample[]) => HTMLElement} */
-export function lineChart(samples) {
+/** @type {(samples: Sample[], quantity?: Quantity) => HTMLElement} */
+export function lineChart(samples, quantity = LAG) {
   const times = [samples[0], samples.at(-1)].map((sample) => sample && dateTime(sample.time));
-  return h("div", { class: "card chart" }, axis(count(peak(samples)), "0"), sparkline(samples), axis(...times));
+  return h("div", { class: "card chart" }, axis(quantity.format(peak(samples)), "0"), sparkline(samples, quantity), axis(...times));
 }

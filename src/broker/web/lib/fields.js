@@ -2,7 +2,7 @@
 
 /** @import { Attributes } from "./dom.js" */
 import { h } from "./dom.js";
-import { TIME_ZONE } from "./format.js";
+import { dateTime, TIME_ZONE } from "./format.js";
 
 let lastId = 0;
 
@@ -60,21 +60,21 @@ export function form(attributes, submit, ...children) {
 }
 
 /**
- * One NAME=VALUE on each line. The value keeps its spaces and further equal signs.
+ * One NAME=VALUE on each line, without the spaces around either. The value keeps further equal signs.
  * @type {(text: string) => [string, string][]}
  */
 export function parsePairs(text) {
   return text.split("\n").flatMap((line, index) => {
     const at = line.indexOf("=");
     if (!line.trim()) return [];
-    if (at < 1) throw new Error(`Line ${index + 1} is not NAME=VALUE: ${line}`);
-    return [[line.slice(0, at), line.slice(at + 1)]];
+    if (at < 0 || !line.slice(0, at).trim()) throw new Error(`Line ${index + 1} is not NAME=VALUE: ${line}`);
+    return [[line.slice(0, at).trim(), line.slice(at + 1).trim()]];
   });
 }
 
 /**
  * Chooses a place in a partition. `update` shows the input of the chosen kind.
- * @type {(label: string) => { fields: Child, kind: HTMLSelectElement, update: () => void, read: () => Seek }}
+ * @type {(label: string) => { fields: Child, kind: HTMLSelectElement, update: () => void, setTime: (ms: number) => void, read: () => Seek }}
  */
 export function seekFields(label) {
   const offset = integerInput({ name: "offset", required: true });
@@ -98,13 +98,22 @@ export function seekFields(label) {
     }
   }
 
+  /** The control has no milliseconds, and cannot tell the two passes of an hour apart when the clocks go back. */
+  let given = { value: "", ms: 0 };
+
+  /** @type {(ms: number) => void} */
+  function setTime(ms) {
+    time.value = dateTime(ms).replace(" ", "T");
+    given = { value: time.value, ms };
+  }
+
   /** @type {() => Seek} */
   function read() {
     if (kind.value === "offset") return { offset: Number(offset.value) };
-    if (kind.value === "time") return { time: new Date(time.value).getTime() };
+    if (kind.value === "time") return { time: time.value === given.value ? given.ms : new Date(time.value).getTime() };
     return kind.value === "earliest" ? "earliest" : "latest";
   }
 
   update();
-  return { fields, kind, update, read };
+  return { fields, kind, update, setTime, read };
 }

@@ -3,7 +3,7 @@
 /** @typedef {Record<string, string | number>} RouteParameters */
 /**
  * The signal aborts when the user leaves the view.
- * @typedef {(parameters: URLSearchParams, signal: AbortSignal) => Child} View
+ * @typedef {(parameters: URLSearchParams, signal: AbortSignal, user: User) => Child} View
  */
 
 /** @type {(view: string, parameters?: RouteParameters) => string} */

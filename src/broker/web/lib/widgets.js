@@ -95,6 +95,15 @@ export function pager({ page, pages, total }, show) {
   );
 }
 
+/**
+ * Links to the tabs of a view, and the content of the chosen one. Each tab is an id, a label and its content.
+ * @type {(label: string, tabs: [string, string, () => Child][], chosen: string, address: (tab: string) => string) => Child}
+ */
+export function tabbed(label, tabs, chosen, address) {
+  const links = tabs.map(([tab, text]) => h("a", { href: address(tab), "aria-current": tab === chosen && "page" }, text));
+  return [h("nav", { class: "tabs", "aria-label": label }, links), tabs.find(([tab]) => tab === chosen)?.[2]()];
+}
+
 /** @type {(name: string) => HTMLElement} */
 export const topicLink = (name) => h("a", { href: href("topic", { name }) }, name);
 
@@ -105,11 +114,11 @@ const ANNOUNCEMENT_MS = 8000;
 export const announcements = h("div", { class: "announcements", role: "status" });
 
 /**
- * Confirms a change, also to screen readers.
- * @type {(text: string) => void}
+ * Confirms a change, or explains why there was none, also to screen readers.
+ * @type {(text: string, tone?: "good" | "warn") => void}
  */
-export function announce(text) {
-  const message = h("p", { class: "notice good" }, text);
+export function announce(text, tone = "good") {
+  const message = h("p", { class: `notice ${tone}` }, text);
   fill(announcements, message);
   setTimeout(() => message.remove(), ANNOUNCEMENT_MS);
 }

@@ -1,20 +1,24 @@
 // The overview, the list of brokers, and one broker.
 
 /** @import { View } from "../lib/route.js" */
+/** @import { Column } from "../lib/widgets.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { meter } from "../lib/charts.js";
 import { h } from "../lib/dom.js";
-import { count, counted, duration, size, sum } from "../lib/format.js";
+import { count, duration, size, sum } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { href } from "../lib/route.js";
 import { badge, heading, note, stats, table, warnings } from "../lib/widgets.js";
+import { decommissionAction, operationsInProgress, previewBalance } from "./balancing.js";
 import { settingsPanel } from "./settings.js";
 import { topicTable } from "./topics.js";
+import { trafficPanel } from "./traffic.js";
 
 const LARGEST_TOPICS = 5;
 const HEALTH_TONES = /** @type {const} */ ({ healthy: "good", degraded: "warn", unavailable: "bad" });
 
-/** @type {(signal: AbortSignal, render: (cluster: Cluster) => Child) => HTMLElement} */
+/** @type {(signal: AbortSignal, render: (cluster: Cluster, changed: () => void) => Child) => HTMLElement} */
 function liveCluster(signal, render) {
   return live(signal, { load: (_, signal) => call("describe_cluster", {}, signal), render, everyMs: REFRESH_MS }).element;
 }
@@ -26,16 +30,33 @@ export function overviewView(_, signal) {
     render: ({ topics }) => topicTable(topics.slice(0, LARGEST_TOPICS)),
     everyMs: REFRESH_MS,
   });
-  const cluster = liveCluster(signal, (cluster) => [summary(cluster), h("h2", {}, "Brokers"), brokerTable(cluster)]);
-  return [heading("Overview"), cluster, h("h2", {}, "Largest topics"), largest.element];
+  const cluster = liveCluster(signal, (cluster, changed) => [
+    summary(cluster),
+    h("h2", {}, "Brokers"),
+    operationsInProgress(cluster, changed),
+    brokerTable(cluster),
+  ]);
+  const traffic = [h("h2", {}, "Traffic"), trafficPanel(undefined, signal)];
+  return [heading("Overview"), cluster, traffic, h("h2", {}, "Largest topics"), largest.element];
 }
 
 /** @type {View} */
 export function brokersView(_, signal) {
-  return [
-    heading("Brokers"),
-    liveCluster(signal, (cluster) => [brokerTable(cluster), h("h2", {}, "Metadata quorum"), quorumTable(cluster)]),
-  ];
+  const brokers = liveCluster(signal, (cluster, changed) => {
+    const denial = cluster.denial ?? (cluster.status.operations.balancing ? "a balance is running" : null);
+    return [
+      h(
+        "div",
+        { class: "actions" },
+        action("Balance", denial, () => previewBalance(changed), { class: "primary" }),
+      ),
+      operationsInProgress(cluster, changed),
+      brokerTable(cluster, ["Action", (broker) => decommissionAction(cluster, broker.id, changed), "number"]),
+      h("h2", {}, "Metadata quorum"),
+      quorumTable(cluster),
+    ];
+  });
+  return [heading("Brokers"), brokers];
 }
 
 /** @type {View} */
@@ -67,29 +88,20 @@ function summary({ status, topics, remote_bytes }) {
   ];
 }
 
-/** @type {(cluster: Cluster) => Child} */
-function brokerTable({ status: { brokers, operations }, listeners }) {
+/** @type {(cluster: Cluster, ...more: Column<Broker>[]) => Child} */
+function brokerTable({ status: { brokers }, listeners }, ...more) {
   const largest = Math.max(...brokers.map((broker) => broker.local_bytes ?? 0));
-  const draining = operations.decommissions.filter((one) => !one.finished);
-  return [
-    operations.balancing && note(`A balance is running, with ${counted(operations.moves, "move")} in flight.`),
-    draining.map((one) =>
-      note(
-        `Broker ${one.broker} is being decommissioned: ${counted(one.replicas_left, "replica")} left. `,
-        one.waiting_for && `Waiting: ${one.waiting_for}`,
-      ),
-    ),
-    table("Brokers", brokers, [
-      ["Broker", ({ id }) => h("a", { href: href("broker", { id }) }, `Broker ${id}`)],
-      ["State", ({ state }) => badge(state, state === "up" ? "good" : state === "down" ? "bad" : "warn")],
-      ["Listeners", ({ id }) => listeners[id]?.map((listener) => h("div", {}, listener))],
-      ["Rack", ({ rack }) => rack ?? "–"],
-      ["Replicas", (broker) => count(broker.replicas), "number"],
-      ["Leaders", (broker) => count(broker.leaders), "number"],
-      ["Local", (broker) => [size(broker.local_bytes), meter(largest, ["local", broker.local_bytes ?? 0])], "number"],
-      ["Free", (broker) => size(broker.free_bytes), "number"],
-    ]),
-  ];
+  return table("Brokers", brokers, [
+    ["Broker", ({ id }) => h("a", { href: href("broker", { id }) }, `Broker ${id}`)],
+    ["State", ({ state }) => badge(state, state === "up" ? "good" : state === "down" ? "bad" : "warn")],
+    ["Listeners", ({ id }) => listeners[id]?.map((listener) => h("div", {}, listener))],
+    ["Rack", ({ rack }) => rack ?? "–"],
+    ["Replicas", (broker) => count(broker.replicas), "number"],
+    ["Leaders", (broker) => count(broker.leaders), "number"],
+    ["Local", (broker) => [size(broker.local_bytes), meter(largest, ["local", broker.local_bytes ?? 0])], "number"],
+    ["Free", (broker) => size(broker.free_bytes), "number"],
+    ...more,
+  ]);
 }
 
 /** @type {(cluster: Cluster) => Child} */

@@ -2,14 +2,16 @@
 
 /** @import { Sample } from "../lib/charts.js" */
 /** @import { View } from "../lib/route.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { lineChart, meter, sparkline } from "../lib/charts.js";
+import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, input } from "../lib/fields.js";
-import { count } from "../lib/format.js";
+import { count, counted } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
-import { href, remember } from "../lib/route.js";
-import { badge, button, empty, groupLink, heading, note, pager, stats, table, topicLink, warnings } from "../lib/widgets.js";
+import { href, navigate, remember } from "../lib/route.js";
+import { announce, badge, empty, groupLink, heading, note, pager, stats, table, topicLink, warnings } from "../lib/widgets.js";
 import { resetOffsets } from "./reset.js";
 
 const GROUP_REFRESH_MS = 2000;
@@ -96,9 +98,13 @@ export function groupView(parameters, signal) {
         "div",
         { class: "heading" },
         h("h2", {}, "Offsets"),
-        button("Reset offsets", () => resetOffsets(found, show)),
+        action("Reset offsets", found.denials.reset, () => resetOffsets(found, show)),
+        action("Delete group", found.denials.delete, () => deleteGroup(found)),
       ),
       offsetTable(found),
+      found.group.kind !== "share" &&
+        found.offsets.some(({ offset }) => offset === null) &&
+        note("Without a committed offset, all records of a partition count as lag."),
       pager(found.paging, show),
       h("h2", {}, "Members"),
       memberTable(found),
@@ -112,6 +118,24 @@ export function groupView(parameters, signal) {
   return [heading(group.trim() ? group : JSON.stringify(group)), details.element];
 }
 
+/** @type {(details: GroupDetails) => void} */
+function deleteGroup({ group, topics }) {
+  const run = async () => {
+    await call("delete_group", { group: group.id });
+    announce(`Deleted group ${group.id}.`);
+    navigate("groups");
+  };
+  const body = [
+    warnings([
+      "This deletes all offsets of the group, also in topics that you may not describe, and cannot be undone.",
+      "A consumer that returns starts where its reset policy says, and so skips or repeats records.",
+    ]),
+    note(`The group consumes ${counted(topics.length, "topic")} that you may describe.`),
+    topicList(topics),
+  ];
+  openDialog({ title: `Delete group ${group.id}?`, body, action: { label: "Delete group", destructive: true, run } });
+}
+
 /** @type {(details: GroupDetails) => Child} */
 function offsetTable({ group, offsets }) {
   if (!offsets.length) return empty("No offsets", "The group has none in the topics that you may describe.");
@@ -122,16 +146,21 @@ function offsetTable({ group, offsets }) {
     [
       group.kind === "share" ? "Start offset" : "Committed offset",
       ({ topic, partition, offset }) =>
-        h(
-          "a",
-          { href: href("topic", { name: topic, tab: "records", partition, from: "offset", offset }), "data-key": `${topic}-${partition}` },
-          offset,
-        ),
+        offset === null
+          ? badge("none", "warn")
+          : h(
+              "a",
+              {
+                href: href("topic", { name: topic, tab: "records", partition, from: "offset", offset }),
+                "data-key": `${topic}-${partition}`,
+              },
+              offset,
+            ),
       "number",
     ],
     [
       "End offset",
-      ({ offset, end_offset }) => [offset > (end_offset ?? offset) && badge("out of range", "bad"), end_offset ?? "–"],
+      ({ offset, end_offset }) => [offset !== null && offset > (end_offset ?? offset) && badge("out of range", "bad"), end_offset ?? "–"],
       "number",
     ],
     ["Lag", ({ lag }) => [count(lag), meter(largest, ["pending", lag ?? 0])], "number"],

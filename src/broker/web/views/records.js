@@ -2,13 +2,12 @@
 
 import { call } from "../lib/api.js";
 import { fill, h, refill } from "../lib/dom.js";
-import { field, form, input, integerInput, integerOf, seekFields, select } from "../lib/fields.js";
 import { counted, duration, size, sum } from "../lib/format.js";
-import { remember } from "../lib/route.js";
 import { button, empty, failure, warnings } from "../lib/widgets.js";
+import { chooseExport } from "./export.js";
 import { recordTable } from "./record.js";
+import { searchForm } from "./search-form.js";
 
-const PAGE_RECORDS = 50;
 const MAX_ROWS = 500;
 const TAIL_INTERVAL_MS = 1000;
 const STOPS = {
@@ -16,6 +15,7 @@ const STOPS = {
   limit: "More offsets are left.",
   bytes: "The byte budget is used up, and offsets are left.",
   time: "The time budget is used up, and offsets are left.",
+  undecoded: "No offsets are left, but some records were not decoded.",
   error: "Some partitions could not be read.",
 };
 
@@ -25,66 +25,22 @@ function remarks({ unstable_offsets, throttled }) {
   return hidden + (throttled ? " A quota slows the search." : "");
 }
 
+/** @type {(undecoded: string | null) => string[]} */
+const undecodedWarning = (undecoded) =>
+  undecoded ? [`The filter could not read some records, so matches may be missing: ${undecoded}.`] : [];
+
 /**
- * The controls with a name are kept in the address. The filter is not, because it may be personal data.
- * @type {(topic: string, parameters: URLSearchParams, submit: () => void, ...buttons: Child[]) => { element: HTMLFormElement, read: () => Search }}
+ * The earlier responses of a continued search. `missed` has the warnings about partitions that the search has left out from its beginning.
+ * @typedef {{ records: KafkaRecord[], missed: string[], undecoded: string | null, hasSeenPath: boolean }} Earlier
  */
-function searchForm(topic, parameters, submit, ...buttons) {
-  const [from, partition] = [seekFields("Start at"), integerInput({ name: "partition", placeholder: "All" })];
-  const [pattern, regex] = [input({ type: "search" }), input({ type: "checkbox" })];
-  const place = select([
-    ["", "Key, value and headers"],
-    ["key", "Key"],
-    ["value", "Value"],
-    ["headers", "Headers"],
-  ]);
-  const isolation = select([
-    ["read_committed", "read_committed"],
-    ["read_uncommitted", "read_uncommitted"],
-  ]);
-  const mebibytes = select([1, 16, 64, 256, 1024].map((amount) => [amount, size(amount * 2 ** 20)]));
-  const seconds = select([1, 10, 30, 60].map((amount) => [amount, `${amount} s`]));
-  [mebibytes.value, seconds.value] = ["64", "10"];
-  const options = [
-    field("Search in", place),
-    field("Isolation", isolation),
-    field("Byte budget", mebibytes),
-    field("Time budget", seconds),
-    field("Regular expression", regex),
-  ];
-  const element = form(
-    { class: "stack" },
-    submit,
-    h("div", { class: "toolbar" }, from.fields, field("Partition", partition), field("Filter", pattern), buttons),
-    h("details", {}, h("summary", {}, "Options and budget"), h("div", { class: "toolbar" }, options)),
-  );
-  const named = [from.kind, ...element.querySelectorAll("input")].filter((control) => control.name);
-  for (const control of named) control.value = parameters.get(control.name) ?? control.value;
-  from.update();
-  element.addEventListener("submit", () =>
-    remember(Object.fromEntries(named.map(({ name, value, disabled }) => [name, disabled ? "" : value]))),
-  );
-  return {
-    element,
-    read: () => ({
-      topic,
-      partition: integerOf(partition),
-      direction: from.read() === "latest" ? "backward" : "forward",
-      from: from.read(),
-      filter: pattern.value ? { pattern: pattern.value, regex: regex.checked, field: place.value || undefined } : undefined,
-      isolation: isolation.value,
-      limit: PAGE_RECORDS,
-      max_bytes: Number(mebibytes.value) * 2 ** 20,
-      max_seconds: Number(seconds.value),
-    }),
-  };
-}
 
 /** @type {(topic: string, parameters: URLSearchParams, signal: AbortSignal) => Child} */
 export function recordsPanel(topic, parameters, signal) {
   const [status, problems, results] = [h("p", { class: "muted", role: "status" }), h("div"), h("div", { class: "stack" })];
   const tailButton = button("Live tail", toggleTail, { "aria-pressed": "false" });
-  const query = searchForm(topic, parameters, startSearch, h("button", { class: "primary" }, "Search"), tailButton);
+  const exported = h("div");
+  const exportButton = button("Export", () => query.element.reportValidity() && chooseExport(query.read(), exported, signal));
+  const query = searchForm(topic, parameters, startSearch, h("button", { class: "primary" }, "Search"), tailButton, exportButton);
   let running = new AbortController();
 
   /**
@@ -103,26 +59,31 @@ export function recordsPanel(topic, parameters, signal) {
   /** @type {() => void} */
   function startSearch() {
     fill(results);
-    search(query.read(), [], []);
+    search(query.read(), { records: [], missed: [], undecoded: null, hasSeenPath: false });
   }
 
-  /**
-   * `missed` has the warnings about partitions that the search has left out from its beginning.
-   * @type {(request: Search, earlier: KafkaRecord[], missed: string[]) => Promise<void>}
-   */
-  async function search(request, earlier, missed) {
+  /** @type {(request: Search, earlier: Earlier) => Promise<void>} */
+  async function search(request, earlier) {
     const current = restart("Searching…");
     try {
       const found = await call("search", request, current);
-      const records = [...earlier, ...found.records].slice(-MAX_ROWS);
+      const records = [...earlier.records, ...found.records].slice(-MAX_ROWS);
       const next = { ...request, topic_id: found.topic_id, from: undefined, ranges: found.ranges };
-      const outcome = STOPS[found.stop === "end" && missed.length ? "error" : found.stop] + remarks(found);
+      const { missed } = earlier;
+      const undecoded = earlier.undecoded ?? found.undecoded;
+      const hasSeenPath = earlier.hasSeenPath || !found.missed_path;
+      const stop = found.stop !== "end" ? found.stop : missed.length ? "error" : undecoded ? "undecoded" : "end";
+      const outcome = STOPS[stop] + remarks(found) + (hasSeenPath ? "" : ` No searched record has the field ${request.filter?.path}.`);
       const effort = `Searched ${counted(found.scanned_records, request.ranges ? "more record" : "record")} (${size(found.scanned_bytes)}) in ${duration(found.elapsed_ms)}.`;
       fill(status, `Showing ${records.length === MAX_ROWS ? "the last " : ""}${counted(records.length, "record")}. ${effort} ${outcome}`);
-      fill(problems, warnings([...new Set([...missed, ...found.warnings])]));
-      const more = button("Continue", () => search(next, records, request.ranges ? missed : found.warnings));
+      fill(problems, warnings([...new Set([...missed, ...found.warnings, ...undecodedWarning(undecoded)])]));
+      const more = button("Continue", () =>
+        search(next, { records, missed: request.ranges ? missed : found.warnings, undecoded, hasSeenPath }),
+      );
       refill(results, [
-        records.length ? recordTable(records, next, signal) : empty(request.filter ? "No matching records" : "No records", outcome),
+        records.length
+          ? recordTable(records, next, found.resend_denial, signal)
+          : empty(request.filter ? "No matching records" : "No records", outcome),
         found.ranges.length > 0 && h("div", {}, more),
       ]);
     } catch (error) {
@@ -152,6 +113,8 @@ export function recordsPanel(topic, parameters, signal) {
     /** @type {KafkaRecord[]} */
     let records = [];
     let skipped = 0;
+    /** @type {string | null} */
+    let undecoded = null;
     while (!current.aborted) {
       try {
         const ranges = [...ends].map(([partition, start]) => ({ partition, start, end: Number.MAX_SAFE_INTEGER }));
@@ -164,8 +127,9 @@ export function recordsPanel(topic, parameters, signal) {
         const gaps = skipped ? ` Skipped ${counted(skipped, "offset")} to keep up.` : "";
         const text = `Live: showing the newest ${counted(records.length, "record")}.${gaps}${remarks(found)}`;
         if (status.textContent !== text) fill(status, text);
-        fill(problems, warnings(found.warnings));
-        if (found.records.length) refill(results, recordTable(records, request, signal));
+        undecoded ??= found.undecoded;
+        fill(problems, warnings([...found.warnings, ...undecodedWarning(undecoded)]));
+        if (found.records.length) refill(results, recordTable(records, request, found.resend_denial, signal));
         else if (!records.length) fill(results, empty("Waiting for records", "New records appear at the top."));
       } catch (error) {
         if (current.aborted) return;
@@ -177,6 +141,7 @@ export function recordsPanel(topic, parameters, signal) {
     }
   }
 
-  if (query.element.checkValidity()) startSearch();
-  return [query.element, status, problems, results];
+  if (query.linkError) fill(problems, failure(query.linkError));
+  else if (query.element.checkValidity()) startSearch();
+  return [query.element, exported, status, problems, results];
 }

@@ -2,36 +2,42 @@
 
 /** @import { Step } from "../lib/dialog.js" */
 /** @import { View } from "../lib/route.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { axis, legend, scale } from "../lib/charts.js";
 import { openDialog } from "../lib/dialog.js";
-import { fill, h, svg } from "../lib/dom.js";
+import { fill, h, refill, svg } from "../lib/dom.js";
 import { field, input, select } from "../lib/fields.js";
 import { count, dateTime, TIME_ZONE } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { navigate } from "../lib/route.js";
-import { announce, badge, button, empty, heading, note, pager, table, topicLink, warnings } from "../lib/widgets.js";
+import { announce, badge, empty, heading, note, pager, table, topicLink, warnings } from "../lib/widgets.js";
 
 /** @type {View} */
 export function restoreView(_, signal) {
+  const actions = h("div", { class: "actions" });
   const list = live(signal, {
     load: (_, signal) => call("list_restore_points", {}, signal),
-    render: (found) => [
-      warnings(found.warnings),
-      found.points.length
-        ? explorer(found.points, signal)
-        : empty("No restore points", "Brokers take one every strandline.remote.restore.point.interval.ms."),
-    ],
+    render: (found) => {
+      refill(actions, [
+        action("Undelete a topic", found.denial, undeleteByName),
+        action("Take restore point", found.denial, take, { class: "primary" }),
+      ]);
+      return [
+        warnings(found.warnings),
+        found.points.length
+          ? explorer(found.points, found.denial, signal)
+          : empty("No restore points", "Brokers take one every strandline.remote.restore.point.interval.ms."),
+      ];
+    },
   });
   const run = async () => {
     announce(`Took restore point ${(await call("take_restore_point", {})).id}.`);
     list.show();
   };
   const body = note("Appends pause briefly. The records that are not in the bucket yet are then uploaded.");
-  const take = button("Take restore point", () => openDialog({ title: "Take a restore point", body, action: { label: "Take", run } }), {
-    class: "primary",
-  });
-  return [heading("Restore points", button("Undelete a topic", undeleteByName), take), list.element];
+  const take = () => openDialog({ title: "Take a restore point", body, action: { label: "Take", run } });
+  return [heading("Restore points", actions), list.element];
 }
 
 /** @type {(point: RestorePoint) => string} */
@@ -41,9 +47,9 @@ function describe({ id, time_ms, complete, precedes_deletion }) {
 
 /**
  * The timeline is for the mouse. The list beneath it makes the same choice.
- * @type {(points: RestorePoint[], signal: AbortSignal) => Child}
+ * @type {(points: RestorePoint[], denial: Denial, signal: AbortSignal) => Child}
  */
-function explorer(points, signal) {
+function explorer(points, denial, signal) {
   const chosen = select(points.toReversed().map((point) => [point.id, describe(point)]));
   const [filter, timeline] = [input({ type: "search" }), svg("svg", { class: "timeline", "aria-hidden": "true" })];
   const times = points.map((point) => point.time_ms);
@@ -53,7 +59,7 @@ function explorer(points, signal) {
       const point = Number(chosen.value);
       return { point, ...(await call("describe_restore_point", { point, filter: filter.value, page }, signal)) };
     },
-    render: (found, show) => [savedTopics(found.topics, found.point), pager(found.paging, show)],
+    render: (found, show) => [savedTopics(found.topics, found.point, denial), pager(found.paging, show)],
   });
   const oninput = () => {
     draw();
@@ -79,20 +85,25 @@ function explorer(points, signal) {
   ];
 }
 
-/** @type {(topics: SavedTopic[], point: number) => Child} */
-function savedTopics(topics, point) {
+/** @type {(topics: SavedTopic[], point: number, denial: Denial) => Child} */
+function savedTopics(topics, point, denial) {
   if (!topics.length) return empty("No topics", "Choose another restore point, or a shorter filter.");
   /** @type {(topic: SavedTopic) => Child} */
-  const action = ({ name, deleted, name_is_taken }) =>
+  const copy = ({ name, deleted, name_is_taken }) =>
     deleted
-      ? button("Undelete", () => copyDialog("undelete_topic", { topic: name, to: name_is_taken ? `${name}-restored` : name, point }), {
-          "aria-label": `Undelete ${name}`,
-        })
-      : button("Clone", () => cloneTopic(name, point), { "aria-label": `Clone ${name}` });
+      ? action(
+          "Undelete",
+          denial,
+          () => copyDialog("undelete_topic", { topic: name, to: name_is_taken ? `${name}-restored` : name, point }),
+          {
+            "aria-label": `Undelete ${name}`,
+          },
+        )
+      : action("Clone", denial, () => cloneTopic(name, point), { "aria-label": `Clone ${name}` });
   return table("Topics in the restore point", topics, [
     ["Topic", ({ name, deleted }) => (deleted ? [name, " ", badge("deleted", "bad")] : topicLink(name)), "name"],
     ["Partitions", ({ partitions }) => count(partitions), "number"],
-    ["Action", action, "number"],
+    ["Action", copy, "number"],
   ]);
 }
 

@@ -2,20 +2,21 @@
 
 /** @import { Step } from "../lib/dialog.js" */
 /** @import { Column } from "../lib/widgets.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, input } from "../lib/fields.js";
 import { duration, size } from "../lib/format.js";
 import { live } from "../lib/live.js";
-import { announce, badge, button, empty, facts, table, warnings } from "../lib/widgets.js";
+import { announce, badge, empty, facts, table, warnings } from "../lib/widgets.js";
 
 /** @type {(owner: SettingsOwner, signal: AbortSignal) => Child} */
 export function settingsPanel(owner, signal) {
   const filter = input({ type: "search" });
   const list = live(signal, {
     load: (_, signal) => call("describe_settings", owner, signal),
-    render: ({ settings }, show) => {
+    render: ({ settings, denial }, show) => {
       const rows = settings.filter(({ name }) => name.includes(filter.value.trim().toLowerCase()));
       rows.sort((a, b) => Number(a.source === "default") - Number(b.source === "default") || a.name.localeCompare(b.name));
       /** @type {Column<Setting>[]} */
@@ -27,7 +28,7 @@ export function settingsPanel(owner, signal) {
       if ("topic" in owner) {
         columns.push([
           "Change",
-          (setting) => button("Edit", () => edit(owner.topic, setting, show), { "aria-label": `Edit ${setting.name}` }),
+          (setting) => action("Edit", denial, () => edit(owner.topic, setting, show), { "aria-label": `Edit ${setting.name}` }),
         ]);
       }
       return rows.length ? table("Settings", rows, columns) : empty("No setting matches", "Try a shorter filter.");

@@ -1,6 +1,7 @@
 // One topic: its summary, its tabs and its actions.
 
 /** @import { View } from "../lib/route.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
@@ -8,14 +9,16 @@ import { field, input } from "../lib/fields.js";
 import { counted, dateTime, size } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { href, navigate } from "../lib/route.js";
-import { announce, button, heading, note, warnings } from "../lib/widgets.js";
+import { announce, heading, note, tabbed, warnings } from "../lib/widgets.js";
 import { costPanel } from "./cost.js";
 import { partitionsPanel } from "./partitions.js";
 import { produceRecord } from "./produce.js";
 import { recordsPanel } from "./records.js";
+import { addPartitions, deleteRecords } from "./resize.js";
 import { cloneTopic } from "./restore.js";
 import { settingsPanel } from "./settings.js";
 import { topicBadges } from "./topics.js";
+import { trafficPanel } from "./traffic.js";
 
 /** @type {View} */
 export function topicView(parameters, signal) {
@@ -24,25 +27,26 @@ export function topicView(parameters, signal) {
   const tabs = [
     ["partitions", "Partitions", () => partitionsPanel(name, signal)],
     ["records", "Records", () => recordsPanel(name, parameters, signal)],
+    ["traffic", "Traffic", () => trafficPanel(name, signal)],
     ["settings", "Settings", () => settingsPanel({ topic: name }, signal)],
     ["cost", "Cost", () => costPanel(name, signal)],
   ];
-  const links = tabs.map(([tab, label]) => h("a", { href: href("topic", { name, tab }), "aria-current": tab === chosen && "page" }, label));
   const panel = h(
     "div",
     { class: "stack", hidden: true },
-    h("nav", { class: "tabs", "aria-label": "Topic" }, links),
-    tabs.find(([tab]) => tab === chosen)?.[2](),
+    tabbed("Topic", tabs, chosen, (tab) => href("topic", { name, tab })),
   );
   const summary = live(signal, {
     load: (_, signal) => call("describe_topic", { topic: name }, signal),
-    render: ({ topic }) => {
+    render: ({ topic, denials }) => {
       // A missing topic shows one error, and no tabs.
       panel.hidden = false;
       const actions = !topic.internal && [
-        button("Produce record", () => produceRecord(name), { class: "primary" }),
-        button("Clone", () => cloneTopic(name)),
-        button("Delete", () => deleteTopic(topic, signal)),
+        action("Produce record", denials.produce, () => produceRecord(name), { class: "primary" }),
+        action("Add partitions", denials.add_partitions, () => addPartitions(topic)),
+        action("Clone", denials.clone, () => cloneTopic(name)),
+        action("Delete records", denials.delete_records, () => deleteRecords(name)),
+        action("Delete", denials.delete, () => deleteTopic(topic, signal)),
       ];
       return h("div", { class: "heading" }, note(topicBadges(topic), ` ${contents(topic)}`), actions);
     },

@@ -1,15 +1,16 @@
 // The list of topics, and the dialog that creates one.
 
 /** @import { View } from "../lib/route.js" */
+import { action } from "../lib/actions.js";
 import { call } from "../lib/api.js";
 import { meter } from "../lib/charts.js";
 import { openDialog } from "../lib/dialog.js";
-import { h } from "../lib/dom.js";
+import { h, refill } from "../lib/dom.js";
 import { field, input, integerInput, integerOf, parsePairs, select, textarea } from "../lib/fields.js";
 import { count, size } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { navigate, remember } from "../lib/route.js";
-import { announce, badge, button, empty, heading, pager, table, topicLink, warnings } from "../lib/widgets.js";
+import { announce, badge, empty, heading, pager, table, topicLink, warnings } from "../lib/widgets.js";
 
 /** @type {View} */
 export function topicsView(parameters, signal) {
@@ -20,13 +21,17 @@ export function topicsView(parameters, signal) {
     ["partitions", "Partitions"],
   ]);
   const internal = input({ type: "checkbox" });
+  const actions = h("div", { class: "actions" });
   const list = live(signal, {
     load: (page, signal) => call("list_topics", { filter: filter.value, sort: sort.value, internal: internal.checked, page }, signal),
-    render: (found, show) => [
-      warnings(found.warnings),
-      filter.value && !found.topics.length ? empty("No topic matches", "Try a shorter filter.") : topicTable(found.topics),
-      pager(found.paging, show),
-    ],
+    render: (found, show) => {
+      refill(actions, action("Create topic", found.denial, createTopic, { class: "primary" }));
+      return [
+        warnings(found.warnings),
+        filter.value && !found.topics.length ? empty("No topic matches", "Try a shorter filter.") : topicTable(found.topics),
+        pager(found.paging, show),
+      ];
+    },
     everyMs: REFRESH_MS,
   });
   const oninput = () => {
@@ -34,7 +39,7 @@ export function topicsView(parameters, signal) {
     list.show(0);
   };
   return [
-    heading("Topics", button("Create topic", createTopic, { class: "primary" })),
+    heading("Topics", actions),
     h("div", { class: "toolbar", oninput }, field("Filter", filter), field("Sort by", sort), field("Internal topics", internal)),
     list.element,
   ];
@@ -76,8 +81,8 @@ function createTopic() {
   const run = async () => {
     const given = new Map(tiered.value ? [["remote.storage.enable", tiered.value]] : []);
     for (const [key, value] of parsePairs(settings.value)) {
-      if (given.has(key.trim())) throw new Error(`${key.trim()} is given twice.`);
-      given.set(key.trim(), value.trim());
+      if (given.has(key)) throw new Error(`${key} is given twice.`);
+      given.set(key, value);
     }
     const topic = name.value.trim();
     await call("create_topic", {
@@ -92,7 +97,7 @@ function createTopic() {
   const body = [
     field("Name", name),
     h("div", { class: "toolbar" }, field("Partitions", partitions), field("Replication factor", replicas), field("Tiered storage", tiered)),
-    field("Settings", settings, "One NAME=VALUE on each line, such as retention.ms=604800000."),
+    field("Settings", settings, "One NAME=VALUE on each line, such as retention.ms=7d."),
   ];
   openDialog({ title: "Create a topic", body, action: { label: "Create", run } });
 }

@@ -1,5 +1,6 @@
 //! A consumer group as the rest of the coordinator sees it, and the validation of its offset commits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use strandline_types::{Now, TopicIdPartition};
@@ -51,6 +52,10 @@ impl ModernGroup for ConsumerGroup {
 
     fn subscribes_to(&self, topic: &str) -> bool {
         self.index.topics.contains(topic)
+    }
+
+    fn subscribed_topics(&self) -> BTreeSet<String> {
+        self.index.topics.keys().cloned().collect()
     }
 
     fn tombstone_records(&self) -> Vec<LogRecord> {

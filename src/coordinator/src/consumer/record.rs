@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use serde::{Serialize, Serializer};
 use strandline_types::{TimestampMs, TopicId, TopicIdPartition};
+use strandline_wire::share::TopicData;
 
 pub type Partitions = BTreeSet<TopicIdPartition>;
 /// Partitions, each with the member epoch in which the member received it (KIP-1251).
@@ -19,17 +21,20 @@ const NAME_BYTES: usize = 64;
 const MEMBER_BYTES: usize = 600;
 
 /// A record of a consumer group. `None` is a tombstone; the text is a member id or a pattern.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum ConsumerRecord {
     GroupEpoch(Option<GroupEpoch>),
     Member(String, Option<Box<MemberMetadata>>),
     TargetEpoch(Option<TargetEpoch>),
-    Target(String, Option<Partitions>),
+    Target(
+        String,
+        #[serde(serialize_with = "serialize_target")] Option<Partitions>,
+    ),
     Current(String, Option<CurrentAssignment>),
     Pattern(String, Option<ResolvedPattern>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupEpoch {
     pub epoch: i32,
     /// Covers the ids and partition counts of the subscribed topics.
@@ -37,13 +42,13 @@ pub struct GroupEpoch {
 }
 
 /// The group epoch for which the target assignment was computed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct TargetEpoch {
     pub epoch: i32,
     pub timestamp_ms: TimestampMs,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MemberMetadata {
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
@@ -58,14 +63,15 @@ pub struct MemberMetadata {
     pub classic: Option<ClassicMetadata>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClassicMetadata {
     pub session_timeout_ms: i32,
     /// In the member's order of preference.
+    #[serde(serialize_with = "serialize_protocol_names")]
     pub protocols: Vec<(String, Bytes)>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum MemberState {
     #[default]
     Stable,
@@ -75,22 +81,46 @@ pub enum MemberState {
     Unreleased,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
+    #[serde(serialize_with = "serialize_epochs")]
     pub assigned: PartitionEpochs,
+    #[serde(serialize_with = "serialize_epochs")]
     pub revoking: PartitionEpochs,
 }
 
 /// The topics that match a regular expression.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ResolvedPattern {
     pub topics: BTreeSet<String>,
     /// [`ClusterView::version`](super::ClusterView::version) of the metadata that was searched.
     pub version: i64,
     pub timestamp_ms: TimestampMs,
+}
+
+#[expect(clippy::ref_option, reason = "serde's signature")]
+fn serialize_target<S: Serializer>(target: &Option<Partitions>, to: S) -> Result<S::Ok, S::Error> {
+    let by_topic =
+        |all: &Partitions| TopicData::group(all.iter().map(|p| (p.topic_id, p.partition)));
+    target.as_ref().map(by_topic).serialize(to)
+}
+
+/// Each partition is a pair of its number and its epoch.
+fn serialize_epochs<S: Serializer>(epochs: &PartitionEpochs, to: S) -> Result<S::Ok, S::Error> {
+    let pairs = epochs
+        .iter()
+        .map(|(p, epoch)| (p.topic_id, (p.partition, *epoch)));
+    TopicData::group(pairs).serialize(to)
+}
+
+fn serialize_protocol_names<S: Serializer>(
+    protocols: &[(String, Bytes)],
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    to.collect_seq(protocols.iter().map(|(name, _)| name))
 }
 
 impl CurrentAssignment {

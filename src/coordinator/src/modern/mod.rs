@@ -21,7 +21,7 @@ mod group;
 mod record;
 mod sessions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use strandline_types::{Now, TimestampMs};
@@ -91,6 +91,7 @@ pub(crate) trait ModernGroup {
     /// Whether the log has no record of the group.
     fn is_nothing(&self) -> bool;
     fn subscribes_to(&self, topic: &str) -> bool;
+    fn subscribed_topics(&self) -> BTreeSet<String>;
     /// The records that delete the group.
     fn tombstone_records(&self) -> Vec<LogRecord>;
     /// The records that the current command has applied.

@@ -11,8 +11,8 @@ use strandline_wire::primitive::{Reader, Writer};
 use crate::record::RecordDecodeError;
 use crate::value::{decode_value, encode_value, key_text};
 
-pub trait Value: Field + Clone + Debug + Default + Eq {}
-impl<T: Field + Clone + Debug + Default + Eq> Value for T {}
+pub trait Value: Field + Clone + Debug + Default + Eq + serde::Serialize {}
+impl<T: Field + Clone + Debug + Default + Eq + serde::Serialize> Value for T {}
 
 /// The values of one type of group.
 pub trait Schema: Clone + Debug + Default + Eq {
@@ -28,6 +28,7 @@ pub trait Schema: Clone + Debug + Default + Eq {
 
 flexible! {
     /// The group epoch for which the target assignment was computed.
+    #[derive(serde::Serialize)]
     pub struct TargetEpoch {
         epoch: i32,
         @tag 0 timestamp_ms: i64 = 0,
@@ -35,7 +36,8 @@ flexible! {
 }
 
 /// `None` is a tombstone; the text is a member id.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(bound = "")]
 pub enum Record<S: Schema> {
     Epoch(Option<S::Epoch>),
     Member(String, Option<S::Member>),

@@ -1,6 +1,7 @@
 //! A share group as the rest of the coordinator and administrators see it.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use strandline_types::{MonotonicMs, Now};
@@ -137,6 +138,10 @@ impl ModernGroup for ShareGroup {
 
     fn subscribes_to(&self, topic: &str) -> bool {
         self.volatile.topics.contains(topic)
+    }
+
+    fn subscribed_topics(&self) -> BTreeSet<String> {
+        self.volatile.topics.keys().cloned().collect()
     }
 
     fn tombstone_records(&self) -> Vec<LogRecord> {

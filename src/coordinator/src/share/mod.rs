@@ -41,7 +41,7 @@ pub use initialization::Initialization;
 pub use partition::{DeliveryConfig, SharePartition, Ticket};
 pub(crate) use record::Share;
 pub use sessions::{SessionKey, SessionPartitions, ShareSessions};
-pub use state::{ShareKey, ShareSnapshot};
+pub use state::{ShareKey, ShareSnapshot, StateRecord};
 
 #[cfg(test)]
 mod tests;

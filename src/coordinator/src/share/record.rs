@@ -20,11 +20,13 @@ impl Schema for Share {
 }
 
 flexible! {
+    #[derive(serde::Serialize)]
     pub struct GroupEpoch {
         epoch: i32,
         metadata_hash: i64,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Member {
         rack_id: Option<String>,
         client_id: String,
@@ -33,10 +35,12 @@ flexible! {
         topics: Vec<String>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Target {
         topics: Vec<TopicData<i32>>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Current {
         epoch: i32,
         previous_epoch: i32 = -1,
@@ -46,6 +50,7 @@ flexible! {
     }
 
     /// The partitions for which share coordinators have, or may have, state of the group.
+    #[derive(serde::Serialize)]
     pub struct StatePartitions {
         initializing: Vec<NamedPartitions>,
         initialized: Vec<NamedPartitions>,
@@ -53,12 +58,14 @@ flexible! {
         @tag 10000 awaited: Vec<String> = Vec::<String>::new(),
     }
 
+    #[derive(serde::Serialize)]
     pub struct NamedPartitions {
         topic_id: Uuid,
         name: String,
         partitions: Vec<i32>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct NamedTopic {
         topic_id: Uuid,
         name: String,

@@ -28,6 +28,7 @@ pub struct ShareKey {
 }
 
 flexible! {
+    #[derive(serde::Serialize)]
     pub struct ShareSnapshot {
         snapshot_epoch: i32,
         state_epoch: i32,
@@ -44,6 +45,7 @@ flexible! {
 
 flexible! {
     /// Progress since the last record of the key.
+    #[derive(serde::Serialize)]
     pub struct ShareUpdate {
         start_offset: i64,
         batches: Vec<StateBatch>,
@@ -51,8 +53,9 @@ flexible! {
 }
 
 /// `None` is a tombstone. An update has its position behind the snapshot.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum StateRecord {
+#[derive(Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub enum StateRecord {
     Snapshot(Option<ShareSnapshot>),
     Update(i16, Option<ShareUpdate>),
 }
@@ -124,7 +127,7 @@ impl ShareKey {
         (key.split(), value)
     }
 
-    pub(super) fn decode(
+    pub fn decode(
         key: &Bytes,
         value: Option<&Bytes>,
     ) -> Result<(Self, StateRecord), RecordDecodeError> {

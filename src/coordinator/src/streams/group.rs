@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
+use strandline_wire::streams::Subtopology;
 
 use super::record::{Current, GroupEpoch, STABLE, Streams, UNREVOKED};
 use super::tasks::{Role, Task};
@@ -213,6 +214,13 @@ impl ModernGroup for StreamsGroup {
 
     fn subscribes_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.consumers_of(topic).next().is_some()
+    }
+
+    fn subscribed_topics(&self) -> BTreeSet<String> {
+        let topology = self.durable.extra.iter().filter(|_| !self.is_empty());
+        let subtopologies = topology.flat_map(|topology| &topology.subtopologies);
+        let inputs = subtopologies.flat_map(Subtopology::input_topics);
+        inputs.map(ToOwned::to_owned).collect()
     }
 
     fn tombstone_records(&self) -> Vec<LogRecord> {

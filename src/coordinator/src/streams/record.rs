@@ -27,6 +27,7 @@ impl Schema for Streams {
 }
 
 flexible! {
+    #[derive(serde::Serialize)]
     pub struct GroupEpoch {
         epoch: i32 = crate::modern::FIRST_EPOCH,
         metadata_hash: i64,
@@ -34,6 +35,7 @@ flexible! {
         @tag 1 assignment_configs: Option<Vec<KeyValue>> = None,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Member {
         instance_id: Option<String>,
         rack_id: Option<String>,
@@ -46,6 +48,7 @@ flexible! {
         client_tags: Vec<KeyValue>,
     }
 
+    #[derive(serde::Serialize)]
     pub struct Current {
         epoch: i32,
         previous_epoch: i32 = -1,
@@ -59,6 +62,7 @@ flexible! {
     }
 
     /// An active task has the member epoch in which the member received it.
+    #[derive(serde::Serialize)]
     pub struct EpochTasks {
         subtopology_id: String,
         partitions: Vec<i32>,

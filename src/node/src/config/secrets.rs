@@ -20,10 +20,12 @@ pub(super) fn with_all_secrets(config: &BrokerConfig) -> Result<BrokerConfig, Se
     with_values_of(config, keeps_reference)
 }
 
-/// The same without the keys of object stores: a missing one must not hold back a new certificate.
+/// The same without the keys of object stores and of the schema registry: a missing one must not hold back a new certificate.
 pub fn with_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
     with_values_of(config, |key| {
-        keeps_reference(key) && !key.starts_with("strandline.remote.")
+        keeps_reference(key)
+            && !key.starts_with("strandline.remote.")
+            && !key.starts_with("strandline.console.")
     })
 }
 

@@ -100,6 +100,11 @@ impl Authorizer {
         }
     }
 
+    /// The same settings with other entries.
+    pub fn with_acls<'a>(&self, acls: impl Iterator<Item = &'a Acl>) -> Self {
+        Self::new(self.config.clone(), acls)
+    }
+
     pub fn authorize(
         &self,
         requester: Requester<'_>,

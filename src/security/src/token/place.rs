@@ -8,6 +8,7 @@ use strandline_types::redact_url;
 use tokio::io::AsyncReadExt;
 use url::{Host, Url};
 
+use crate::http;
 use crate::jaas::JaasConfig;
 use crate::tls::client::ClientTls;
 use crate::tls::{TlsError, TlsSource};
@@ -94,69 +95,26 @@ impl Place {
                 Ok(bytes)
             }
             Inner::Http(url, source) => {
-                let tls = source.as_deref().map(ClientTls::new).transpose();
-                let tls = tls.map_err(|e| e.to_string())?;
-                // Errors are shown without the URL's query, which may have a secret.
-                let shown = |e: reqwest::Error| {
-                    let place = url.host_str().unwrap_or_default();
-                    format!("{place}: {}", chain(&e.without_url()))
+                let client = http::client_for(url, source.as_deref())?.timeout(TIMEOUT);
+                let client = client.build().map_err(|e| http::describe(url, e))?;
+                let request = match form {
+                    None => client.get(url.clone()),
+                    Some(form) => {
+                        let mut body = url::form_urlencoded::Serializer::new(String::new());
+                        body.extend_pairs(form.fields);
+                        client
+                            .post(url.clone())
+                            .basic_auth(form.user, Some(form.password.expose()))
+                            .header("content-type", "application/x-www-form-urlencoded")
+                            .body(body.finish())
+                    }
                 };
-                answer(url, tls, form).await.map_err(shown)?
+                let received = http::receive(url, request, MOST_BYTES).await;
+                match received.map_err(|error| error.to_string())? {
+                    (status, bytes) if status.is_success() => Ok(bytes),
+                    (status, _) => Err(format!("{}: {status}", url.host_str().unwrap_or_default())),
+                }
             }
         }
     }
-}
-
-async fn answer(
-    url: &Url,
-    tls: Option<ClientTls>,
-    form: Option<Form<'_>>,
-) -> Result<Result<Vec<u8>, String>, reqwest::Error> {
-    let mut client = reqwest::Client::builder().timeout(TIMEOUT);
-    if url.scheme() == "http" {
-        // Loading the system's CA certificates fails where there are none.
-        client = client.tls_certs_only([]);
-    } else {
-        // A redirect must not leave TLS.
-        client = client.https_only(true);
-    }
-    if let Some(tls) = tls {
-        client = client.tls_backend_preconfigured(tls.config());
-    }
-    let client = client.build()?;
-    let request = match form {
-        None => client.get(url.clone()),
-        Some(form) => {
-            let mut body = url::form_urlencoded::Serializer::new(String::new());
-            body.extend_pairs(form.fields);
-            client
-                .post(url.clone())
-                .basic_auth(form.user, Some(form.password.expose()))
-                .header("content-type", "application/x-www-form-urlencoded")
-                .body(body.finish())
-        }
-    };
-    let mut response = request.header("accept", "application/json").send().await?;
-    let status = response.status();
-    let mut bytes = Vec::new();
-    while let Some(run) = response.chunk().await? {
-        bytes.extend_from_slice(&run);
-        if bytes.len() as u64 > MOST_BYTES {
-            return Ok(Err(format!(
-                "the response is longer than {MOST_BYTES} bytes"
-            )));
-        }
-    }
-    Ok(if status.is_success() {
-        Ok(bytes)
-    } else {
-        Err(format!("{}: {status}", url.host_str().unwrap_or_default()))
-    })
-}
-
-/// An error with its causes.
-fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    let texts: Vec<String> = causes.map(ToString::to_string).collect();
-    texts.join(": ")
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::balancing::{BrokerRole, Goal, Layout, PlannedMove, plan};
-use strandline_metadata::controller::{BalancingCommand, Command};
+use strandline_metadata::controller::{BalancingCommand, Command, decide};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_quorum::{QuorumDescription, SubmitError, VoterRefusal};
 use strandline_types::BrokerId;
@@ -80,16 +80,41 @@ pub struct ListedMove {
 
 impl Balancer {
     pub async fn start_decommission(&self, broker: BrokerId) -> Result<(), BalancingError> {
+        self.check_quorum_without(broker).await?;
+        let command = BalancingCommand::StartDecommission(broker);
+        self.commit(command).await.map(drop)
+    }
+
+    /// The moves that a decommission would begin with now, or the error with which it would not start.
+    pub async fn preview_decommission(
+        &self,
+        broker: BrokerId,
+    ) -> Result<BalancePlan, BalancingError> {
+        let mut image = ClusterImage::clone(&*self.check_quorum_without(broker).await?);
+        let command = Command::Balancing(BalancingCommand::StartDecommission(broker));
+        let decision = decide(&image, &self.node.controller_context(), command);
+        for record in decision.map_err(SubmitError::Refused)?.records {
+            image.apply(record);
+        }
+        let image = Arc::new(image);
+        let (layout, moves) = self.plan(image.clone(), Goal::Drain).await?;
+        Ok(describe(&image, &layout, &moves))
+    }
+
+    /// Returns the current image.
+    async fn check_quorum_without(
+        &self,
+        broker: BrokerId,
+    ) -> Result<Arc<ClusterImage>, BalancingError> {
         self.check_level()?;
         // A leader that has just lost its majority would append the command, and commit it much later.
         let image = self.confirmed_image().await?;
         let quorum = self.describe_quorum().await?;
         let is_new = !image.balancing().decommissions.contains_key(&broker);
-        if let Some(reason) = voters::objection(&image, &quorum, broker).filter(|_| is_new) {
-            return Err(BalancingError::Quorum(reason));
+        match voters::objection(&image, &quorum, broker).filter(|_| is_new) {
+            Some(reason) => Err(BalancingError::Quorum(reason)),
+            None => Ok(image),
         }
-        let command = BalancingCommand::StartDecommission(broker);
-        self.commit(command).await.map(drop)
     }
 
     /// Returns the image with the command's effect.

@@ -1,4 +1,4 @@
-//! The end offsets from which the lag of a group is computed.
+//! The end and start offsets from which the lag of a group is computed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use strandline_node::Node;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
 use strandline_types::TopicPartition;
-use strandline_wire::special_timestamp::LATEST;
+use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -20,13 +20,38 @@ pub async fn end_offsets(
     connections: &BrokerConnections,
     wanted: BTreeSet<TopicPartition>,
 ) -> HashMap<TopicPartition, i64> {
-    let mut ends = HashMap::new();
+    offsets_at(LATEST, node, partitions, connections, wanted).await
+}
+
+/// Log start offsets, on the terms of [`end_offsets`].
+pub async fn start_offsets(
+    node: &Node,
+    partitions: &PartitionManager,
+    connections: &BrokerConnections,
+    wanted: BTreeSet<TopicPartition>,
+) -> HashMap<TopicPartition, i64> {
+    offsets_at(EARLIEST, node, partitions, connections, wanted).await
+}
+
+async fn offsets_at(
+    timestamp: i64,
+    node: &Node,
+    partitions: &PartitionManager,
+    connections: &BrokerConnections,
+    wanted: BTreeSet<TopicPartition>,
+) -> HashMap<TopicPartition, i64> {
+    let mut offsets = HashMap::new();
     let mut elsewhere: BTreeSet<Key> = BTreeSet::new();
     for tp in wanted {
         let here = partitions.get(&tp.topic, tp.partition);
         match here.filter(|p| p.is_leader()) {
             Some(led) => {
-                ends.insert(tp, led.view().high_watermark);
+                let view = led.view();
+                let offset = match timestamp {
+                    EARLIEST => view.log_start_offset,
+                    _ => view.high_watermark,
+                };
+                offsets.insert(tp, offset);
             }
             None => {
                 elsewhere.insert((tp.topic.clone(), tp.partition));
@@ -34,7 +59,7 @@ pub async fn end_offsets(
         }
     }
     if elsewhere.is_empty() {
-        return ends;
+        return offsets;
     }
     let image = node.quorum.image();
     let listener = &node.settings.inter_broker_listener;
@@ -48,15 +73,15 @@ pub async fn end_offsets(
         ..ClientOptions::default()
     };
     let cluster = Cluster::new(&addresses.join(","), options);
-    let asked = list_offsets(&cluster, &elsewhere, LATEST);
+    let asked = list_offsets(&cluster, &elsewhere, timestamp);
     match tokio::time::timeout(PATIENCE, asked).await {
         Ok(Ok(found)) => {
             for ((topic, partition), (offset, _)) in found {
-                ends.insert(TopicPartition::new(topic, partition), offset);
+                offsets.insert(TopicPartition::new(topic, partition), offset);
             }
         }
-        Ok(Err(error)) => tracing::debug!(%error, "end offsets for the lag could not be read"),
-        Err(_) => tracing::debug!("leaders did not report end offsets for the lag in time"),
+        Ok(Err(error)) => tracing::debug!(%error, "offsets for the lag could not be read"),
+        Err(_) => tracing::debug!("leaders did not report offsets for the lag in time"),
     }
-    ends
+    offsets
 }

@@ -23,7 +23,7 @@ mod table;
 mod task;
 pub mod transactions;
 
-pub use end_offsets::end_offsets;
+pub use end_offsets::{end_offsets, start_offsets};
 pub use full::GroupMemoryWarning;
 pub use group_cluster::{GroupCluster, ShareFetchConfig};
 pub use groups::{Groups, partition_for};

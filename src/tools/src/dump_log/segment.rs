@@ -9,7 +9,7 @@ use strandline_wire::compression::Compression;
 
 use super::Options;
 use super::source::Source;
-use crate::internal_records::InternalRecord;
+use strandline_decode::internal::InternalRecord;
 
 /// The least that one read or GET asks for.
 const READ_BYTES: u64 = 4 << 20;

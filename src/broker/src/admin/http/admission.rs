@@ -11,7 +11,7 @@ use strandline_node::security::{ListenerSecurity, has_authorizer};
 use strandline_security::{Principal, SecurityProtocol};
 
 use crate::admin::http::listener::Caller;
-use crate::admin::http::origin::{host, is_cross_origin};
+use crate::admin::http::origin::{host, is_cross_origin_behind_proxy};
 use crate::console::ConsoleError;
 use strandline_api::Services;
 
@@ -114,9 +114,9 @@ impl Admission {
 
 /// Returns the host that the browser has addressed.
 fn check_request(headers: &HeaderMap) -> Result<String, ConsoleError> {
-    if is_cross_origin(headers) {
+    if is_cross_origin_behind_proxy(headers) {
         return Err(ConsoleError::Denied(
-            "the request's Origin differs from its Host".into(),
+            "the request's Origin differs from its Host; a proxy must forward the browser's Host header".into(),
         ));
     }
     let content_type = headers.get(header::CONTENT_TYPE);

@@ -140,7 +140,7 @@ async fn run<T: Serialize, F: Future<Output = Result<T, BalancingError>>>(
     }
 }
 
-fn status_of(error: &BalancingError) -> StatusCode {
+pub(super) fn status_of(error: &BalancingError) -> StatusCode {
     match error {
         BalancingError::Commit(SubmitError::Refused(Refusal::BrokerIdNotRegistered(_))) => {
             StatusCode::NOT_FOUND

@@ -7,6 +7,18 @@ use axum::http::{HeaderMap, header};
 
 /// Browsers send `Origin` with every POST and DELETE; other clients send neither header.
 pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
+    has_other_origin(headers, |origin, host| origin == host)
+}
+
+/// The same, but a proxy may have dropped the port, as nginx's `$host` does. Only for requests that
+/// a page at another port cannot send without a CORS preflight.
+pub(super) fn is_cross_origin_behind_proxy(headers: &HeaderMap) -> bool {
+    has_other_origin(headers, |origin, host| {
+        origin == host || host.port().is_none() && origin.host().eq_ignore_ascii_case(host.host())
+    })
+}
+
+fn has_other_origin(headers: &HeaderMap, is_same: fn(&Authority, &Authority) -> bool) -> bool {
     let site = headers.get("sec-fetch-site");
     site.is_some_and(|site| site != "same-origin" && site != "none")
         || headers.get(header::ORIGIN).is_some_and(|origin| {
@@ -14,7 +26,8 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
                 .to_str()
                 .ok()
                 .and_then(|origin| origin.split_once("://")?.1.parse::<Authority>().ok());
-            origin.is_none() || origin != host(headers)
+            let both = origin.zip(host(headers));
+            !both.is_some_and(|(origin, host)| is_same(&origin, &host))
         })
 }
 

@@ -5,7 +5,7 @@ use crate::admin::lag::{GroupLag, Lags};
 use strandline_services::coordinators::share::ShareService;
 
 pub(super) fn render(page: &mut Page, lags: &Lags) {
-    let offset: fn(&GroupLag) -> i64 = |lag| lag.committed;
+    let offset: fn(&GroupLag) -> Option<i64> = |lag| lag.committed;
     for (name, help, lags, read) in [
         (
             "kafka_consumergroup_current_offset",
@@ -15,9 +15,9 @@ pub(super) fn render(page: &mut Page, lags: &Lags) {
         ),
         (
             "kafka_consumergroup_lag",
-            "Records between the committed offset and the high watermark.",
+            "Records between the committed offset, or the log start offset if there is none, and the high watermark.",
             &lags.committed,
-            |lag| lag.lag,
+            |lag| Some(lag.lag),
         ),
         (
             "kafka_sharegroup_start_offset",
@@ -29,18 +29,18 @@ pub(super) fn render(page: &mut Page, lags: &Lags) {
             "kafka_sharegroup_lag",
             "Records below the high watermark whose delivery to the share group is not complete.",
             &lags.share,
-            |lag| lag.lag,
+            |lag| Some(lag.lag),
         ),
     ] {
         let family = page.gauge(name, help);
-        for lag in lags {
+        for (lag, value) in lags.iter().filter_map(|lag| Some((lag, read(lag)?))) {
             let partition = lag.partition.partition.to_string();
             let labels = [
                 ("group", lag.group.as_str()),
                 ("topic", &lag.partition.topic),
                 ("partition", &partition),
             ];
-            family.sample(&labels, read(lag));
+            family.sample(&labels, value);
         }
     }
 }

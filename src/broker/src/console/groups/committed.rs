@@ -1,4 +1,4 @@
-//! The committed offsets of groups, the start offsets of share groups, and the lag of both.
+//! The committed offsets of groups, and the start offsets of share groups.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,19 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use strandline_types::{BrokerId, Offset, TopicPartition};
 use strandline_wire::share::{DescribeShareGroupOffsetsRequest, RequestedOffsets, RequestedTopic};
-use strandline_wire::special_timestamp::LATEST;
 use strandline_wire::text;
 
 use super::{GroupKind, ListedGroup};
 use crate::console::error::check;
-use crate::console::offsets::Isolation;
 use crate::console::warnings::Warnings;
 use crate::console::{ConsoleError, UserClient};
 
-/// `None` is unknown, which is not 0.
+/// The groups whose offsets in a topic are looked up.
+const MAX_GROUPS: usize = 1000;
+
 pub(in crate::console) struct Committed {
     pub offset: Offset,
-    pub end_offset: Option<Offset>,
+    /// Only a share group's coordinator reports it.
     pub lag: Option<i64>,
 }
 
@@ -30,49 +30,37 @@ type GroupOffsets = BTreeMap<TopicPartition, Committed>;
 type Selection<'a> = Option<(&'a str, &'a [i32])>;
 type Fetched = Result<Vec<Result<(String, GroupOffsets), ConsoleError>>, ConsoleError>;
 
-pub(super) fn total_lag(offsets: &GroupOffsets) -> Option<i64> {
-    let total = offsets
-        .values()
-        .try_fold(0, |sum: i64, at| Some(sum.saturating_add(at.lag?)));
-    total.filter(|_| !offsets.is_empty())
-}
-
 fn entry(
     topic: &str,
     partition: i32,
     offset: Offset,
     lag: Option<i64>,
 ) -> Option<(TopicPartition, Committed)> {
-    let committed = Committed {
-        offset,
-        end_offset: None,
-        lag,
-    };
+    let committed = Committed { offset, lag };
     (offset >= 0).then(|| (TopicPartition::new(topic, partition), committed))
 }
 
 impl UserClient {
-    /// All offsets of these groups, with end offsets and lag.
-    pub(super) async fn progress(
+    /// The offsets of all visible groups in these partitions.
+    pub(in crate::console) async fn offsets_in(
         &self,
-        groups: &[ListedGroup],
+        topic: &str,
+        partitions: &[i32],
         warnings: &mut Warnings,
     ) -> BTreeMap<String, GroupOffsets> {
-        let mut committed = self.committed_offsets(groups, None, warnings).await;
-        let partitions = committed.values().flat_map(BTreeMap::keys);
-        let partitions = partitions.cloned().collect();
-        let ends = self
-            .list_offsets(&partitions, LATEST, Isolation::ReadUncommitted, warnings)
-            .await;
-        for (partition, at) in committed.values_mut().flatten() {
-            at.end_offset = ends.get(partition).copied();
-            let behind = |end: Offset| end.saturating_sub(at.offset).max(0);
-            at.lag = at.lag.or(at.end_offset.map(behind));
+        let mut groups = self.visible_groups(self.live_brokers(), warnings).await;
+        if groups.len() > MAX_GROUPS {
+            warnings.add(format!(
+                "only the first {MAX_GROUPS} of {} groups were looked at",
+                groups.len()
+            ));
+            groups.truncate(MAX_GROUPS);
         }
-        committed
+        self.committed_offsets(&groups, Some((topic, partitions)), warnings)
+            .await
     }
 
-    pub(in crate::console) async fn committed_offsets(
+    pub(super) async fn committed_offsets(
         &self,
         groups: &[ListedGroup],
         selection: Selection<'_>,

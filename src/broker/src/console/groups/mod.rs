@@ -1,27 +1,26 @@
 //! Classic, consumer, share and streams groups, with their lag.
 
 mod committed;
+mod lag;
 mod members;
 mod reset;
-
-use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use kafka_protocol::messages as m;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strandline_security::authorizer::Resource;
-use strandline_types::acl::AclOperation::Describe;
+use strandline_types::acl::AclOperation::{Delete, Describe, Read};
 use strandline_types::{BrokerId, OFFSETS_TOPIC};
+use strandline_wire::text;
 
-use self::committed::total_lag;
-use super::error::check;
+use super::error::{check, only};
 use super::page::{name_filter, page_of};
 use super::warnings::Warnings;
 use super::{ConsoleError, Reply, UserClient};
 use strandline_services::coordinators::partition_for;
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum GroupKind {
     Classic,
@@ -32,10 +31,36 @@ enum GroupKind {
 
 #[derive(Serialize)]
 pub(super) struct ListedGroup {
-    id: String,
+    pub id: String,
     kind: GroupKind,
     state: String,
     coordinator: i32,
+    /// False if the consumers assign their partitions themselves.
+    #[serde(skip)]
+    subscribes: bool,
+}
+
+impl ListedGroup {
+    fn is_empty(&self) -> bool {
+        self.state == "Empty"
+    }
+
+    /// The coordinator checks this too, with a less helpful error.
+    fn why_busy(&self) -> Option<String> {
+        let reason = || {
+            format!(
+                "group {} is {}; stop its members first",
+                self.id, self.state
+            )
+        };
+        (!self.is_empty()).then(reason)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GroupDeletion {
+    group: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -72,12 +97,11 @@ impl UserClient {
             ));
         }
         let (groups, paging) = page_of(groups, query.page);
-        let progress = self.progress(&groups, &mut warnings).await;
+        let memberships = self.memberships(&groups, &mut warnings).await;
+        let mut lags = self.lags(&groups, &memberships, &mut warnings).await;
         let rows = groups.iter().map(|group| {
-            let offsets = progress.get(&group.id);
-            let partitions = offsets.into_iter().flat_map(|offsets| offsets.keys());
-            let topics: BTreeSet<_> = partitions.map(|partition| &partition.topic).collect();
-            json!({"group": group, "topics": topics, "lag": offsets.and_then(total_lag)})
+            let lag = lags.remove(&group.id).unwrap_or_default();
+            json!({"group": group, "topics": lag.topics(), "lag": lag.total()})
         });
         Ok(json!({"groups": rows.collect::<Vec<_>>(), "paging": paging, "warnings": warnings}))
     }
@@ -85,28 +109,49 @@ impl UserClient {
     pub async fn describe_group(self, query: GroupQuery) -> Reply {
         let group = self.group(&query.group).await?;
         let mut warnings = Warnings::default();
-        let members = warnings
-            .note(self.members(&group).await)
-            .unwrap_or_default();
-        let (members, member_paging) = page_of(members, query.member_page);
-        let mut progress = self
-            .progress(std::slice::from_ref(&group), &mut warnings)
-            .await;
-        let offsets = progress.remove(&group.id).unwrap_or_default();
-        let (rows, paging) = page_of(offsets.iter().collect(), query.page);
+        let groups = std::slice::from_ref(&group);
+        let mut memberships = self.memberships(groups, &mut warnings).await;
+        let mut lags = self.lags(groups, &memberships, &mut warnings).await;
+        let membership = memberships.remove(&group.id).unwrap_or_default();
+        let (members, member_paging) = page_of(membership.members, query.member_page);
+        let lag = lags.remove(&group.id).unwrap_or_default();
+        let (rows, paging) = page_of(lag.partitions.iter().collect(), query.page);
         let rows = rows.into_iter().map(|(partition, at)| {
             json!({"topic": partition.topic, "partition": partition.partition, "offset": at.offset, "end_offset": at.end_offset, "lag": at.lag})
         });
+        let denial = |operation| {
+            let denial = self.change_denial(operation, Resource::group(&group.id));
+            denial.or_else(|| group.why_busy())
+        };
         Ok(json!({
             "group": group,
-            "lag": total_lag(&offsets),
-            "topics": offsets.keys().map(|partition| &partition.topic).collect::<BTreeSet<_>>(),
+            "lag": lag.total(),
+            "topics": lag.topics(),
+            "denials": {"reset": denial(Read), "delete": denial(Delete)},
             "offsets": rows.collect::<Vec<_>>(),
             "paging": paging,
             "members": members,
             "member_paging": member_paging,
             "warnings": warnings,
         }))
+    }
+
+    pub async fn delete_group(self, deletion: GroupDeletion) -> Reply {
+        let group = self.empty_group(&deletion.group).await?;
+        let id = m::GroupId(text(group.id));
+        let request = m::DeleteGroupsRequest::default().with_groups_names(vec![id]);
+        let response = self
+            .call_broker(BrokerId(group.coordinator), 2, request)
+            .await?;
+        check(only(response.results)?.error_code, None).map_err(|e| e.naming_acl("Delete"))?;
+        Ok(json!({}))
+    }
+
+    async fn empty_group(&self, id: &str) -> Result<ListedGroup, ConsoleError> {
+        let group = self.group(id).await?;
+        group
+            .why_busy()
+            .map_or(Ok(group), |reason| Err(ConsoleError::Invalid(reason)))
     }
 
     /// The groups of these coordinators that the user may describe, by name.
@@ -133,6 +178,7 @@ impl UserClient {
                 },
                 state: group.group_state.to_string(),
                 coordinator: broker.0,
+                subscribes: matches!(group.protocol_type.as_str(), "consumer" | "streams"),
             }));
         }
         if let Some(topic) = self.image().topic(OFFSETS_TOPIC) {

@@ -14,7 +14,7 @@ use serde_json::json;
 use strandline_types::{BrokerId, Offset};
 use strandline_wire::text;
 
-use super::{GroupKind, ListedGroup};
+use super::GroupKind;
 use crate::console::error::{check, only};
 use crate::console::offsets::{Isolation, Seek, partitions_of};
 use crate::console::warnings::Warnings;
@@ -107,17 +107,5 @@ impl UserClient {
             }
         }
         Ok(json!({}))
-    }
-
-    /// The coordinator checks this too, with a less helpful error.
-    async fn empty_group(&self, id: &str) -> Result<ListedGroup, ConsoleError> {
-        let group = self.group(id).await?;
-        if group.state == "Empty" {
-            return Ok(group);
-        }
-        Err(ConsoleError::Invalid(format!(
-            "group {id} is {}; stop its members before you reset its offsets",
-            group.state
-        )))
     }
 }

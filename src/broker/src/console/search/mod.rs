@@ -3,9 +3,11 @@
 //! The broker keeps no state between searches. A response has the offset ranges that are left, and
 //! a request with these ranges continues without a gap or a repeat.
 
+mod decoder;
 mod fetch;
 mod filter;
 mod merge;
+mod pattern;
 mod preview;
 mod scan;
 #[cfg(test)]
@@ -15,7 +17,6 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use strandline_metadata::TopicImage;
 use strandline_security::authorizer::Resource;
 use strandline_types::TopicPartition;
 use strandline_types::acl::AclOperation;
@@ -23,13 +24,14 @@ use strandline_wire::special_timestamp::LATEST;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use self::decoder::{Decoder, Formats};
 use self::fetch::record_bytes;
 use self::filter::{Filter, FilterQuery};
 use self::merge::{Direction, Merge, UnreadRange};
 use self::scan::Scanner;
 use super::offsets::{Isolation, Seek, partitions_of};
 use super::warnings::Warnings;
-use super::{ConsoleError, Reply, UserClient};
+use super::{ConsoleError, Reply, SchemaCache, UserClient};
 
 const MAX_RECORDS: u64 = 500;
 const MAX_BYTES: u64 = 1 << 30;
@@ -57,6 +59,8 @@ pub(crate) struct Search {
     ranges: Option<Vec<UnreadRange>>,
     filter: Option<FilterQuery>,
     #[serde(default)]
+    formats: Formats,
+    #[serde(default)]
     isolation: Isolation,
     limit: u64,
     max_bytes: u64,
@@ -75,7 +79,7 @@ enum Stop {
 }
 
 impl Search {
-    fn validate(&self, topic: &TopicImage) -> Result<(), ConsoleError> {
+    fn validate(&self) -> Result<(), ConsoleError> {
         for (name, value, most) in [
             ("limit", self.limit, MAX_RECORDS),
             ("max_bytes", self.max_bytes, MAX_BYTES),
@@ -87,23 +91,19 @@ impl Search {
                 )));
             }
         }
-        if self.topic_id.is_some_and(|id| id != topic.id.0) {
-            return Err(ConsoleError::NotFound(format!(
-                "topic {} was deleted and created again; start a new search",
-                topic.name
-            )));
-        }
         Ok(())
     }
 }
 
 impl UserClient {
-    pub async fn search(self, mut search: Search) -> Reply {
+    pub async fn search(self, mut search: Search, schemas: SchemaCache) -> Reply {
         self.require(AclOperation::Read, Resource::topic(&search.topic))?;
-        let topic = self.topic(&search.topic)?;
+        let topic = self.same_topic(&search.topic, search.topic_id)?;
         let mut warnings = Warnings::default();
-        search.validate(&topic)?;
-        let scanner = Scanner {
+        search.validate()?;
+        let file = self.services().node.settings.file();
+        let mut scanner = Scanner {
+            decoder: Decoder::new(&topic.name, search.formats, schemas, file),
             filter: search.filter.take().map(Filter::new).transpose()?,
             direction: search.direction,
             limit: search.limit as usize,
@@ -191,15 +191,14 @@ impl UserClient {
                 }
             };
             scanned_bytes += fetched.iter().map(record_bytes).sum::<u64>();
-            let scanner = scanner.clone();
             // The permit stays with the thread, which outlives a cancelled request.
             let joined = tokio::task::spawn_blocking(move || {
                 let progress = scanner.scan_all(&mut merge, &reads, &fetched);
-                (progress, merge, permit)
+                (progress, scanner, merge, permit)
             })
             .await;
             let progress;
-            (progress, merge, permit) =
+            (progress, scanner, merge, permit) =
                 joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
             scanned_records += progress.records;
             for (partition, error) in progress.failures {
@@ -217,6 +216,9 @@ impl UserClient {
             "ranges": ranges,
             "logs": logs.collect::<Vec<_>>(),
             "stop": stop,
+            "undecoded": scanner.filter.as_ref().and_then(Filter::undecoded),
+            "missed_path": scanner.filter.as_ref().is_some_and(Filter::has_missed_path),
+            "resend_denial": self.denial_on_any_topic(AclOperation::Write),
             "unstable_offsets": unstable_offsets,
             "throttled": is_throttled,
             "scanned_bytes": scanned_bytes,

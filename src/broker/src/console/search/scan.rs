@@ -7,6 +7,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::AbortedTransactions;
 use strandline_wire::batch::{Records, split_batches, verify_crc};
 
+use super::decoder::Decoder;
 use super::fetch::record_bytes;
 use super::filter::Filter;
 use super::merge::{Direction, Merge, Read, Scanned};
@@ -21,8 +22,8 @@ pub(super) struct Progress {
     pub failures: Vec<(i32, String)>,
 }
 
-#[derive(Clone)]
 pub(super) struct Scanner {
+    pub decoder: Decoder,
     pub filter: Option<Filter>,
     pub direction: Direction,
     pub limit: usize,
@@ -38,7 +39,7 @@ impl Scanner {
     }
 
     pub fn scan_all(
-        &self,
+        &mut self,
         merge: &mut Merge,
         reads: &[Read],
         fetched: &[PartitionData],
@@ -57,7 +58,7 @@ impl Scanner {
         progress
     }
 
-    fn scan(&self, read: &Read, data: &PartitionData) -> Result<Scanned, String> {
+    fn scan(&mut self, read: &Read, data: &PartitionData) -> Result<Scanned, String> {
         check(data.error_code, None).map_err(|error| error.to_string())?;
         let mut scanned = Scanned::at(read.offsets.start);
         match self.walk(read, data, &mut scanned) {
@@ -67,7 +68,7 @@ impl Scanner {
     }
 
     fn walk(
-        &self,
+        &mut self,
         read: &Read,
         data: &PartitionData,
         scanned: &mut Scanned,
@@ -91,9 +92,14 @@ impl Scanner {
                 } else if record.offset < read.offsets.start {
                     continue;
                 }
-                let filter = self.filter.as_ref();
-                if filter.is_none_or(|filter| filter.matches(&record)) {
-                    let preview = RecordPreview::new(read.partition, &record, self.shown_bytes);
+                let decoder = &mut self.decoder;
+                if self
+                    .filter
+                    .as_mut()
+                    .is_none_or(|filter| filter.matches(&record, decoder))
+                {
+                    let preview =
+                        RecordPreview::new(read.partition, &record, decoder, self.shown_bytes);
                     scanned.push(preview, self.limit);
                 }
                 scanned.records += 1;

@@ -50,7 +50,7 @@ fn search_all(
     fetches: usize,
 ) -> Vec<preview::RecordPreview> {
     let filter = serde_json::from_value(json!({"pattern": "needle."})).unwrap();
-    let scanner = Scanner {
+    let mut scanner = Scanner {
         filter: Some(Filter::new(filter).unwrap()),
         ..scanner(direction, rng.random_range(1..30))
     };
@@ -100,6 +100,7 @@ fn search_all(
 
 fn scanner(direction: Direction, limit: usize) -> Scanner {
     Scanner {
+        decoder: Decoder::default(),
         filter: None,
         direction,
         limit,

@@ -9,9 +9,12 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use serde::Deserialize;
 use serde_json::json;
+use strandline_metadata::config::quantity::parse_for_key;
 use strandline_metadata::config::{TopicConfig, topic_value};
 use strandline_node::runtime::clock::now_ms;
+use strandline_security::authorizer::Resource;
 use strandline_types::BrokerId;
+use strandline_types::acl::AclOperation;
 use strandline_wire::text;
 
 use self::effects::{effects, shortened_retention_ms};
@@ -43,7 +46,20 @@ pub(crate) struct SettingChange {
     value: Option<String>,
 }
 
+/// Turns `7d` or `1GB` into the number that the setting takes. The request explains an invalid value.
+pub(super) fn without_unit(name: &str, value: String) -> String {
+    let number = parse_for_key(name, &value).and_then(Result::ok);
+    number.map_or(value, |number| number.to_string())
+}
+
 impl SettingChange {
+    fn without_unit(self) -> Self {
+        Self {
+            value: self.value.map(|value| without_unit(&self.name, value)),
+            ..self
+        }
+    }
+
     fn request(&self) -> m::IncrementalAlterConfigsRequest {
         let config = AlterableConfig::default()
             .with_name(text(&self.name))
@@ -69,6 +85,12 @@ fn source_name(source: i8) -> &'static str {
 
 impl UserClient {
     pub async fn describe_settings(self, query: SettingsQuery) -> Reply {
+        let denial = match &query {
+            SettingsQuery::Topic(name) => {
+                self.change_denial(AclOperation::AlterConfigs, Resource::topic(name))
+            }
+            SettingsQuery::Broker(_) => None,
+        };
         let (broker, kind, name) = match query {
             SettingsQuery::Topic(name) => (self.services().node.id(), TOPIC, name),
             SettingsQuery::Broker(id) if self.image().brokers.contains_key(&BrokerId(id)) => {
@@ -100,16 +122,17 @@ impl UserClient {
                 "documentation": config.documentation.as_deref(),
             })
         });
-        Ok(json!({"settings": settings.collect::<Vec<_>>()}))
+        Ok(json!({"settings": settings.collect::<Vec<_>>(), "denial": denial}))
     }
 
     pub async fn change_setting(self, change: SettingChange) -> Reply {
-        self.alter_configs(change.request()).await?;
+        self.alter_configs(change.without_unit().request()).await?;
         Ok(json!({}))
     }
 
     /// Validates a change, and says which records it would delete or endanger.
     pub async fn preview_setting(self, change: SettingChange) -> Reply {
+        let change = change.without_unit();
         self.alter_configs(change.request().with_validate_only(true))
             .await?;
         let image = self.image();

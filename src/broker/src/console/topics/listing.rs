@@ -8,6 +8,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strandline_metadata::{ClusterImage, TopicImage};
+use strandline_types::acl::AclOperation;
 use strandline_types::{TopicId, TopicIdPartition, is_internal_topic};
 use uuid::Uuid;
 
@@ -112,13 +113,18 @@ impl UserClient {
             (Reverse(rank), row.name.clone())
         });
         let (topics, paging) = page_of(rows, query.page);
-        Ok(json!({"topics": topics, "paging": paging, "warnings": warnings}))
+        let denial = self.denial_on_any_topic(AclOperation::Create);
+        Ok(json!({"topics": topics, "paging": paging, "warnings": warnings, "denial": denial}))
     }
 
     pub async fn describe_topic(self, query: TopicQuery) -> Reply {
         let topic = self.topic(&query.topic)?;
         let (sizes, warnings) = self.topic_sizes().await;
-        Ok(json!({"topic": TopicRow::new(&self.image(), &topic, &sizes), "warnings": warnings}))
+        Ok(json!({
+            "topic": TopicRow::new(&self.image(), &topic, &sizes),
+            "denials": self.topic_denials(&topic.name),
+            "warnings": warnings,
+        }))
     }
 
     async fn topic_sizes(&self) -> (BTreeMap<TopicId, TopicSize>, Warnings) {

@@ -11,9 +11,6 @@ use crate::console::page::page_of;
 use crate::console::warnings::Warnings;
 use crate::console::{Reply, UserClient};
 
-/// The groups whose committed offsets are looked up.
-const MAX_GROUPS: usize = 1000;
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PartitionsQuery {
@@ -35,19 +32,7 @@ impl UserClient {
                 by_leader.entry(leader).or_default().push(*number);
             }
         }
-        let mut groups = self
-            .visible_groups(self.live_brokers(), &mut warnings)
-            .await;
-        if groups.len() > MAX_GROUPS {
-            warnings.add(format!(
-                "only the first {MAX_GROUPS} of {} groups are marked",
-                groups.len()
-            ));
-            groups.truncate(MAX_GROUPS);
-        }
-        let committed = self
-            .committed_offsets(&groups, Some((&topic.name, &numbers)), &mut warnings)
-            .await;
+        let committed = self.offsets_in(&topic.name, &numbers, &mut warnings).await;
         // After the offsets, so that no mark lies behind the end of its partition.
         let calls = by_leader
             .into_iter()

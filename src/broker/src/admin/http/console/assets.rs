@@ -1,7 +1,5 @@
 //! The files of `web/`, compiled into the binary as they are.
 
-use std::sync::LazyLock;
-
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -16,6 +14,7 @@ const ASSETS: &[(&str, &str)] = assets![
     "console.css",
     "icon.svg",
     "main.js",
+    "lib/actions.js",
     "lib/api.js",
     "lib/bytes.js",
     "lib/charts.js",
@@ -26,33 +25,51 @@ const ASSETS: &[(&str, &str)] = assets![
     "lib/live.js",
     "lib/route.js",
     "lib/widgets.js",
+    "views/access.js",
+    "views/acls.js",
+    "views/balancing.js",
     "views/cluster.js",
     "views/cost.js",
+    "views/export.js",
     "views/groups.js",
     "views/login.js",
     "views/partitions.js",
     "views/produce.js",
+    "views/quotas.js",
     "views/record.js",
     "views/records.js",
+    "views/resend.js",
     "views/reset.js",
+    "views/resize.js",
     "views/restore.js",
+    "views/search-form.js",
+    "views/security.js",
     "views/settings.js",
     "views/topic.js",
     "views/topics.js",
+    "views/traffic.js",
+    "views/users.js",
 ];
 
-/// Names all modules, so that the browser loads them at once instead of import by import.
-static INDEX: LazyLock<String> = LazyLock::new(|| {
+/// Every address is relative, so a proxy may serve the console under any path. The page names all
+/// modules, so that the browser loads them at once instead of import by import.
+fn page(assets: &str) -> Html<String> {
     let modules = ASSETS.iter().filter(|(path, _)| path.ends_with(".js"));
     let links: String = modules
-        .map(|(path, _)| format!("<link rel=\"modulepreload\" href=\"/console/assets/{path}\">\n"))
+        .map(|(path, _)| format!("<link rel=\"modulepreload\" href=\"assets/{path}\">\n"))
         .collect();
-    include_str!("../../../../web/index.html").replace("<!-- modules -->", &links)
-});
+    let page = include_str!("../../../../web/index.html").replace("<!-- modules -->", &links);
+    Html(page.replace("\"assets/", &format!("\"{assets}/")))
+}
 
 /// The web console.
-pub(super) async fn index() -> Html<&'static str> {
-    Html(&INDEX)
+pub(super) async fn index() -> Html<String> {
+    page("console/assets")
+}
+
+/// The web console, for a proxy that serves it under another path.
+pub(super) async fn directory_index() -> Html<String> {
+    page("assets")
 }
 
 /// The console's scripts and styles.

@@ -89,8 +89,9 @@ impl Visit<'_> {
         let has_tls = self.state.control.pages.security.protocol.has_tls()
             || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
         let secure = if has_tls { "; Secure" } else { "" };
+        // Without a `Path`, the browser takes the API's directory, under whatever path a proxy has it.
         let cookie = format!(
-            "{}{value}; Path=/console/api; HttpOnly; SameSite=Strict{secure}",
+            "{}{value}; HttpOnly; SameSite=Strict{secure}",
             self.cookie_prefix()
         );
         ([(header::SET_COOKIE, cookie)], Json(json!({}))).into_response()

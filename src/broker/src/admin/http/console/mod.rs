@@ -16,7 +16,7 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::middleware::map_response;
-use axum::response::{IntoResponse, Json, Redirect, Response};
+use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -36,7 +36,7 @@ use super::access::{AccessControl, refused};
 use super::admission::Admission;
 use super::listener::Caller;
 use super::{broker_only, not_yet};
-use crate::console::{ConsoleError, UserClient};
+use crate::console::{ConsoleError, SchemaCache, UserClient};
 use strandline_api::RequestHandler;
 
 pub(super) const ENABLE: keys::BooleanKey = keys::STRANDLINE_CONSOLE_ENABLE;
@@ -62,6 +62,7 @@ const RESPONSE_HEADERS: [(&str, &str); 6] = [
 struct ConsoleState {
     control: Arc<AccessControl>,
     sessions: Sessions,
+    schemas: SchemaCache,
     operations: Semaphore,
 }
 
@@ -78,21 +79,17 @@ pub(super) fn routes(control: Arc<AccessControl>) -> Router {
     let state = ConsoleState {
         control,
         sessions: Sessions::default(),
+        schemas: SchemaCache::default(),
         operations: Semaphore::new(MAX_OPERATIONS),
     };
     Router::new()
         .route("/console", get(assets::index))
-        .route("/console/", get(redirect))
+        .route("/console/", get(assets::directory_index))
         .route("/console/assets/{*path}", get(assets::asset))
         .route("/console/api/{operation}", post(api))
         .layer(from_fn_with_state(state.control.clone(), admit))
         .layer(map_response(add_headers))
         .with_state(Arc::new(state))
-}
-
-/// Redirects to `/console`.
-async fn redirect() -> Redirect {
-    Redirect::permanent("/console")
 }
 
 async fn add_headers(mut response: Response) -> Response {
@@ -160,7 +157,8 @@ impl Visit<'_> {
             ConsoleError::Unavailable("the console has too many requests in flight".into())
         })?;
         let body = read_body(body, MAX_BODY_BYTES).await?;
-        Ok(Json(operations::run(client, operation, &body).await?).into_response())
+        let running = operations::run(client, &self.state.schemas, operation, &body);
+        Ok(Json(running.await?).into_response())
     }
 
     fn client(&self) -> Option<UserClient> {
@@ -189,6 +187,7 @@ impl Visit<'_> {
                 "principal": client.peer.principal.as_str(),
                 "has_session": self.session_user().is_some(),
                 "describes_cluster": client.may(AclOperation::Describe, Resource::CLUSTER),
+                "read_only": client.check_writable().is_err(),
                 "broker": self.handler.services().node.id(),
             })
         });
@@ -227,6 +226,7 @@ impl IntoResponse for ConsoleError {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Recovery(error) => super::recovery::status_of(error),
+            Self::Balancing(error) => super::cluster::status_of(error),
         };
         refused(status, self.to_string())
     }

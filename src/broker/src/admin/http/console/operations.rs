@@ -5,12 +5,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::parse;
-use crate::console::{ConsoleError, UserClient};
+use crate::console::{ConsoleError, SchemaCache, UserClient};
 
 /// The operations that change something or read records, and are not among Kafka's audited requests.
-const AUDITED: [&str; 6] = [
+const AUDITED: [&str; 11] = [
     "search",
     "produce",
+    "send_again",
+    "start_balance",
+    "cancel_balance",
+    "start_decommission",
+    "cancel_decommission",
     "reset_offsets",
     "take_restore_point",
     "clone_topic",
@@ -23,6 +28,8 @@ const MAX_AUDITED_BYTES: usize = 256 << 10;
 struct AuditedParameters {
     topic: Option<String>,
     partition: Option<i32>,
+    offset: Option<i64>,
+    broker: Option<i32>,
     group: Option<String>,
     offsets: Option<std::collections::BTreeMap<i32, i64>>,
     to: Option<String>,
@@ -31,6 +38,7 @@ struct AuditedParameters {
 
 pub(super) async fn run(
     client: UserClient,
+    schemas: &SchemaCache,
     operation: &str,
     body: &[u8],
 ) -> Result<Value, ConsoleError> {
@@ -39,36 +47,65 @@ pub(super) async fn run(
         audit(&client, operation, &parse(body)?);
     }
     macro_rules! dispatch {
-        ($($method:ident),* $(,)?) => {
+        (reads: [$($read:ident,)*], changes: [$($change:ident,)*],) => {
             match operation {
-                $(stringify!($method) => client.$method(parse(body)?).boxed(),)*
+                "search" => client.search(parse(body)?, schemas.clone()).boxed(),
+                $(stringify!($read) => client.$read(parse(body)?).boxed(),)*
+                $(stringify!($change) => {
+                    client.check_writable()?;
+                    client.$change(parse(body)?).boxed()
+                })*
                 _ => return Err(ConsoleError::NotFound("the console has no such operation".into())),
             }
         };
     }
     dispatch!(
-        describe_cluster,
-        list_topics,
-        describe_topic,
-        describe_partitions,
-        create_topic,
-        preview_deletion,
-        delete_topic,
-        describe_settings,
-        preview_setting,
-        change_setting,
-        search,
-        produce,
-        list_groups,
-        describe_group,
-        preview_reset,
-        reset_offsets,
-        cost,
-        list_restore_points,
-        describe_restore_point,
-        take_restore_point,
-        clone_topic,
-        undelete_topic,
+        reads: [
+            describe_cluster,
+            describe_traffic,
+            preview_balance,
+            preview_decommission,
+            list_topics,
+            describe_topic,
+            describe_partitions,
+            preview_deletion,
+            preview_record_deletion,
+            describe_settings,
+            preview_setting,
+            list_groups,
+            describe_group,
+            preview_reset,
+            cost,
+            list_restore_points,
+            describe_restore_point,
+            list_acls,
+            preview_acls,
+            describe_access,
+            list_users,
+            list_quotas,
+        ],
+        changes: [
+            start_balance,
+            cancel_balance,
+            start_decommission,
+            cancel_decommission,
+            create_topic,
+            add_partitions,
+            delete_topic,
+            delete_records,
+            change_setting,
+            produce,
+            send_again,
+            reset_offsets,
+            delete_group,
+            take_restore_point,
+            clone_topic,
+            undelete_topic,
+            change_acls,
+            set_password,
+            delete_user,
+            change_quotas,
+        ],
     )
     .await
 }

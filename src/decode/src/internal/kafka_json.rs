@@ -15,6 +15,7 @@ use strandline_coordinator::{
 use strandline_wire::batch::Record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum RecordKind {
     OffsetCommit,
     GroupMetadata,
@@ -34,6 +35,7 @@ impl RecordKind {
 }
 
 /// Key and value are JSON objects. A tombstone has no value.
+#[non_exhaustive]
 pub struct InternalRecord {
     pub kind: RecordKind,
     pub key_type: i16,

@@ -1,0 +1,158 @@
+//! Chooses the decoder of each key and value of one search. Blocks, because it may ask the registry.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use strandline_decode::{DecodeError, Decoded, Frame, Schema, SchemaId, internal, scalar};
+use strandline_metadata::config::BrokerConfig;
+use strandline_types::is_internal_topic;
+use strandline_wire::batch::RecordView;
+
+use crate::console::SchemaCache;
+use crate::console::registry::{MAX_CACHED_BYTES, URL, weight};
+
+/// Binary records without a schema can look like any number of ids.
+const MAX_FAILED_LOOKUPS: usize = 100;
+/// Without a registry, a larger id is taken for chance.
+const MAX_LIKELY_ID: i32 = 1 << 24;
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Format {
+    #[default]
+    Auto,
+    /// Text or hex.
+    Raw,
+    Integer,
+    Float,
+    Uuid,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Formats {
+    key: Format,
+    value: Format,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub fn of<'a>(self, record: &RecordView<'a>) -> Option<&'a [u8]> {
+        match self {
+            Self::Key => record.key,
+            Self::Value => record.value,
+        }
+    }
+}
+
+/// `None` leaves the bytes as they are.
+pub(super) type Decoding = Option<Result<Decoded, DecodeError>>;
+
+#[derive(Default)]
+pub(super) struct Decoder {
+    internal_topic: Option<Arc<str>>,
+    formats: Formats,
+    /// With the broker's file, if that names a registry.
+    registry: Option<(SchemaCache, BrokerConfig)>,
+    schemas: HashMap<SchemaId, Arc<Schema>>,
+    schema_bytes: usize,
+    failures: HashMap<SchemaId, DecodeError>,
+}
+
+impl Decoder {
+    pub fn new(topic: &Arc<str>, formats: Formats, cache: SchemaCache, file: BrokerConfig) -> Self {
+        let has_registry = file.get(URL).is_some_and(|url| !url.trim().is_empty());
+        Self {
+            internal_topic: is_internal_topic(topic).then(|| topic.clone()),
+            formats,
+            registry: has_registry.then_some((cache, file)),
+            ..Self::default()
+        }
+    }
+
+    pub fn decode(&mut self, record: &RecordView<'_>, part: Part) -> Decoding {
+        let bytes = part.of(record)?;
+        let (format, id_header): (_, &[u8]) = match part {
+            Part::Key => (self.formats.key, b"__key_schema_id"),
+            Part::Value => (self.formats.value, b"__value_schema_id"),
+        };
+        match (format, &self.internal_topic) {
+            (Format::Raw, _) => None,
+            (Format::Integer, _) => Some(scalar::integer(bytes)),
+            (Format::Float, _) => Some(scalar::float(bytes)),
+            (Format::Uuid, _) => Some(scalar::uuid(bytes)),
+            (Format::Auto, Some(topic)) => {
+                let both = internal::decode(topic, &record.to_record());
+                let chosen =
+                    both.map(|(key, value)| if part == Part::Key { Some(key) } else { value });
+                chosen.transpose()
+            }
+            (Format::Auto, None) => {
+                let header = record
+                    .headers()
+                    .filter(|(name, _)| *name == id_header)
+                    .last();
+                match Frame::of(bytes, header.and_then(|(_, value)| value)) {
+                    Some(frame) if self.registry.is_some() => Some(self.decode_frame(&frame)),
+                    frame => scalar::guess(bytes)
+                        .map(Ok)
+                        .or_else(|| without_registry(frame?.id).map(Err)),
+                }
+            }
+        }
+    }
+
+    fn decode_frame(&mut self, frame: &Frame<'_>) -> Result<Decoded, DecodeError> {
+        let schema = self.schema(frame.id)?;
+        schema.decode(frame).map_err(|error| {
+            DecodeError::new(format!(
+                "not readable as {} with schema {}: {error}",
+                schema.format(),
+                frame.id
+            ))
+        })
+    }
+
+    fn schema(&mut self, id: SchemaId) -> Result<Arc<Schema>, DecodeError> {
+        if let Some(schema) = self.schemas.get(&id) {
+            return Ok(schema.clone());
+        } else if let Some(failure) = self.failures.get(&id) {
+            return Err(failure.clone());
+        }
+        let unasked = || {
+            DecodeError::new(format!(
+                "schema {id} was not looked up, because {MAX_FAILED_LOOKUPS} other lookups have failed"
+            ))
+        };
+        let (cache, file) = self.registry.as_ref().ok_or_else(unasked)?;
+        let schema = match cache.cached(id) {
+            Some(schema) => schema,
+            None if self.failures.len() >= MAX_FAILED_LOOKUPS => return Err(unasked()),
+            None => cache.look_up(file, id).inspect_err(|failure| {
+                self.failures.insert(id, failure.clone());
+            })?,
+        };
+        self.schema_bytes += weight(&schema);
+        if self.schema_bytes > MAX_CACHED_BYTES {
+            self.schemas.clear();
+            self.schema_bytes = weight(&schema);
+        }
+        self.schemas.insert(id, schema.clone());
+        Ok(schema)
+    }
+}
+
+fn without_registry(id: SchemaId) -> Option<DecodeError> {
+    let is_chance = matches!(id, SchemaId::Number(id) if id > MAX_LIKELY_ID);
+    (!is_chance).then(|| {
+        DecodeError::new(format!(
+            "the record seems to have schema {id}, but {URL} is not set"
+        ))
+    })
+}
