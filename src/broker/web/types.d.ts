@@ -198,6 +198,8 @@ interface SearchResult extends Warned {
   resend_denial: Denial;
   /** Behind open transactions, and so hidden from `read_committed`. */
   unstable_offsets: number;
+  /** Deleted before the continued search had reached them. */
+  deleted_offsets: number;
   /** A quota has delayed the search. */
   throttled: boolean;
   scanned_bytes: number;
@@ -236,6 +238,7 @@ interface Resending {
   to: string;
   to_partition?: number;
   without_error_headers: boolean;
+  named_by?: { topic: string; topic_id?: string; partition: number; offset: number };
 }
 
 interface GroupSummary {

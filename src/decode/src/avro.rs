@@ -1,5 +1,5 @@
-//! Avro's binary encoding as plain JSON: a union is its value, bytes are Base64, a decimal is a
-//! string, and dates and times stay numbers.
+//! Avro's binary encoding as plain JSON: bytes are Base64, a decimal is a string, and dates and times
+//! stay numbers. A union is its value, under the record's name if it has several records.
 
 use std::fmt;
 use std::io::{BufRead, Write};
@@ -9,15 +9,18 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_avro_fast::de::read::SliceRead;
 use serde_avro_fast::de::{DeserializerConfig, DeserializerState};
-use serde_avro_fast::schema::{RegularType, SchemaMut, SchemaNode};
+use serde_avro_fast::schema::{Record, RecordField, RegularType, SchemaKey, SchemaMut, SchemaNode};
 use serde_json::Value;
 
 use crate::output::Output;
+use crate::schema::FullNames;
 use crate::{DecodeError, MAX_DEPTH};
 
 /// The records that the smallest data of all record types contain together. The library's search
 /// for cycles visits each of them, and a short schema can have 2⁶⁴.
 const MAX_NESTED_RECORDS: u64 = 1 << 20;
+const MAX_DECIMAL_BYTES: u64 = 16;
+const TYPES: &str = "null boolean int long float double bytes string record enum array map fixed";
 
 pub(crate) enum AvroSchema {
     /// For the schema `"bytes"`, serializers write the bytes without their length.
@@ -28,10 +31,14 @@ pub(crate) enum AvroSchema {
 impl AvroSchema {
     /// Hides each field's type in a union, so that the library resolves the names without its search
     /// for cycles. The search runs only after its cost is known.
-    pub fn parse(text: &str, references: &[(String, String)]) -> Result<Self, DecodeError> {
-        let prepare = |text: &str| {
+    pub fn parse(
+        text: &str,
+        references: &[(String, String)],
+        names: &mut FullNames,
+    ) -> Result<Self, DecodeError> {
+        let mut prepare = |text: &str| {
             let mut schema = serde_json::from_str(text).map_err(DecodeError::new)?;
-            wrap_fields(&mut schema)?;
+            wrap_fields(&mut schema, names)?;
             Ok::<_, DecodeError>(schema.to_string())
         };
         let others = references.iter().map(|(_, text)| prepare(text));
@@ -53,6 +60,7 @@ impl AvroSchema {
         {
             return Ok(Self::Bytes);
         }
+        name_variants(nodes);
         schema.freeze().map(Self::Parsed).map_err(DecodeError::new)
     }
 
@@ -79,30 +87,54 @@ impl AvroSchema {
     }
 }
 
-/// Also supplies the default scale of a decimal, which the library demands.
-fn wrap_fields(schema: &mut Value) -> Result<(), DecodeError> {
+fn wrap_fields(schema: &mut Value, names: &mut FullNames) -> Result<(), DecodeError> {
+    normalise(schema);
     match schema {
-        Value::Array(variants) => variants.iter_mut().try_for_each(wrap_fields),
+        Value::String(name) => names.add(name.len()),
+        Value::Array(variants) => variants
+            .iter_mut()
+            .try_for_each(|one| wrap_fields(one, names)),
         Value::Object(attributes) => {
-            if attributes
-                .get("logicalType")
-                .is_some_and(|name| name == "decimal")
-            {
-                attributes.entry("scale").or_insert(0.into());
-            }
-            for name in ["items", "values"] {
-                attributes.get_mut(name).map_or(Ok(()), wrap_fields)?;
+            let parts = ["namespace", "name"].map(|key| attributes.get(key)?.as_str());
+            names.add(parts.into_iter().flatten().map(str::len).sum())?;
+            for key in ["items", "values"] {
+                let inner = attributes.get_mut(key);
+                inner.map_or(Ok(()), |inner| wrap_fields(inner, names))?;
             }
             let fields = attributes.get_mut("fields").and_then(Value::as_array_mut);
             for field in fields.into_iter().flatten() {
                 let of_field = field.get_mut("type");
                 let of_field = of_field.ok_or_else(|| DecodeError::new("a field has no type"))?;
-                wrap_fields(of_field)?;
+                wrap_fields(of_field, names)?;
                 *of_field = Value::Array(vec![of_field.take()]);
             }
             Ok(())
         }
         _ => Ok(()),
+    }
+}
+
+/// Rewrites the valid forms that the library rejects.
+fn normalise(schema: &mut Value) {
+    let Value::Object(attributes) = schema else {
+        return;
+    };
+    if attributes
+        .get("logicalType")
+        .is_some_and(|name| name == "decimal")
+    {
+        attributes.entry("scale").or_insert(0.into());
+        if attributes.get("size").and_then(Value::as_u64) > Some(MAX_DECIMAL_BYTES) {
+            attributes.remove("logicalType");
+        }
+    }
+    match attributes.get_mut("type") {
+        Some(kind) if kind == "error" => *kind = "record".into(),
+        Some(kind) if !TYPES.split(' ').any(|name| kind == name) => {
+            *schema = kind.take();
+            normalise(schema);
+        }
+        _ => {}
     }
 }
 
@@ -120,6 +152,32 @@ fn unwrap_fields(nodes: &mut [SchemaNode]) {
             }
         }
     }
+}
+
+/// Puts each record of a union with several into a record of one field, which has the same encoding.
+fn name_variants(nodes: &mut Vec<SchemaNode>) {
+    let name_of = |node: &SchemaNode| match &node.type_ {
+        RegularType::Record(record) => Some(record.name.clone()),
+        _ => None,
+    };
+    let names: Vec<_> = nodes.iter().map(name_of).collect();
+    let name_of = |key: &SchemaKey| names.get(key.idx())?.as_ref();
+    let mut wrappers = Vec::new();
+    for node in nodes.iter_mut() {
+        if let RegularType::Union(union) = &mut node.type_
+            && union.variants.iter().filter_map(name_of).count() > 1
+        {
+            for variant in &mut union.variants {
+                let Some(name) = name_of(variant) else {
+                    continue;
+                };
+                let field = RecordField::new(name.name(), *variant);
+                *variant = SchemaKey::from_idx(names.len() + wrappers.len());
+                wrappers.push(Record::new(name.clone(), vec![field]).into());
+            }
+        }
+    }
+    nodes.extend(wrappers);
 }
 
 /// The records in the smallest datum of a node. A cycle has `u64::MAX`.

@@ -7,7 +7,9 @@ use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::MAX_DEPTH;
+use crate::{DecodeError, MAX_DEPTH};
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Names joined by dots, such as `items.sku`. A key may contain dots itself. An array stands for each
 /// of its elements, unless an index follows it: `items.0.sku` or `items[0].sku`.
@@ -26,16 +28,24 @@ impl FieldPath {
     }
 
     /// Calls `found` with the JSON text of each value. An array at the end of the path is reported
-    /// after its elements. Text that is not JSON has no fields.
-    pub fn visit(&self, json: &[u8], found: &mut dyn FnMut(&str)) {
-        if let Ok(json) = str::from_utf8(json) {
-            let path = Some(self.0.as_str()).filter(|path| !path.is_empty());
-            Step {
-                path,
-                depth: 0,
-                found,
-            }
-            .enter(json.trim());
+    /// after its elements. Text that is not JSON has no fields, and fails only if it begins as an object.
+    pub fn visit(&self, json: &[u8], found: &mut dyn FnMut(&str)) -> Result<(), DecodeError> {
+        let json = json
+            .strip_prefix(BYTE_ORDER_MARK)
+            .unwrap_or(json)
+            .trim_ascii();
+        let step = Step {
+            path: Some(self.0.as_str()).filter(|path| !path.is_empty()),
+            depth: 0,
+            found,
+        };
+        let failure = match str::from_utf8(json) {
+            Ok(json) => step.enter(json).err().map(|error| error.to_string()),
+            Err(error) => Some(error.to_string()),
+        };
+        match failure.filter(|_| json.starts_with(b"{")) {
+            Some(reason) => Err(DecodeError::new(format!("not readable as JSON: {reason}"))),
+            None => Ok(()),
         }
     }
 }
@@ -51,14 +61,15 @@ struct Step<'a> {
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 impl<'a> Step<'a> {
-    fn enter(mut self, json: &str) {
+    fn enter(mut self, json: &str) -> serde_json::Result<()> {
         let descends = json.starts_with('[') || self.path.is_some() && json.starts_with('{');
         if descends && self.depth < MAX_DEPTH {
-            drop(serde_json::Deserializer::from_str(json).deserialize_any(&mut self));
+            serde_json::Deserializer::from_str(json).deserialize_any(&mut self)?;
         }
         if self.path.is_none() {
             (self.found)(json);
         }
+        Ok(())
     }
 
     fn descend(&mut self, path: Option<&str>, value: &RawValue) {
@@ -67,7 +78,8 @@ impl<'a> Step<'a> {
             depth: self.depth + 1,
             found: self.found,
         };
-        step.enter(value.get());
+        // A raw value is valid JSON.
+        drop(step.enter(value.get()));
     }
 
     /// The rest of the path, if the path begins with this name.

@@ -1,5 +1,5 @@
-//! JSON text as the console shows it; `web/lib/bytes.js` has the browser's side. These functions do
-//! not parse, so numbers, duplicate keys and their order stay, and invalid input does no harm.
+//! JSON text as the console shows it; `web/lib/bytes.js` has the browser's side. These functions build
+//! no tree, so numbers, duplicate keys and their order stay, and invalid input does no harm.
 
 use std::borrow::Cow;
 
@@ -7,6 +7,10 @@ const MAX_INDENT: usize = 40;
 
 pub fn looks_like_json(bytes: &[u8]) -> bool {
     matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'[' | b'"'))
+}
+
+pub fn is_json(bytes: &[u8]) -> bool {
+    serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
 }
 
 /// Replaces the escapes that JSON does not demand, such as `\u00fc` and `\/`.

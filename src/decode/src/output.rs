@@ -1,10 +1,9 @@
 //! The JSON of one record. A few bytes can stand for any number of empty elements, so a write fails
-//! beyond a size or a depth, and that ends the decoder.
+//! beyond a size, and that ends the decoder.
 
 use std::io::{self, Write};
 
 use serde::Serialize;
-use serde_json::ser::Formatter;
 
 use crate::{DecodeError, MAX_DEPTH};
 
@@ -15,10 +14,7 @@ pub(crate) struct Output(Vec<u8>);
 
 impl Output {
     pub fn value(&mut self, value: &(impl Serialize + ?Sized)) -> serde_json::Result<()> {
-        value.serialize(&mut serde_json::Serializer::with_formatter(
-            self,
-            Nesting(0),
-        ))
+        serde_json::to_writer(self, value)
     }
 
     pub fn into_text(self) -> Result<String, DecodeError> {
@@ -42,22 +38,4 @@ impl Write for Output {
 
 pub(crate) fn too_deep() -> DecodeError {
     DecodeError::new(format!("it is nested more than {MAX_DEPTH} levels deep"))
-}
-
-/// Counts the open objects.
-struct Nesting(usize);
-
-impl Formatter for Nesting {
-    fn begin_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 += 1;
-        if self.0 > MAX_DEPTH {
-            return Err(io::Error::other(too_deep()));
-        }
-        writer.write_all(b"{")
-    }
-
-    fn end_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 = self.0.saturating_sub(1);
-        writer.write_all(b"}")
-    }
 }

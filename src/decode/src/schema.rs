@@ -14,10 +14,37 @@ const PARSER_STACK_BYTES: usize = 256 << 20;
 const MEMORY_PER_TEXT_BYTE: usize = 20;
 /// Each pool of descriptors has its own copy of the well-known types.
 const DESCRIPTOR_POOL_BYTES: usize = 512 << 10;
+const MAX_NAME_BYTES: usize = 512;
+const MAX_BYTES_OF_NAMES: usize = 8 << 20;
+const COPIES_OF_A_NAME: usize = 3;
 
 pub struct Schema {
     kind: Kind,
-    text_bytes: usize,
+    parsed_bytes: usize,
+}
+
+/// The libraries copy a package or a namespace into each name within it.
+#[derive(Default)]
+pub(crate) struct FullNames {
+    count: usize,
+    longest: usize,
+}
+
+impl FullNames {
+    pub fn add(&mut self, length: usize) -> Result<(), DecodeError> {
+        self.count += 1;
+        self.longest = self.longest.max(length);
+        if length > MAX_NAME_BYTES || self.bytes() > MAX_BYTES_OF_NAMES {
+            return Err(DecodeError::new(format!(
+                "a name is longer than {MAX_NAME_BYTES} bytes, or all names together are too long"
+            )));
+        }
+        Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.count * self.longest
+    }
 }
 
 enum Kind {
@@ -45,9 +72,10 @@ impl Schema {
                 Self::MAX_TEXT_BYTES >> 20
             )));
         }
+        let names = &mut FullNames::default();
         let parse = || match schema_type {
-            "AVRO" => AvroSchema::parse(text, references).map(Kind::Avro),
-            "PROTOBUF" => ProtobufSchema::parse(text, references).map(Kind::Protobuf),
+            "AVRO" => AvroSchema::parse(text, references, names).map(Kind::Avro),
+            "PROTOBUF" => ProtobufSchema::parse(text, references, names).map(Kind::Protobuf),
             "JSON" => Ok(Kind::Json),
             other => Err(DecodeError::new(format!(
                 "the schema type {other} is unknown"
@@ -62,15 +90,15 @@ impl Schema {
                 .join()
                 .map_err(|_| DecodeError::new("the parser failed"))?
         })?;
-        Ok(Self { kind, text_bytes })
+        let parsed_bytes = text_bytes * MEMORY_PER_TEXT_BYTE + names.bytes() * COPIES_OF_A_NAME;
+        Ok(Self { kind, parsed_bytes })
     }
 
     /// An estimate.
     pub fn memory_bytes(&self) -> usize {
-        let parsed = self.text_bytes.saturating_mul(MEMORY_PER_TEXT_BYTE);
         match self.kind {
-            Kind::Avro(_) => parsed,
-            Kind::Protobuf(_) => parsed + DESCRIPTOR_POOL_BYTES,
+            Kind::Avro(_) => self.parsed_bytes,
+            Kind::Protobuf(_) => self.parsed_bytes + DESCRIPTOR_POOL_BYTES,
             Kind::Json => 0,
         }
     }

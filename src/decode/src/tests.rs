@@ -86,6 +86,10 @@ fn avro_is_plain_json_and_every_byte_must_belong_to_it() {
     for length in 0..AVRO_ORDER.len() {
         assert!(decode(&schema, &AVRO_ORDER[..length]).is_err(), "{length}");
     }
+    let events =
+        avro(r#"["people.Customer", {"type": "record", "name": "Gone", "fields": []}]"#).unwrap();
+    assert_eq!(text(&events, b"\x00\x02a"), r#"{"Customer":{"name":"a"}}"#);
+    assert_eq!(text(&events, b"\x02"), r#"{"Gone":{}}"#);
     assert_eq!(text(&avro(r#""bytes""#).unwrap(), b"raw"), r#""cmF3""#);
     assert_eq!(
         text(&avro(r#""double""#).unwrap(), &f64::NAN.to_le_bytes()),
@@ -207,6 +211,113 @@ fn protobuf_that_expands_without_end_is_an_error() {
     );
 }
 
+#[test]
+fn names_that_multiply_are_an_error_and_count_as_memory() {
+    for (length, types, is_accepted) in
+        [(400, 1000, true), (100_000, 1, false), (500, 20_000, false)]
+    {
+        let scope = "p".repeat(length);
+        let messages = (0..types).map(|n| ["message M", &n.to_string(), "{}"].concat());
+        let fixed =
+            (0..types).map(|n| json!({"type": "fixed", "name": format!("F{n}"), "size": 1}));
+        let field = json!({"name": "f", "type": fixed.collect::<Vec<_>>()});
+        for schema in [
+            protobuf(&format!(
+                "package {scope}; {}",
+                messages.collect::<String>()
+            )),
+            avro(
+                &json!({"type": "record", "name": "R", "namespace": scope, "fields": [field]})
+                    .to_string(),
+            ),
+        ] {
+            match schema {
+                Ok(schema) => assert!(is_accepted && schema.memory_bytes() > length * types),
+                Err(error) => assert!(
+                    !is_accepted && error.to_string().contains("names"),
+                    "{error}"
+                ),
+            }
+        }
+    }
+}
+
+#[test]
+fn unset_protobuf_fields_count_against_a_limit() {
+    let fields = |label: &str| {
+        (1..4000)
+            .map(|n| format!("{label} int32 f{n} = {n};"))
+            .collect::<Vec<_>>()
+            .concat()
+    };
+    let wide = protobuf(&format!(
+        "message A {{ repeated B b = 1; }} message B {{ {} }}",
+        fields("optional")
+    ))
+    .unwrap();
+    let oneof = protobuf(&format!("message A {{ oneof o {{ {} }} }}", fields(""))).unwrap();
+    for (schema, element) in [(wide, b"\x0a\x00"), (oneof, b"\x08\x00")] {
+        let repeated = |count| text(&schema, &[&[0], &*element.repeat(count)].concat());
+        assert!(repeated(10).starts_with('{'));
+        assert!(repeated(20_000).contains("with the unset ones"));
+    }
+}
+
+#[test]
+fn a_field_without_a_canonical_form_leaves_the_others_readable() {
+    let schema = protobuf(
+        r#"syntax = "proto3"; message M { google.protobuf.Any any = 1; google.protobuf.Timestamp at = 2;
+        google.protobuf.FieldMask mask = 3; map<int32, google.protobuf.Int64Value> sizes = 4; } message V { repeated float v = 1; }"#,
+    )
+    .unwrap();
+    let any = |url: &str| {
+        delimited(
+            0x0a,
+            &[
+                delimited(0x0a, url.as_bytes()),
+                delimited(0x12, b"\x08\x01"),
+            ]
+            .concat(),
+        )
+    };
+    for (body, expected) in [
+        (
+            any("x/other.Event"),
+            r#"{"any":{"type_url":"x/other.Event","value":"CAE="},"sizes":{}}"#,
+        ),
+        (
+            any("x/google.protobuf.Duration"),
+            r#"{"any":{"@type":"x/google.protobuf.Duration","value":"1s"},"sizes":{}}"#,
+        ),
+        (
+            delimited(0x12, b"\x08\x01"),
+            r#"{"at":"1970-01-01T00:00:01Z","sizes":{}}"#,
+        ),
+        (
+            delimited(0x12, b"\x08\x80\x80\x80\x80\x80\x20"),
+            r#"{"at":{"seconds":1099511627776,"nanos":0},"sizes":{}}"#,
+        ),
+        (
+            delimited(0x1a, b"\x0a\x02aB"),
+            r#"{"mask":{"paths":["aB"]},"sizes":{}}"#,
+        ),
+        (
+            b"\x22\x06\x08\x02\x12\x02\x08\x07\x22\x02\x08\x01".into(),
+            r#"{"sizes":{"1":0,"2":7}}"#,
+        ),
+    ] {
+        assert_eq!(text(&schema, &[&[0], &*body].concat()), expected);
+    }
+    let vector = [b"\x02\x02", &*delimited(0x0a, &vec![0; 4 * 100_000])].concat();
+    assert!(text(&schema, &vector).starts_with(r#"{"v":[0.0,"#));
+    let unusual = r#"{"type": "error", "name": "E", "fields": [{"name": "c", "type": {"type": "people.Customer"}},
+        {"name": "d", "type": {"type": "fixed", "name": "D", "size": 18, "logicalType": "decimal", "precision": 40}}]}"#;
+    assert_eq!(
+        text(&avro(unusual).unwrap(), &[0; 19]),
+        format!(r#"{{"c":{{"name":""}},"d":"{}"}}"#, "A".repeat(24))
+    );
+}
+
 fn mutate(rng: &mut StdRng, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..rng.random_range(1..4) {
@@ -321,8 +432,9 @@ fn a_path_finds_values_through_arrays_and_dotted_keys() {
     let json = r#" {"a": {"b": 1}, "a.b": 2, "ab": 3, "\u00fc": null, "items": [{"sku": "x"}, {"sku": ["y"]}]}"#;
     let values = |path: &str, json: &str| {
         let mut found = Vec::new();
-        FieldPath::new(path).visit(json.as_bytes(), &mut |value| found.push(value.to_owned()));
-        found.join(" ")
+        let visited =
+            FieldPath::new(path).visit(json.as_bytes(), &mut |value| found.push(value.to_owned()));
+        visited.map_or_else(|error| error.to_string(), |()| found.join(" "))
     };
     for (path, expected) in [
         ("a.b", "1 2"),
@@ -338,5 +450,7 @@ fn a_path_finds_values_through_arrays_and_dotted_keys() {
     }
     let deep = format!("{}{{\"a\":1}}{}", "[".repeat(20_000), "]".repeat(20_000));
     assert_eq!(values("a", &deep), "");
-    assert_eq!(values("a", "plain text"), "");
+    assert_eq!(values("a", "[INFO] plain text"), "");
+    assert_eq!(values("a", "\u{feff}{\"a\":1}"), "1");
+    assert!(values("a", r#"{"n":NaN,"a":1}"#).starts_with("not readable as JSON"));
 }

@@ -116,7 +116,14 @@ async fn a_deletion_removes_the_records_of_its_preview_and_no_later_ones() {
         browser.fails("delete_records", request, expected).await;
     }
     assert_eq!(read_all(&mut client, "t", 0).await.len(), 110);
+    let ranges = browser.ok("search", search(json!({"limit": 30}))).await["ranges"].take();
     browser.ok("delete_records", deletion(id, 100)).await;
+    assert_eq!(
+        browser
+            .ok("search", search(json!({"ranges": ranges})))
+            .await["deleted_offsets"],
+        70
+    );
     assert_eq!(
         values(&browser.ok("search", search(json!({}))).await),
         later

@@ -194,6 +194,41 @@ async fn requests_to_the_registry_follow_the_schemas_and_not_the_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn integer_keys_that_look_like_schema_ids_stay_integers_and_do_not_starve_the_values() {
+    let registry = Registry::start().await;
+    let (broker, browser) = registry.broker().await;
+    let millis = |day: i64| 1_798_720_441_692 + day * 86_400_000;
+    let of_day = |day| {
+        let value = if day < 150 {
+            framed(2, b"[1000]")
+        } else {
+            framed(1, b"\x06bob")
+        };
+        record(
+            Some(&millis(day).to_be_bytes()),
+            value.value.as_deref(),
+            &[],
+        )
+    };
+    append(&broker, "t", &(0..160).map(of_day).collect::<Vec<_>>()).await;
+    for (filter, expected) in [
+        (json!({"path": "customer.name", "pattern": "bob"}), 150..160),
+        (
+            json!({"field": "key", "comparison": "equals", "pattern": millis(3).to_string()}),
+            3..4,
+        ),
+    ] {
+        let found = browser
+            .ok("search", search(json!({"filter": filter})))
+            .await;
+        assert_eq!(
+            (offsets(&found), &found["undecoded"]),
+            (expected.collect(), &Value::Null)
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_registry_that_hangs_is_asked_once_and_known_schemas_still_decode() {
     let registry = Registry::start().await;
     let (broker, browser) = registry.broker().await;

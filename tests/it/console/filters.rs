@@ -19,6 +19,8 @@ async fn a_filter_finds_the_shown_text_and_compares_fields() {
         ),
         record(Some(b"77"), None, &[("trace", b"t-1")]),
         json(r#"{"note":"say \"hi\"\n","day":"2026-03-01","price":"10.50","gone":null}"#),
+        json("[INFO] order 123 456 done"),
+        json(r#"{"sum":"12345678901234567.01","debt":-0.05,"o":{"x": [1]}}"#),
     ];
     append(&broker, "t", &records).await;
     let browser = Browser::at(broker.http_address());
@@ -49,6 +51,13 @@ async fn a_filter_finds_the_shown_text_and_compares_fields() {
         (field("id", "less", "9007199254740993"), &[1]),
         (field("items.n", "equals", "10"), &[1]),
         (field("items[0].n", "greater", "9"), &[]),
+        (json!({"pattern": "order123", "regex": true}), &[]),
+        (json!({"pattern": "01 fe ff", "comparison": "equals"}), &[3]),
+        (field("o", "equals", r#"{"x":[1]}"#), &[7]),
+        (field("sum", "greater", "12345678901234567.00"), &[7]),
+        (field("debt", "equals", "-5e-2"), &[7]),
+        (field("debt", "less", "-0.049"), &[7]),
+        (field("debt", "greater", "-0"), &[]),
         (field("price", "greater", "9"), &[5]),
         (field("day", "less", "2026-04"), &[5]),
         (field("note", "contains", r#"say "hi""#), &[5]),

@@ -259,4 +259,13 @@ async fn a_partition_without_a_committed_offset_counts_in_the_lag_and_in_its_met
         )
         .await;
     metrics("assigning", &committed).await;
+    let deletion = json!({"topic": "t", "before": "latest"});
+    browser
+        .until(
+            "preview_record_deletion",
+            deletion,
+            "/groups_behind",
+            json!(["consumer", "streams"]),
+        )
+        .await;
 }

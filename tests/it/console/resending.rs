@@ -19,7 +19,13 @@ async fn a_copy_has_the_bytes_of_its_record_from_either_tier() {
         record(Some(b"\0\xff"), Some(&large), &headers),
         record(Some(b"k"), None, &[]),
         record(None, None, &[("__dlq.errors.topic", b"t")]),
+        RecordToWrite {
+            timestamp: 0,
+            ..record(None, None, &[])
+        },
     ];
+    let named_by =
+        |offset: i64| json!({"named_by": {"topic": "dead", "partition": 0, "offset": offset}});
     append(&broker, "dead", &letters).await;
     client.create_topic("t", 2, &[]).await.unwrap();
     let copy = |topic: &str, offset: i64, changes: Value| {
@@ -41,8 +47,16 @@ async fn a_copy_has_the_bytes_of_its_record_from_either_tier() {
             "400 this dead letter has no copy",
         ),
         (
-            copy("dead", 3, json!({})),
-            "404 dead-0 has no record at offset 3",
+            copy("old", 13, named_by(1)),
+            "differs from the dead letter's copy",
+        ),
+        (
+            copy("old", 13, named_by(3)),
+            "is newer than the dead letter",
+        ),
+        (
+            copy("dead", 4, json!({})),
+            "404 dead-0 has no record at offset 4",
         ),
         (copy("dead", -1, json!({})), "404 dead-0 has no record"),
         (
@@ -64,7 +78,7 @@ async fn a_copy_has_the_bytes_of_its_record_from_either_tier() {
         copy("old", 13, json!({})),
         copy("dead", 0, json!({})),
         copy("dead", 0, json!({"without_error_headers": true})),
-        copy("dead", 1, json!({})),
+        copy("dead", 1, named_by(1)),
     ] {
         assert_eq!(browser.ok("send_again", request).await["partition"], 1);
     }
@@ -78,7 +92,7 @@ async fn a_copy_has_the_bytes_of_its_record_from_either_tier() {
         .into_iter()
         .map(|r| (r.key, r.value, r.headers))
         .collect();
-    let [whole, tombstone, _] = letters;
+    let [whole, tombstone, ..] = letters;
     let cleaned = record(Some(b"\0\xff"), Some(&large), &[headers[0], headers[2]]);
     let expected = [record(None, Some(&old[13]), &[]), whole, cleaned, tombstone];
     assert!(copies == expected.map(|r| (r.key, r.value, r.headers)));

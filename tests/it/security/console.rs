@@ -413,6 +413,13 @@ async fn a_preview_of_acls_names_who_is_locked_out_and_mistakes_are_rejected() {
         effects(json!({"create": [acl("*", "DENY", "WRITE", "TOPIC", "t")]})).await,
         "[]"
     );
+    let mut prefixed = for_bob[0].clone();
+    prefixed["pattern_type"] = json!("PREFIXED");
+    assert!(
+        effects(json!({"create": [prefixed]}))
+            .await
+            .contains("only super users")
+    );
     let on_cluster = [acl("bob", "ALLOW", "ALTER", "CLUSTER", "kafka-cluster")];
     assert!(
         effects(json!({"create": on_cluster}))

@@ -29,6 +29,10 @@ test("a link with a time asks for the same records in every time zone", async ({
 });
 
 test("a typed time is shared as UTC, and an unreadable one is an error", async ({ page, ui, broker }) => {
+  await ui.open(broker, "topic?name=orders&tab=records&offset=abc");
+  await ui.sees("The link's offset is not a whole number");
+  await ui.open(broker, "topic?name=orders&tab=records&time=2026-02-30T12:00Z");
+  await ui.sees("The link's time 2026-02-30T12:00Z is not a time");
   await ui.open(broker, "topic?name=orders&tab=records&from=time&time=yesterday");
   await ui.sees("The link's time yesterday is not a time");
   await page.getByLabel(/^Time \(/).fill("2026-01-01T12:00");

@@ -15,7 +15,7 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_security::authorizer::Resource;
 use strandline_types::Offset;
 use strandline_types::acl::AclOperation;
-use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
+use strandline_wire::batch::{BatchBuilder, Record, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
 use strandline_wire::text;
 use uuid::Uuid;
@@ -63,6 +63,17 @@ pub(crate) struct Resending {
     to_partition: Option<i32>,
     #[serde(default)]
     without_error_headers: bool,
+    /// The dead letter that names this record.
+    named_by: Option<DeadLetter>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DeadLetter {
+    topic: String,
+    topic_id: Option<Uuid>,
+    partition: i32,
+    offset: Offset,
 }
 
 fn decode(name: &str, field: Option<String>) -> Result<Option<Bytes>, ConsoleError> {
@@ -104,6 +115,9 @@ impl UserClient {
         let mut stored = self
             .read_record(&source, resending.partition, resending.offset)
             .await?;
+        if let Some(letter) = &resending.named_by {
+            self.check_original(&stored, letter).await?;
+        }
         let has_prefix =
             |header: &RecordHeader, prefix: &str| header.key.starts_with(prefix.as_bytes());
         if stored.key.is_none()
@@ -141,6 +155,30 @@ impl UserClient {
         };
         self.append(resending.to, resending.to_partition, record, compression)
             .await
+    }
+
+    /// A dead letter has no topic id, and its topic may have been created again.
+    async fn check_original(
+        &self,
+        original: &Record,
+        letter: &DeadLetter,
+    ) -> Result<(), ConsoleError> {
+        self.require(AclOperation::Read, Resource::topic(&letter.topic))?;
+        let topic = self.same_topic(&letter.topic, letter.topic_id)?;
+        let letter = self
+            .read_record(&topic, letter.partition, letter.offset)
+            .await?;
+        let doubt = if letter.key.is_none() && letter.value.is_none() {
+            (original.timestamp > letter.timestamp).then_some("is newer than the dead letter")
+        } else {
+            let is_copy = (&original.key, &original.value) == (&letter.key, &letter.value);
+            (!is_copy).then_some("differs from the dead letter's copy")
+        };
+        doubt.map_or(Ok(()), |doubt| {
+            Err(ConsoleError::Invalid(format!(
+                "the record at that offset {doubt}, so its topic may have been created again; to send it anyway, open it in its topic"
+            )))
+        })
     }
 
     async fn append(

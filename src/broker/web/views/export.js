@@ -25,8 +25,9 @@ function contentOf(excerpt) {
   if (!excerpt) return { format: "null", text: "null" };
   /** @type {(json: string) => string} */
   const oneLine = (json) => unescapeJson(json.replace(/[\r\n]\s*/g, ""));
-  if (excerpt.decoded && !excerpt.decoded.is_truncated) return { format: excerpt.decoded.format, text: oneLine(excerpt.decoded.text) };
-  const text = excerpt.decoded || excerpt.problem ? null : textOf(excerpt);
+  const { decoded, problem } = excerpt;
+  if (decoded && !decoded.is_truncated && !problem) return { format: decoded.format, text: oneLine(decoded.text) };
+  const text = decoded || problem ? null : textOf(excerpt);
   if (text === null) return { format: "base64", text: excerpt.base64 };
   return /^\s*[[{]/.test(text) && isJson(text) ? { format: "json", text: oneLine(text) } : { format: "text", text };
 }
@@ -109,6 +110,7 @@ async function readAll(search, signal, take) {
       }
       if (found.undecoded) gaps.add(`The filter could not read some records: ${found.undecoded}.`);
       if (found.unstable_offsets) gaps.add("Open transactions hide records from read_committed.");
+      if (found.deleted_offsets) gaps.add("Records were deleted before the export reached them.");
       const stop = take(found.records, found.scanned_records);
       if (found.warnings.length) return [...gaps, ...found.warnings];
       if (stop) return [...gaps, stop];

@@ -20,9 +20,10 @@ const STOPS = {
 };
 
 /** @type {(found: SearchResult) => string} */
-function remarks({ unstable_offsets, throttled }) {
+function remarks({ unstable_offsets, deleted_offsets, throttled }) {
   const hidden = unstable_offsets ? ` Open transactions hide ${counted(unstable_offsets, "offset")} from read_committed.` : "";
-  return hidden + (throttled ? " A quota slows the search." : "");
+  const deleted = deleted_offsets ? ` The search skipped ${counted(deleted_offsets, "offset")}, deleted meanwhile.` : "";
+  return hidden + deleted + (throttled ? " A quota slows the search." : "");
 }
 
 /** @type {(undecoded: string | null) => string[]} */

@@ -44,7 +44,7 @@ export function sendAgain(record, { topic, topic_id }) {
   // A share group's dead letter lacks the record's headers, and may lack its key and value.
   const original =
     origin?.isShared && origin.partition !== undefined && origin.offset !== undefined
-      ? { topic: origin.topic, partition: origin.partition, offset: origin.offset }
+      ? { topic: origin.topic, partition: origin.partition, offset: origin.offset, named_by: own }
       : undefined;
   const source = select([["copy", "This record"]]);
   if (original) {

@@ -25,7 +25,9 @@ function parseLinkTime(text) {
   // An unescaped + arrives as a space.
   const [, date, time = "00:00", zone = "Z"] =
     /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(Z|[-+ ]\d\d:?\d\d)?)?$/.exec(text) ?? [];
-  return date ? Date.parse(`${date}T${time}${zone.replace(" ", "+")}`) : NaN;
+  // Chromium reads 30 February as a day of March.
+  const exists = date && date >= "1970" && new Date(date).toJSON()?.startsWith(date);
+  return exists ? Date.parse(`${date}T${time}${zone.replace(" ", "+")}`) : NaN;
 }
 
 /**
@@ -87,6 +89,8 @@ export function searchForm(topic, parameters, submit, ...buttons) {
   const linkedMs = parseLinkTime(linkedTime ?? "");
   if (!Number.isNaN(linkedMs)) from.setTime(linkedMs);
   const hasWrongTime = linkedTime !== null && Number.isNaN(linkedMs);
+  const wrongNumber = ["offset", "partition"].find((name) => !/^\d{0,15}$/.test(parameters.get(name) ?? ""));
+  const numberError = wrongNumber ? `The link's ${wrongNumber} is not a whole number.` : null;
   element.addEventListener("submit", () => {
     const seek = from.read();
     const time = typeof seek === "object" && "time" in seek ? new Date(seek.time).toISOString() : "";
@@ -103,7 +107,7 @@ export function searchForm(topic, parameters, submit, ...buttons) {
   });
   return {
     element,
-    linkError: hasWrongTime ? `The link's time ${linkedTime} is not a time such as 2026-01-01T12:00Z.` : null,
+    linkError: hasWrongTime ? `The link's time ${linkedTime} is not a time such as 2026-01-01T12:00Z.` : numberError,
     read: () => ({
       topic,
       partition: integerOf(partition),

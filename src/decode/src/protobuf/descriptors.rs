@@ -15,6 +15,7 @@ use prost_reflect::prost_types::{
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
 use crate::DecodeError;
+use crate::schema::FullNames;
 
 /// No import can have this name.
 const ROOT: &str = "the schema";
@@ -55,23 +56,30 @@ const BUILT_IN: [(&str, &str); 7] = [
 pub(super) fn link(
     text: &str,
     references: &[(String, String)],
+    names: &mut FullNames,
 ) -> Result<FileDescriptor, DecodeError> {
     let mut pool = DescriptorPool::global();
     for (name, text) in references {
-        add(&mut pool, name, text).map_err(|error| DecodeError::new(format!("{name}: {error}")))?;
+        add(&mut pool, name, text, names)
+            .map_err(|error| DecodeError::new(format!("{name}: {error}")))?;
     }
-    add(&mut pool, ROOT, text)
+    add(&mut pool, ROOT, text, names)
 }
 
 /// Each file imports all earlier ones. An import that only declares options may thus be missing.
-fn add(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<FileDescriptor, DecodeError> {
+fn add(
+    pool: &mut DescriptorPool,
+    name: &str,
+    text: &str,
+    names: &mut FullNames,
+) -> Result<FileDescriptor, DecodeError> {
     if let Some(known) = pool.get_file_by_name(name) {
         return Ok(known);
     }
     let file = read(name, text)?;
     for (import, text) in BUILT_IN {
         if file.dependency.iter().any(|name| name == import) {
-            add(pool, import, &format!("syntax = \"proto3\"; {text}"))?;
+            add(pool, import, &format!("syntax = \"proto3\"; {text}"), names)?;
         }
     }
     for part in file
@@ -81,6 +89,12 @@ fn add(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<FileDescript
     {
         identifier(part)?;
     }
+    count_names(
+        file.package().len(),
+        &file.message_type,
+        &file.enum_type,
+        names,
+    )?;
     let messages = file.message_type.into_iter().map(message);
     let enums = file.enum_type.into_iter().map(enumeration);
     let checked = FileDescriptorProto {
@@ -96,6 +110,30 @@ fn add(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<FileDescript
         .map_err(DecodeError::new)?;
     pool.get_file_by_name(name)
         .ok_or_else(|| DecodeError::new("the file is missing"))
+}
+
+/// `scope` is the length of the enclosing full name.
+fn count_names(
+    scope: usize,
+    messages: &[DescriptorProto],
+    enums: &[EnumDescriptorProto],
+    names: &mut FullNames,
+) -> Result<(), DecodeError> {
+    let within = |scope: usize, name: &str| scope + 1 + name.len();
+    names.add(scope)?;
+    for enumeration in enums {
+        let values = enumeration.value.iter().map(EnumValueDescriptorProto::name);
+        let mut all = values.chain([enumeration.name()]);
+        all.try_for_each(|name| names.add(within(scope, name)))?;
+    }
+    for message in messages {
+        let scope = within(scope, message.name());
+        let oneofs = message.oneof_decl.iter().map(OneofDescriptorProto::name);
+        let mut all = oneofs.chain(message.field.iter().map(FieldDescriptorProto::name));
+        all.try_for_each(|name| names.add(within(scope, name)))?;
+        count_names(scope, &message.nested_type, &message.enum_type, names)?;
+    }
+    Ok(())
 }
 
 fn read(name: &str, text: &str) -> Result<FileDescriptorProto, DecodeError> {

@@ -158,7 +158,13 @@ impl Authorizer {
 /// Whether an entry is about the requester.
 fn names(acl: &Acl, requester: Requester<'_>) -> bool {
     let of_principal = acl.principal == requester.principal.as_str() || acl.principal == "User:*";
-    of_principal && (acl.host == WILDCARD || acl.host == requester.host)
+    of_principal && (acl.host == WILDCARD || is_same_host(&acl.host, requester.host))
+}
+
+/// Java writes `::1` as `0:0:0:0:0:0:0:1`.
+fn is_same_host(one: &str, other: &str) -> bool {
+    let address = |text: &str| text.parse::<std::net::Ipv6Addr>().ok();
+    one == other || address(one).is_some_and(|one| Some(one) == address(other))
 }
 
 /// Whether an entry decides about an operation.

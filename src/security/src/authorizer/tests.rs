@@ -35,6 +35,22 @@ fn asks(authorizer: &Authorizer, user: &str, operation: AclOperation, topic: &st
 }
 
 #[test]
+fn an_ipv6_host_matches_in_every_spelling() {
+    let pattern = ("t", PatternType::Literal);
+    let entry = acl(
+        pattern,
+        "User:a",
+        "0:0:0:0:0:0:0:1",
+        AclOperation::Read,
+        AclPermission::Deny,
+    );
+    let principal = &Principal::user("a");
+    let named = ["::1", "0:0:0:0:0:0:0:1", "::2", "127.0.0.1"]
+        .map(|host| names(&entry, Requester { principal, host }));
+    assert_eq!(named, [true, true, false, false]);
+}
+
+#[test]
 fn a_denial_decides_and_an_entry_about_others_closes_the_topic() {
     use AclOperation::{Alter, Describe, Read, Write};
     use AclPermission::{Allow, Deny};

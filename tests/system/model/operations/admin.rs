@@ -61,7 +61,12 @@ impl Worker<'_> {
         let offset = self.rng.random_range(start_offset..=end_offset);
         self.event(format!("delete records of t{topic} below {offset}"));
         self.run.model().request_deletion(topic, offset);
-        let deleted = self.client.delete_records(topic, offset);
+        let deleted = if offset % 2 == 0 && self.client.delete_records_in_console(topic, offset)? {
+            self.run.count("(deletions in the console)");
+            Ok(())
+        } else {
+            self.client.delete_records(topic, offset)
+        };
         // A topic that is only compacted rejects the request.
         if tolerate(deleted, &[ErrorCode::PolicyViolation])?.is_some() {
             self.run.model().confirm_deletion(topic, offset);

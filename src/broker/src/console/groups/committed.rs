@@ -48,6 +48,12 @@ impl UserClient {
         partitions: &[i32],
         warnings: &mut Warnings,
     ) -> BTreeMap<String, GroupOffsets> {
+        let groups = self.first_groups(warnings).await;
+        self.committed_offsets(&groups, Some((topic, partitions)), warnings)
+            .await
+    }
+
+    pub(super) async fn first_groups(&self, warnings: &mut Warnings) -> Vec<ListedGroup> {
         let mut groups = self.visible_groups(self.live_brokers(), warnings).await;
         if groups.len() > MAX_GROUPS {
             warnings.add(format!(
@@ -56,8 +62,7 @@ impl UserClient {
             ));
             groups.truncate(MAX_GROUPS);
         }
-        self.committed_offsets(&groups, Some((topic, partitions)), warnings)
-            .await
+        groups
     }
 
     pub(super) async fn committed_offsets(

@@ -41,6 +41,22 @@ impl GroupLag {
 }
 
 impl UserClient {
+    /// The groups that have yet to consume records before these offsets.
+    pub(in crate::console) async fn groups_behind(
+        &self,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+        warnings: &mut Warnings,
+    ) -> Vec<String> {
+        let groups = self.first_groups(warnings).await;
+        let memberships = self.memberships(&groups, warnings).await;
+        let mut lags = self.lags(&groups, &memberships, warnings).await;
+        lags.retain(|_, lag| {
+            let mut partitions = lag.partitions.iter();
+            partitions.any(|(partition, at)| at.offset < offsets.get(partition).copied())
+        });
+        lags.into_keys().collect()
+    }
+
     /// Leaves out a group whose offsets cannot be read.
     pub(super) async fn lags(
         &self,

@@ -53,6 +53,10 @@ impl SchemaCache {
         self.schemas.get(&id)
     }
 
+    pub(super) fn is_registry_unavailable(&self) -> bool {
+        self.failures.contains_key(&None)
+    }
+
     /// Asks the registry, unless that has just failed. Blocks.
     pub(super) fn look_up(
         &self,

@@ -12,7 +12,7 @@ use strandline_wire::batch::RecordView;
 use crate::console::SchemaCache;
 use crate::console::registry::{MAX_CACHED_BYTES, URL, weight};
 
-/// Binary records without a schema can look like any number of ids.
+/// Binary records without a schema can look like any number of ids. The limit holds for each [`Lookups`].
 const MAX_FAILED_LOOKUPS: usize = 100;
 /// Without a registry, a larger id is taken for chance.
 const MAX_LIKELY_ID: i32 = 1 << 24;
@@ -36,7 +36,7 @@ pub(super) struct Formats {
     value: Format,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Part {
     Key,
     Value,
@@ -51,6 +51,9 @@ impl Part {
     }
 }
 
+/// A part, and whether its bytes could be an integer or a UUID too.
+type Lookups = (Part, bool);
+
 /// `None` leaves the bytes as they are.
 pub(super) type Decoding = Option<Result<Decoded, DecodeError>>;
 
@@ -63,6 +66,8 @@ pub(super) struct Decoder {
     schemas: HashMap<SchemaId, Arc<Schema>>,
     schema_bytes: usize,
     failures: HashMap<SchemaId, DecodeError>,
+    failed_lookups: HashMap<Lookups, usize>,
+    was_unavailable: bool,
 }
 
 impl Decoder {
@@ -98,9 +103,14 @@ impl Decoder {
                     .headers()
                     .filter(|(name, _)| *name == id_header)
                     .last();
+                let guess = scalar::guess(bytes).filter(|_| header.is_none());
                 match Frame::of(bytes, header.and_then(|(_, value)| value)) {
-                    Some(frame) if self.registry.is_some() => Some(self.decode_frame(&frame)),
-                    frame => scalar::guess(bytes)
+                    Some(frame) if self.registry.is_some() => {
+                        let decoded = self.decode_frame(&frame, (part, guess.is_some()));
+                        let guess = guess.filter(|_| !self.was_unavailable);
+                        Some(decoded.or_else(|error| guess.ok_or(error)))
+                    }
+                    frame => guess
                         .map(Ok)
                         .or_else(|| without_registry(frame?.id).map(Err)),
                 }
@@ -108,8 +118,12 @@ impl Decoder {
         }
     }
 
-    fn decode_frame(&mut self, frame: &Frame<'_>) -> Result<Decoded, DecodeError> {
-        let schema = self.schema(frame.id)?;
+    fn decode_frame(
+        &mut self,
+        frame: &Frame<'_>,
+        lookups: Lookups,
+    ) -> Result<Decoded, DecodeError> {
+        let schema = self.schema(frame.id, lookups)?;
         schema.decode(frame).map_err(|error| {
             DecodeError::new(format!(
                 "not readable as {} with schema {}: {error}",
@@ -119,7 +133,7 @@ impl Decoder {
         })
     }
 
-    fn schema(&mut self, id: SchemaId) -> Result<Arc<Schema>, DecodeError> {
+    fn schema(&mut self, id: SchemaId, lookups: Lookups) -> Result<Arc<Schema>, DecodeError> {
         if let Some(schema) = self.schemas.get(&id) {
             return Ok(schema.clone());
         } else if let Some(failure) = self.failures.get(&id) {
@@ -131,10 +145,13 @@ impl Decoder {
             ))
         };
         let (cache, file) = self.registry.as_ref().ok_or_else(unasked)?;
+        let failed = self.failed_lookups.entry(lookups).or_default();
         let schema = match cache.cached(id) {
             Some(schema) => schema,
-            None if self.failures.len() >= MAX_FAILED_LOOKUPS => return Err(unasked()),
+            None if *failed >= MAX_FAILED_LOOKUPS => return Err(unasked()),
             None => cache.look_up(file, id).inspect_err(|failure| {
+                *failed += 1;
+                self.was_unavailable |= cache.is_registry_unavailable();
                 self.failures.insert(id, failure.clone());
             })?,
         };

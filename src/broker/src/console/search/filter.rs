@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use serde::Deserialize;
+use strandline_decode::json::is_json;
 use strandline_decode::{DecodeError, FieldPath};
 use strandline_wire::batch::RecordView;
 
 use super::decoder::{Decoder, Part};
-use super::pattern::Pattern;
+use super::pattern::{Pattern, shown_json};
 use crate::console::ConsoleError;
 
 const MAX_PATTERN_BYTES: usize = 1024;
@@ -97,6 +98,9 @@ impl Filter {
                 comparison: query.comparison,
                 pattern,
                 number: Number::parse(query.pattern.trim()),
+                structure: (query.pattern.trim_start().starts_with(['{', '['])
+                    && is_json(query.pattern.as_bytes()))
+                .then(|| shown_json(query.pattern.as_bytes(), usize::MAX)),
                 text: query.pattern,
             },
             field: query.field,
@@ -129,7 +133,8 @@ impl Filter {
                 (Some((_, path)), _) => {
                     let json = json.map_or(bytes, str::as_bytes);
                     if !self.has_seen_path || self.test.may_hit_value_of(json) {
-                        path.visit(json, &mut |value| verdict.add(self.test.hits_json(value)));
+                        let test = &mut |value: &str| verdict.add(self.test.hits_json(value));
+                        failure = failure.or(path.visit(json, test).err());
                     }
                 }
                 (None, Some(json)) => verdict.add(self.test.hits_json(json)),
@@ -176,11 +181,13 @@ struct ValueTest {
     pattern: Pattern,
     text: String,
     number: Option<Number>,
+    /// If the text is an object or an array.
+    structure: Option<Vec<u8>>,
 }
 
 impl ValueTest {
     fn may_hit_value_of(&self, json: &[u8]) -> bool {
-        match (self.comparison, self.number) {
+        match (self.comparison, &self.number) {
             (Comparison::Contains, _) | (Comparison::Equals, None) => {
                 self.pattern.may_be_in_value_of(json)
             }
@@ -191,8 +198,18 @@ impl ValueTest {
     fn hits_bytes(&self, bytes: &[u8]) -> bool {
         match self.comparison {
             Comparison::Contains => self.pattern.is_in(bytes),
+            Comparison::Equals | Comparison::Differs
+                if self.pattern.is_hex_of(bytes) || self.has_structure_of(bytes) =>
+            {
+                true
+            }
             _ => str::from_utf8(bytes).is_ok_and(|text| self.hits_string(text)),
         }
+    }
+
+    fn has_structure_of(&self, json: &[u8]) -> bool {
+        let wanted = self.structure.as_ref();
+        wanted.is_some_and(|wanted| shown_json(json, wanted.len()) == *wanted && is_json(json))
     }
 
     /// A string matches with or without its quotes.
@@ -211,7 +228,11 @@ impl ValueTest {
                 string.is_some_and(|text| self.pattern.is_in(text.as_bytes()))
                     || self.pattern.is_in(json.as_bytes())
             }
-            (Comparison::Equals | Comparison::Differs, _) if json == self.text.trim() => true,
+            (Comparison::Equals | Comparison::Differs, _)
+                if json == self.text.trim() || self.has_structure_of(json.as_bytes()) =>
+            {
+                true
+            }
             (_, Some(text)) => self.hits_string(&text),
             (_, None) => self.hits_number(json),
         }
@@ -229,8 +250,8 @@ impl ValueTest {
     }
 
     fn hits_number(&self, text: &str) -> bool {
-        let both = Number::parse(text).zip(self.number);
-        let ordering = both.and_then(|(value, wanted)| value.compare(wanted));
+        let wanted = self.number.as_ref();
+        let ordering = wanted.and_then(|wanted| Some(Number::parse(text)?.compare(wanted)));
         ordering.is_some_and(|ordering| self.accepts(ordering))
     }
 
@@ -243,26 +264,39 @@ impl ValueTest {
     }
 }
 
-/// Integers are compared exactly, because ids exceed the precision of a float.
-#[derive(Clone, Copy)]
+/// A decimal number. Ids and amounts exceed the precision of a float.
 struct Number {
-    integer: Option<i128>,
-    float: f64,
+    sign: Ordering,
+    /// The position of the first digit, and the digits without zeros at either end.
+    magnitude: (i64, String),
 }
 
 impl Number {
     fn parse(text: &str) -> Option<Self> {
-        let float = text.parse().ok().filter(|float: &f64| float.is_finite())?;
-        Some(Self {
-            integer: text.parse().ok(),
-            float,
-        })
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits = [whole, fraction].concat();
+        if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+            return None;
+        }
+        let digits = digits.trim_start_matches('0');
+        let exponent = i64::from(exponent.parse::<i32>().ok()?);
+        let position = exponent + digits.len() as i64 - fraction.len() as i64;
+        let sign = match digits {
+            "" => Ordering::Equal,
+            _ if text.starts_with('-') => Ordering::Less,
+            _ => Ordering::Greater,
+        };
+        let magnitude = (position, digits.trim_end_matches('0').to_owned());
+        Some(Self { sign, magnitude })
     }
 
-    fn compare(self, other: Self) -> Option<Ordering> {
-        match self.integer.zip(other.integer) {
-            Some((own, other)) => Some(own.cmp(&other)),
-            None => self.float.partial_cmp(&other.float),
-        }
+    fn compare(&self, other: &Self) -> Ordering {
+        self.sign.cmp(&other.sign).then_with(|| match self.sign {
+            Ordering::Less => other.magnitude.cmp(&self.magnitude),
+            Ordering::Equal => Ordering::Equal,
+            Ordering::Greater => self.magnitude.cmp(&other.magnitude),
+        })
     }
 }

@@ -44,6 +44,13 @@ impl UnreadRange {
         }
     }
 
+    /// The offsets that were deleted after a response had listed them.
+    pub fn deleted_before(&self, log_start: Offset) -> i64 {
+        let is_whole = (self.start, self.end) == (0, Offset::MAX);
+        let deleted = self.end.min(log_start).saturating_sub(self.start.max(0));
+        if is_whole { 0 } else { deleted.max(0) }
+    }
+
     fn is_empty(&self) -> bool {
         self.start >= self.end
     }

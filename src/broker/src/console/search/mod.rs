@@ -143,12 +143,15 @@ impl UserClient {
         let whole = positions.keys().map(|p| UnreadRange::whole(p.partition));
         let ranges = search.ranges.take().unwrap_or_else(|| whole.collect());
         let mut merge = Merge::new(search.direction, scanner.limit);
+        let mut deleted_offsets: i64 = 0;
         for range in ranges {
             let position = positions.get(&TopicPartition::new(topic.name.clone(), range.partition));
             let readable = position.map(|at| match search.direction {
                 Direction::Forward => at.offset..at.log_end,
                 Direction::Backward => at.log_start..at.offset,
             });
+            let deleted = position.map_or(0, |at| range.deleted_before(at.log_start));
+            deleted_offsets = deleted_offsets.saturating_add(deleted);
             merge.add(range, readable);
         }
 
@@ -220,6 +223,7 @@ impl UserClient {
             "missed_path": scanner.filter.as_ref().is_some_and(Filter::has_missed_path),
             "resend_denial": self.denial_on_any_topic(AclOperation::Write),
             "unstable_offsets": unstable_offsets,
+            "deleted_offsets": deleted_offsets,
             "throttled": is_throttled,
             "scanned_bytes": scanned_bytes,
             "scanned_records": scanned_records,

@@ -2,7 +2,7 @@
 //! JSON without needless escapes and indented, and other binary data as hex. Takes linear time.
 
 use regex::bytes::{Regex, RegexBuilder};
-use strandline_decode::json::{indent, looks_like_json, unescape};
+use strandline_decode::json::{indent, is_json, looks_like_json, unescape};
 use strandline_decode::scalar::is_text;
 
 use crate::console::ConsoleError;
@@ -47,7 +47,7 @@ impl Pattern {
 
     pub fn is_in(&self, bytes: &[u8]) -> bool {
         let is_in_text = if looks_like_json(bytes) {
-            self.is_in_json(bytes)
+            self.is_in_json(bytes) && (self.exact.is_match(bytes) || is_json(bytes))
         } else {
             self.exact.is_match(bytes)
         };
@@ -55,6 +55,11 @@ impl Pattern {
             || self.bytes.as_ref().is_some_and(|wanted| {
                 memchr::memmem::find(bytes, wanted).is_some() && !is_text(bytes)
             })
+    }
+
+    /// Whether the console shows these bytes as exactly this hex.
+    pub fn is_hex_of(&self, bytes: &[u8]) -> bool {
+        self.bytes.as_deref() == Some(bytes) && !is_text(bytes)
     }
 
     /// False only if no string or number in this JSON contains the pattern. Faster than a parse.
@@ -93,4 +98,9 @@ fn loosen(text: &str) -> String {
     parts.retain(|part| !part.is_empty());
     let parts: Vec<_> = parts.into_iter().map(regex::escape).collect();
     parts.join(r"[ \t\r\n]*")
+}
+
+/// Equal for two texts that differ only in white space and escapes.
+pub(super) fn shown_json(json: &[u8], max_bytes: usize) -> Vec<u8> {
+    indent(&unescape(json), max_bytes)
 }

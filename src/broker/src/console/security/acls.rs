@@ -157,9 +157,12 @@ impl UserClient {
             effects.insert("You lose Alter on the cluster, so you cannot undo this change.");
         }
         for Acl { pattern, .. } in &acls {
+            // No literal ACL has this name, so it stands for all names with the prefix.
+            let other = format!("{}\0", pattern.name);
+            let is_prefix = pattern.pattern_type == PatternType::Prefixed;
             let resource = Resource {
                 resource_type: pattern.resource_type,
-                name: &pattern.name,
+                name: if is_prefix { &other } else { &pattern.name },
             };
             effects.extend(match (is_open(&before, resource), is_open(&after, resource)) {
                 (true, false) => Some("The resource has no ACL yet, so everyone may use it (allow.everyone.if.no.acl.found). From now on, only super users and users with an ACL may."),

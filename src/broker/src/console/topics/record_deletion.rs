@@ -59,23 +59,18 @@ impl UserClient {
         }
         positions.retain(|_, at| at.offset > at.log_start);
         let mut warnings = Warnings::default();
-        let numbers: Vec<_> = positions.keys().map(|p| p.partition).collect();
-        let committed = self.offsets_in(&topic.name, &numbers, &mut warnings).await;
-        let behind = committed.iter().filter(|(_, offsets)| {
-            let mut offsets = offsets.iter();
-            offsets.any(|(partition, at)| {
-                positions
-                    .get(partition)
-                    .is_some_and(|to| at.offset < to.offset)
-            })
-        });
+        let offsets = positions
+            .iter()
+            .map(|(p, at)| (p.clone(), at.offset))
+            .collect();
+        let behind = self.groups_behind(&offsets, &mut warnings).await;
         let rows = positions.iter().map(|(partition, at)| {
             json!({"partition": partition.partition, "start": at.log_start, "before": at.offset, "end": at.log_end})
         });
         Ok(json!({
             "topic_id": topic.id.0,
             "partitions": rows.collect::<Vec<_>>(),
-            "groups_behind": behind.map(|(group, _)| group).collect::<Vec<_>>(),
+            "groups_behind": behind,
             "warnings": warnings,
         }))
     }
