@@ -38,6 +38,7 @@ impl FieldPath {
             path: Some(self.0.as_str()).filter(|path| !path.is_empty()),
             depth: 0,
             found,
+            rest: None,
         };
         let failure = match str::from_utf8(json) {
             Ok(json) => step.enter(json).err().map(|error| error.to_string()),
@@ -55,16 +56,21 @@ struct Step<'a> {
     path: Option<&'a str>,
     depth: usize,
     found: &'a mut dyn FnMut(&str),
+    /// The part of an object behind the last match. `None` once no further key can match.
+    rest: Option<&'a str>,
 }
 
 #[derive(Deserialize)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 impl<'a> Step<'a> {
-    fn enter(mut self, json: &str) -> serde_json::Result<()> {
+    fn enter(mut self, json: &'a str) -> serde_json::Result<()> {
         let descends = json.starts_with('[') || self.path.is_some() && json.starts_with('{');
         if descends && self.depth < MAX_DEPTH {
-            serde_json::Deserializer::from_str(json).deserialize_any(&mut self)?;
+            self.rest = Some(json);
+            let walked = serde_json::Deserializer::from_str(json).deserialize_any(&mut self);
+            // An object that is left early ends with an error.
+            self.rest.map_or(Ok(()), |_| walked)?;
         }
         if self.path.is_none() {
             (self.found)(json);
@@ -77,9 +83,25 @@ impl<'a> Step<'a> {
             path,
             depth: self.depth + 1,
             found: self.found,
+            rest: None,
         };
         // A raw value is valid JSON.
         drop(step.enter(value.get()));
+    }
+
+    /// Most of the time goes into skipping fields, so an object is left after its last match.
+    fn may_match_after(&mut self, value: &str) -> bool {
+        let first = self
+            .path
+            .and_then(|path| path.split('.').next())
+            .unwrap_or_default();
+        let behind = |rest: &'a str| {
+            let start = value.as_ptr().addr().checked_sub(rest.as_ptr().addr())?;
+            rest.get(start + value.len()..)
+        };
+        let may_match = |rest: &&str| rest.contains('\\') || rest.contains(first);
+        self.rest = self.rest.and_then(behind).filter(may_match);
+        self.rest.is_some()
     }
 
     /// The rest of the path, if the path begins with this name.
@@ -102,7 +124,13 @@ impl<'de> Visitor<'de> for &mut Step<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
         while let Some(Key(key)) = entries.next_key()? {
             match self.behind(&key) {
-                Some(rest) => self.descend(rest, entries.next_value()?),
+                Some(rest) => {
+                    let value = entries.next_value()?;
+                    self.descend(rest, value);
+                    if !self.may_match_after(value.get()) {
+                        break;
+                    }
+                }
                 None => drop(entries.next_value::<IgnoredAny>()?),
             }
         }

@@ -450,6 +450,10 @@ fn a_path_finds_values_through_arrays_and_dotted_keys() {
     }
     let deep = format!("{}{{\"a\":1}}{}", "[".repeat(20_000), "]".repeat(20_000));
     assert_eq!(values("a", &deep), "");
+    assert_eq!(
+        values("id", r#"{"id":1,"x":2,"id":3,"\u0069d":4,"y":5}"#),
+        "1 3 4"
+    );
     assert_eq!(values("a", "[INFO] plain text"), "");
     assert_eq!(values("a", "\u{feff}{\"a\":1}"), "1");
     assert!(values("a", r#"{"n":NaN,"a":1}"#).starts_with("not readable as JSON"));

@@ -164,49 +164,64 @@ impl UserClient {
         let mut scanned_records = 0;
         let mut has_failed = positions.len() < partitions.len();
         let mut is_throttled = false;
+        // While one response is scanned, other partitions are fetched.
+        let mut unscanned = None;
         let stop = loop {
             let bytes_left = search.max_bytes.saturating_sub(scanned_bytes);
-            match merge.wants_reads() {
-                false if has_failed => break Stop::Error,
-                false if merge.is_exhausted() => break Stop::End,
-                false => break Stop::Limit,
-                true if bytes_left == 0 => break Stop::Bytes,
-                true if scanner.time_left().is_zero() => break Stop::Time,
-                true => {}
-            }
+            let time_left = scanner.time_left();
+            let stop = match merge.wants_reads() {
+                false if has_failed => Some(Stop::Error),
+                false if merge.is_exhausted() => Some(Stop::End),
+                false => Some(Stop::Limit),
+                true if bytes_left == 0 => Some(Stop::Bytes),
+                true if time_left.is_zero() => Some(Stop::Time),
+                true => None,
+            };
             let room = bytes_left.min(MAX_FETCH_BYTES);
-            let count = room.checked_div(share).unwrap_or(0).max(1);
+            let count = match stop {
+                Some(stop) if unscanned.is_none() => break stop,
+                Some(_) => 0,
+                None => room.checked_div(share).unwrap_or(0).max(1),
+            };
             let image = self.image();
             let states = image.topic_by_id(topic.id).map(|topic| &topic.partitions);
             let reads = merge.next_reads(count as usize, share.min(room), |partition| {
                 states?.get(&partition)?.leader
             });
-            let fetching = self.fetch(&topic, search.isolation, &reads, &mut is_throttled);
-            let fetched = match tokio::time::timeout(scanner.time_left(), fetching).await {
-                Err(_) => break Stop::Time,
-                Ok(Ok(fetched)) => fetched,
-                Ok(Err(error)) => {
-                    for read in reads {
-                        warnings.add(format!("{}-{}: {error}", topic.name, read.partition));
-                    }
-                    has_failed = true;
-                    continue;
-                }
-            };
-            scanned_bytes += fetched.iter().map(record_bytes).sum::<u64>();
+            let (scanned_reads, responses): (Vec<_>, Vec<_>) = unscanned.take().unwrap_or_default();
             // The permit stays with the thread, which outlives a cancelled request.
-            let joined = tokio::task::spawn_blocking(move || {
-                let progress = scanner.scan_all(&mut merge, &reads, &fetched);
+            let scanning = tokio::task::spawn_blocking(move || {
+                let progress = scanner.scan_all(&mut merge, &scanned_reads, &responses);
                 (progress, scanner, merge, permit)
-            })
-            .await;
+            });
+            let mut is_late = false;
+            if !reads.is_empty() {
+                let fetching = self.fetch(&topic, search.isolation, &reads, &mut is_throttled);
+                match tokio::time::timeout(time_left, fetching).await {
+                    Err(_) => is_late = true,
+                    Ok(Ok(fetched)) => {
+                        scanned_bytes += fetched.iter().map(record_bytes).sum::<u64>();
+                        unscanned = Some((reads, fetched));
+                    }
+                    Ok(Err(error)) => {
+                        for read in reads {
+                            warnings.add(format!("{}-{}: {error}", topic.name, read.partition));
+                        }
+                        has_failed = true;
+                    }
+                }
+            }
             let progress;
-            (progress, scanner, merge, permit) =
-                joined.map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
+            (progress, scanner, merge, permit) = scanning
+                .await
+                .map_err(|error| ConsoleError::Unavailable(error.to_string()))?;
             scanned_records += progress.records;
             for (partition, error) in progress.failures {
                 warnings.add(format!("{}-{partition}: {error}", topic.name));
                 has_failed = true;
+            }
+            if is_late {
+                break Stop::Time;
             }
         };
         let (records, ranges) = merge.finish();
