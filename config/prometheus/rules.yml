@@ -147,3 +147,10 @@ groups:
         annotations:
           summary: "{{ $value }} objects in the bucket are missing or corrupt. Repair them while replicas still have their records."
           runbook: Objects are missing or corrupt
+      - alert: StrandlineLinkProblem
+        expr: sum(strandline_link_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A cluster link does not copy everything. `strandline link status` gives the reason."
+          runbook: A link has a problem

@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 mod coordinators;
 mod limits;
+mod link;
 mod network;
 mod recovery;
 mod remote;

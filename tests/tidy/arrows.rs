@@ -99,6 +99,22 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "link",
+        &[
+            "types",
+            "wire",
+            "coordinator",
+            "metadata",
+            "quorum",
+            "security",
+            "client",
+            "node",
+            "replica",
+            "remote",
+            "services",
+        ],
+    ),
+    (
         "api",
         &[
             "types",
@@ -112,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "replica",
             "remote",
             "services",
+            "link",
             "tiering",
         ],
     ),
@@ -132,6 +149,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "replica",
             "remote",
             "services",
+            "link",
             "api",
             "tiering",
         ],

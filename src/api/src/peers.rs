@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use strandline_link::{CopyOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_services::balancing::ReportRequest;
@@ -43,6 +44,11 @@ impl PeerServer for Services {
                 AppendDeadLetters::KIND => {
                     serve(body, |r: AppendDeadLetters| r.serve(self.clone())).await
                 }
+                ProgressRequest::KIND => {
+                    serve(body, |r: ProgressRequest| r.serve(&self.links)).await
+                }
+                SyncRequest::KIND => serve(body, |r: SyncRequest| r.serve(&self.links)).await,
+                CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
                 _ => Err(PeerError::Unsupported),
             }
         })

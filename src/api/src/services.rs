@@ -38,6 +38,7 @@ pub struct Services {
     pub topics: Arc<TopicCreator>,
     pub memory: Arc<Memory>,
     pub quotas: Arc<ClientQuotas>,
+    pub links: Arc<strandline_link::Links>,
     pub balancer: Arc<Balancer>,
     /// `leader.replication.throttled.rate`
     pub leader_throttle: Arc<Throttle>,

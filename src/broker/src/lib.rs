@@ -7,7 +7,7 @@
 //! | `console` | the web console's operations, as Kafka requests of its user |
 //! | `network` | listeners and connections |
 //!
-//! Below them are the crates `strandline-api`, `-services`, `-remote`, `-replica` and `-node`.
+//! Below them are the crates `strandline-api`, `-link`, `-services`, `-remote`, `-replica` and `-node`.
 
 mod admin;
 mod console;
@@ -44,6 +44,13 @@ pub mod operations {
         BalancePlan, BrokerChange, BrokerStatus, ClusterHealth, ClusterStatus, ClusterTierStatus,
         DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, StopVerdict,
         VoterStatus,
+    };
+}
+
+/// The responses of the routes under `/links`.
+pub mod links {
+    pub use strandline_link::{
+        AccessCopy, GroupStatus, LinkPlan, LinkStatus, MirrorStatus, PlannedTopic, VerifiedTopic,
     };
 }
 

@@ -9,6 +9,7 @@ import { announcements, badge, button, empty, failure, heading, note } from "./l
 import { brokersView, brokerView, overviewView } from "./views/cluster.js";
 import { costView } from "./views/cost.js";
 import { forgetLag, groupsView, groupView } from "./views/groups.js";
+import { linksView } from "./views/links.js";
 import { loginForm } from "./views/login.js";
 import { restoreView } from "./views/restore.js";
 import { securityView } from "./views/security.js";
@@ -27,6 +28,7 @@ const SECTIONS = [
   { label: "Security", views: { security: securityView } },
   { label: "Cost", views: { cost: costView }, needsCluster: true },
   { label: "Restore points", views: { restore: restoreView }, needsCluster: true },
+  { label: "Links", views: { links: linksView }, needsCluster: true },
 ];
 
 /** Aborts when the frame is replaced. */

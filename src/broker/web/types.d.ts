@@ -44,6 +44,7 @@ interface Operations {
   preview_acls: [AclChange, { acls: Acl[]; effects: string[] }];
   change_acls: [AclChange, Empty];
   describe_access: [{ principal: string; host?: string; name?: string; page: number }, Access];
+  list_links: [Empty, { links: Link[] }];
   list_users: [ListQuery, Paged & Deniable & { users: ScramUser[] }];
   set_password: [{ user: string; password: string; is_new: boolean }, Empty];
   delete_user: [{ user: string }, Empty];
@@ -239,6 +240,27 @@ interface Resending {
   to_partition?: number;
   without_error_headers: boolean;
   named_by?: { topic: string; topic_id?: string; partition: number; offset: number };
+}
+
+interface Mirror {
+  topic: string;
+  state: string;
+  partitions: number;
+  offsets: number;
+  lag: number | null;
+  problem: string | null;
+  cancellation: string | null;
+}
+
+interface Link {
+  name: string;
+  source_cluster_id: string;
+  topics: string;
+  seconds_left: number | null;
+  problems: string[];
+  promotion_obstacle: string | null;
+  mirrors: Mirror[];
+  groups: { group: string; state: string }[];
 }
 
 interface GroupSummary {

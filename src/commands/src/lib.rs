@@ -88,6 +88,11 @@ enum Command {
         #[command(subcommand)]
         command: commands::cluster::ClusterCommand,
     },
+    /// Cluster links, which copy the topics of Kafka or Strandline at the same offsets.
+    Link {
+        #[command(subcommand)]
+        command: commands::link::LinkCommand,
+    },
     /// Help with bug reports.
     Debug {
         #[command(subcommand)]
@@ -353,6 +358,7 @@ async fn run(
             bytes,
         } => commands::demo::run(bootstrap, &pages, bytes).await,
         Command::Cluster { command } => return commands::cluster::run(command).await,
+        Command::Link { command } => commands::link::run(command).await,
         Command::Debug {
             command: DebugCommand::Bundle(arguments),
         } => commands::debug_bundle::run(arguments, version).await,

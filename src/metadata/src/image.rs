@@ -125,6 +125,7 @@ pub struct ClusterImage {
     pub(crate) recovery: Arc<RecoveryImage>,
     balancing: Arc<BalancingImage>,
     pub(crate) cordoned: std::collections::BTreeSet<BrokerId>,
+    pub(crate) links: crate::link::LinkImage,
     shared_objects: Arc<SharedObjects>,
     pub(crate) bundles: OrdMap<RemoteLogSegmentId, SegmentBundle>,
     pub(crate) prefixes: PrefixImage,
@@ -528,6 +529,7 @@ impl ClusterImage {
             return;
         };
         self.topics.remove(&name);
+        self.links.mirrors.remove(&id);
         if !self.lost.is_empty() {
             Arc::make_mut(&mut self.lost).retain(|tp, _| tp.topic_id != id);
         }

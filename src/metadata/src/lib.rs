@@ -14,6 +14,7 @@ mod eviction;
 pub mod features;
 mod first_start;
 mod image;
+pub mod link;
 mod partition_image;
 mod prefix_image;
 pub mod quota;

@@ -9,6 +9,7 @@ use crate::ClusterImage;
 use crate::Eviction;
 use crate::controller::Command;
 use crate::features::LEVEL_4;
+use crate::link::{Link, LinkCommand, Mirror};
 use crate::record::MetadataRecord;
 use crate::recovery::{Activity, IdleMark, UnsavedTopic};
 
@@ -40,6 +41,13 @@ pub enum RecordExtension {
     UnsavedTopic(#[n(0)] UnsavedTopic),
     #[n(69)]
     ForgetUnsavedTopic(#[n(0)] TopicId),
+    #[n(70)]
+    Link(#[n(0)] Link),
+    /// Its mirrors go with it.
+    #[n(71)]
+    RemoveLink(#[n(0)] String),
+    #[n(72)]
+    Mirror(#[n(0)] Mirror),
     // Number 255 is taken by restore points, for the reference to their base.
 }
 
@@ -72,6 +80,8 @@ pub enum CommandExtension {
     /// Lets the replicas delete the logs.
     #[n(70)]
     ForgetUnsavedTopics(#[n(0)] Vec<TopicId>),
+    #[n(71)]
+    Link(#[n(0)] Box<LinkCommand>),
 }
 
 impl ClusterRecord {
@@ -85,12 +95,15 @@ impl ClusterRecord {
                 | RecordExtension::Eviction(_)
                 | RecordExtension::Activity(_)
                 | RecordExtension::UnsavedTopic(_)
-                | RecordExtension::ForgetUnsavedTopic(_),
+                | RecordExtension::ForgetUnsavedTopic(_)
+                | RecordExtension::Link(_)
+                | RecordExtension::RemoveLink(_)
+                | RecordExtension::Mirror(_),
             ) => LEVEL_4,
         }
     }
 
-    /// The record as a restored cluster gets it; `None` if it describes only the machines.
+    /// The record as a restored cluster gets it; `None` if it describes only the machines, or a link.
     pub fn into_restorable(self) -> Option<MetadataRecord> {
         match self {
             Self::Base(record) => Some(record),
@@ -100,7 +113,10 @@ impl ClusterRecord {
                 | RecordExtension::Eviction(_)
                 | RecordExtension::Activity(_)
                 | RecordExtension::UnsavedTopic(_)
-                | RecordExtension::ForgetUnsavedTopic(_),
+                | RecordExtension::ForgetUnsavedTopic(_)
+                | RecordExtension::Link(_)
+                | RecordExtension::RemoveLink(_)
+                | RecordExtension::Mirror(_),
             ) => None,
         }
     }
@@ -130,6 +146,15 @@ impl ClusterImage {
             ClusterRecord::Extension(RecordExtension::ForgetUnsavedTopic(id)) => {
                 Arc::make_mut(&mut self.recovery).unsaved.remove(&id);
             }
+            ClusterRecord::Extension(RecordExtension::Link(link)) => {
+                self.links.links.insert(link.name.clone(), Arc::new(link));
+            }
+            ClusterRecord::Extension(RecordExtension::RemoveLink(name)) => {
+                self.links.remove_link(&name);
+            }
+            ClusterRecord::Extension(RecordExtension::Mirror(mirror)) => {
+                self.links.mirrors.insert(mirror.topic_id, Arc::new(mirror));
+            }
         }
     }
 
@@ -156,6 +181,7 @@ impl ClusterImage {
         let activity = self.recovery.activity.values().copied();
         let extensions = cordoned
             .chain(evictions)
+            .chain(self.links.records())
             .chain(activity.map(RecordExtension::Activity))
             .chain(
                 self.unsaved_topics()

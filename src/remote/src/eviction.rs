@@ -60,8 +60,8 @@ impl EvictionStatus {
         lines.flatten().collect()
     }
 
-    /// The space that the disk cache must leave free on the file system of a log directory.
-    pub(crate) fn headroom_bytes(&self, directory: usize) -> u64 {
+    /// The space that the logs and the disk cache should leave free on the file system of a log directory.
+    pub fn headroom_bytes(&self, directory: usize) -> u64 {
         lock(&self.directories)
             .get(&directory)
             .map_or(0, |status| status.headroom_bytes)

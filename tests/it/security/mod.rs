@@ -8,6 +8,7 @@ mod controllers;
 mod dynamic;
 mod key_stores;
 mod least_privilege;
+mod links;
 mod logins;
 mod matrix;
 mod pages;

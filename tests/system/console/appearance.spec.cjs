@@ -23,6 +23,7 @@ for (const width of [1360, 390]) {
         ["groups", "groups", "backfill"],
         ["group", "group?id=backfill", "77,500"],
         ["cost", "cost", "orders"],
+        ["links", "links", "No links"],
         ["restore", "restore", "Last before"],
       ]) {
         await ui.open(broker, route);

@@ -65,7 +65,8 @@ def main():
 
     customer = refer("shop.Customer", "customer", json.dumps(AVRO_CUSTOMER), "AVRO")
     to_avro = AvroSerializer(registry, Schema(json.dumps(AVRO_ORDER), "AVRO", customer))
-    to_json = JSONSerializer(json.dumps({"$schema": "http://json-schema.org/draft-07/schema#", "title": "Order", "type": "object"}), registry)
+    draft = json.dumps({"$schema": "http://json-schema.org/draft-07/schema#", "title": "Order", "type": "object"})
+    to_json = JSONSerializer(draft, registry)
     order_type = compile_order()
     to_protobuf = ProtobufSerializer(order_type, registry)
     # This serializer registers descriptors. Java's registers text.

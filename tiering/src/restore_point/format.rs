@@ -244,6 +244,9 @@ pub(super) fn split_secrets(
             _ => public(record.into()),
         }
     }
+    for record in image.links().records() {
+        public(ClusterRecord::Extension(record));
+    }
     // Only an undelete uses these; a restore leaves them out.
     for topic in image.unsaved_topics().cloned() {
         public(ClusterRecord::Extension(RecordExtension::UnsavedTopic(

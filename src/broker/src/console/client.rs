@@ -48,7 +48,7 @@ impl UserClient {
             .await
     }
 
-    pub(super) async fn call_broker<R: Request>(
+    pub async fn call_broker<R: Request>(
         &self,
         broker: BrokerId,
         version: i16,

@@ -10,6 +10,7 @@ mod cluster;
 mod denials;
 mod error;
 mod groups;
+mod links;
 mod offsets;
 mod page;
 mod produce;

@@ -38,6 +38,7 @@ impl Prepared {
             token_secret(&file)?;
             Audit::of(&file)?;
             Registry::of(&file)?;
+            strandline_link::check_sources(&file)?;
         }
         check_no_restore(settings)?;
         let founding = founding(settings)??;

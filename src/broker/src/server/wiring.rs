@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use strandline_coordinator::transaction::Effect;
+use strandline_link::Links;
 use strandline_metadata::Listener;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
@@ -162,7 +163,16 @@ impl Components {
             recovery: recovery.clone(),
             planning: Arc::default(),
         });
+        let links = Arc::new(Links::new(
+            node.clone(),
+            partitions.clone(),
+            connections.clone(),
+            groups.clone(),
+            topics.clone(),
+            tier.clone(),
+        ));
         let handler = RequestHandler::new(Services {
+            links,
             outbox: Outbox::default(),
             traffic: Arc::default(),
             balancer,
@@ -257,6 +267,7 @@ impl Components {
         });
         tasks.spawn("audit", |stop| write_audit(self.handler.clone(), stop));
         tasks.spawn("log-cleaner", |stop| clean_logs(self.cleaner.clone(), stop));
+        tasks.spawn("links", |stop| broker.links.clone().run(stop));
         tasks.spawn("markers", |stop| {
             send_markers(transactions(), marker_effects, stop)
         });

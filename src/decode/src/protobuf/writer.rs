@@ -8,7 +8,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{
-    DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, SerializeOptions,
+    Value,
 };
 
 use crate::output::{Output, too_deep};
@@ -89,7 +90,7 @@ impl<'a> Writer<'a> {
                 decode_varint(&mut content).map_err(DecodeError::new)?;
             }
             let field = message.get_field(number);
-            let oneof = field.as_ref().and_then(|field| field.containing_oneof());
+            let oneof = field.as_ref().and_then(FieldDescriptor::containing_oneof);
             self.declared_fields += oneof.map_or(0, |oneof| oneof.fields().len());
             self.unknown_fields += usize::from(field.is_none());
             self.values += 1;

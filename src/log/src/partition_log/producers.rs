@@ -14,7 +14,10 @@ impl PartitionLog {
 
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: MonotonicMs) {
-        let expiration_ms = self.config.producer_id_expiration_ms;
+        self.expire_producers_after(now, self.config.producer_id_expiration_ms);
+    }
+
+    pub fn expire_producers_after(&mut self, now: MonotonicMs, expiration_ms: i64) {
         self.producers.expire(now, expiration_ms);
         self.verifications.expire(now, expiration_ms);
     }

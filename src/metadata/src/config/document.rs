@@ -25,6 +25,7 @@ key and ignored, unless it resembles a key that [restricts access](SECURITY.md).
 const FURTHER_STORES: &str = "
 A [further store](TIERED-STORAGE.md) has the keys `strandline.remote.store.ID.url`, `.endpoint`, `.region`, `.access.key.id` and
 `.secret.access.key`. The brokers record the identity of each store in `strandline.remote.store.id` or `strandline.remote.store.ID.id`; do not set these.
+The source of a [cluster link](MIGRATION.md) has `strandline.link.NAME.bootstrap.servers`, `.max.bytes.per.second` (for each broker), `.security.protocol`, `.ssl.*` and `.sasl.*`.
 ";
 
 /// The whole document.

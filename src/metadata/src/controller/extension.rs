@@ -2,7 +2,7 @@
 
 use super::partitions::check_broker_epoch;
 use super::restore::place_on_fewer;
-use super::{Answer, ControllerContext, Decision, Refusal, decide};
+use super::{Answer, ControllerContext, Decision, Refusal, decide, links};
 use crate::features::check_level;
 use crate::{ClusterImage, ClusterRecord, CommandExtension, ControllerCommand, RecordExtension};
 
@@ -30,11 +30,19 @@ pub fn decide_command(
     command: ControllerCommand,
 ) -> Result<ControllerDecision, Refusal> {
     let records = match command {
-        ControllerCommand::Base(command) => return decide(image, context, command).map(Into::into),
+        ControllerCommand::Base(mut command) => {
+            let mirror = links::note_overrides(image, &mut command);
+            let mut decision = ControllerDecision::from(decide(image, context, command)?);
+            decision.records.extend(mirror);
+            return Ok(decision);
+        }
         ControllerCommand::Extension(CommandExtension::PlaceRestored) => {
             let records = place_on_fewer(image);
             let answer = Answer::Done;
             return Ok(Decision { records, answer }.into());
+        }
+        ControllerCommand::Extension(CommandExtension::Link(command)) => {
+            return at_level(image, links::decide(image, context, *command)?);
         }
         ControllerCommand::Extension(CommandExtension::Cordon(id, epoch)) => {
             vec![RecordExtension::Cordoned(
@@ -66,7 +74,16 @@ pub fn decide_command(
             .map(RecordExtension::ForgetUnsavedTopic)
             .collect(),
     };
-    let records: Vec<_> = records.into_iter().map(ClusterRecord::Extension).collect();
+    at_level(
+        image,
+        records.into_iter().map(ClusterRecord::Extension).collect(),
+    )
+}
+
+fn at_level(
+    image: &ClusterImage,
+    records: Vec<ClusterRecord>,
+) -> Result<ControllerDecision, Refusal> {
     check_level(image, records.iter().map(ClusterRecord::level))?;
     Ok(ControllerDecision {
         records,

@@ -12,6 +12,7 @@ mod configs;
 mod directory_tests;
 mod extension;
 mod internal_topics;
+mod links;
 mod partitions;
 mod placement;
 mod quotas;
@@ -451,7 +452,10 @@ fn decide_at_any_level(
             topic,
             count,
             assignments,
-        } => topics::create_partitions(image, &topic, count, assignments)?,
+        } => {
+            links::refuse_mirror(image, &topic)?;
+            topics::create_partitions(image, &topic, count, assignments)?
+        }
         Command::DeleteTopic(id) => topics::delete_topic(image, id)?,
         Command::TopicPurged(id) => vec![MetadataRecord::TopicPurged { id }],
         Command::AlterConfigs { resource, changes } => {

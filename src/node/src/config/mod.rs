@@ -9,6 +9,7 @@ mod dynamic_listeners;
 mod endpoint;
 mod environment;
 mod hot_config;
+mod link;
 mod memory_defaults;
 mod paths;
 mod properties;
@@ -34,6 +35,7 @@ pub use endpoint::{Endpoint, host_name, is_unspecified};
 use endpoint::{advertised_within, check_address, endpoints};
 pub use environment::key_of_variable;
 pub use hot_config::HotConfig;
+pub use link::{link_names, link_properties};
 pub use memory_defaults::memory_defaults;
 pub use properties::{Properties, PropertySource};
 use protocols::{

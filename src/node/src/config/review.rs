@@ -9,6 +9,7 @@ use strandline_security::SecurityProtocol;
 use strandline_security::references::Providers;
 use strandline_types::redact_url;
 
+use super::link::{self, of_link};
 use super::protocols::{listener_protocols, protocol_map};
 use super::secrets::providers;
 use super::store::of_other_store;
@@ -137,6 +138,13 @@ impl<'a> KeyReview<'a> {
     /// The warning about a key, if it has no effect.
     pub fn of(&self, key: &str, value: &str) -> Result<Option<String>, SettingsError> {
         if let Some(reason) = reason_without_protection(key, value) {
+            return Err(invalid(key, reason));
+        }
+        if of_link(key).is_some() {
+            return Ok(None);
+        } else if key.starts_with(link::PREFIX) {
+            let reason = "must be strandline.link.NAME.PROPERTY, with a name of lower-case letters, digits and hyphens, and \
+                bootstrap.servers, max.bytes.per.second, security.protocol, ssl.* or sasl.*";
             return Err(invalid(key, reason));
         }
         let own = without_listener(key);

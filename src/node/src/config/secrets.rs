@@ -10,6 +10,7 @@ use strandline_security::authority::Authority;
 use strandline_security::references::Providers;
 
 use super::authority::{KEY, add_own_certificate, authorities_of};
+use super::link::of_link;
 use super::store::of_other_store;
 use super::{Settings, SettingsError, invalid};
 
@@ -20,12 +21,13 @@ pub(super) fn with_all_secrets(config: &BrokerConfig) -> Result<BrokerConfig, Se
     with_values_of(config, keeps_reference)
 }
 
-/// The same without the keys of object stores and of the schema registry: a missing one must not hold back a new certificate.
+/// The same without the keys of object stores, links and the schema registry: a missing one must not hold back a new certificate.
 pub fn with_secrets(config: &BrokerConfig) -> Result<BrokerConfig, SettingsError> {
     with_values_of(config, |key| {
         keeps_reference(key)
             && !key.starts_with("strandline.remote.")
             && !key.starts_with("strandline.console.")
+            && of_link(key).is_none()
     })
 }
 
@@ -66,6 +68,7 @@ pub(super) fn keeps_reference(key: &str) -> bool {
     );
     !is_plain && families.iter().any(|family| own.starts_with(family))
         || key.ends_with("sasl.jaas.config")
+        || of_link(key).is_some()
         || broker_or_listener_def(key).is_some_and(ConfigDef::is_sensitive)
 }
 
@@ -83,8 +86,10 @@ pub(super) fn resolve_references(
     let mut values = BTreeMap::new();
     for (key, text) in file {
         let def = broker_or_listener_def(key);
-        let is_read =
-            def.is_some() || of_other_store(key).is_some() || key.ends_with("sasl.jaas.config");
+        let is_read = def.is_some()
+            || of_other_store(key).is_some()
+            || of_link(key).is_some()
+            || key.ends_with("sasl.jaas.config");
         if !text.contains("${") || !is_read || !wanted(key) {
             continue;
         }

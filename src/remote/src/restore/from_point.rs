@@ -95,6 +95,9 @@ impl Restore<'_> {
             .chain(inherited_points(chosen.image.recovery(), &listed))
             .chain([MetadataRecord::UnplacedTopics(Some(unplaced))])
             .for_each(|record| image.apply(record));
+        for record in chosen.image.links().paused_records() {
+            image.apply_record(strandline_metadata::ClusterRecord::Extension(record));
+        }
         self.format(image, &claim, directories, &mut report).await?;
         Ok(report)
     }

@@ -1,6 +1,6 @@
 //! The gate that every append of a leader passes on its way to a shard, markers and the records of
 //! coordinators included. A restore point closes it for an instant; a restore closes it for good,
-//! in the old cluster and for the old cluster's producers (ADR 67).
+//! in the old cluster and for the old cluster's producers (ADR 67). A mirror admits only its link.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use futures::future::join_all;
 use strandline_coordinator::transaction::LostProducers;
 use strandline_log::LogView;
 use strandline_metadata::ClusterImage;
+use strandline_metadata::link::LinkImage;
 use strandline_metadata::recovery::{RecoveryState, RestoreState};
 use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
@@ -26,6 +27,7 @@ pub(super) struct AppendGate {
     /// An append holds a read lock until the shard has its message.
     lock: Arc<RwLock<()>>,
     pub recovery: ArcSwap<RecoveryState>,
+    pub links: ArcSwap<LinkImage>,
 }
 
 /// Appends wait until this is dropped. Fetches, replication and flushes continue.
@@ -75,6 +77,14 @@ fn lost_producers(restore: Option<RestoreState>) -> LostProducers {
 impl Partition {
     /// Each change that a restore point must see happens while the result is held.
     pub async fn enter_gate(
+        &self,
+        batches: &[ValidatedBatch],
+    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
+        self.refuse_mirror()?;
+        self.pass_gate(batches).await
+    }
+
+    pub(super) async fn pass_gate(
         &self,
         batches: &[ValidatedBatch],
     ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
@@ -143,10 +153,12 @@ impl PartitionManager {
         Some(logs?.into_iter().flatten().collect())
     }
 
-    pub(super) fn follow_recovery(&self, image: &ClusterImage) {
+    pub(super) fn update_gates(&self, image: &ClusterImage) {
         let state = Arc::new(image.recovery().state.clone());
-        self.shards
-            .owners()
-            .for_each(|owner| owner.gate().recovery.store(state.clone()));
+        let links = Arc::new(image.links().clone());
+        for owner in self.shards.owners() {
+            owner.gate().recovery.store(state.clone());
+            owner.gate().links.store(links.clone());
+        }
     }
 }

@@ -23,6 +23,7 @@ mod leadership;
 mod log_dirs;
 mod lost_records;
 mod membership;
+mod mirrored;
 mod open_transactions;
 mod opening;
 mod owned;

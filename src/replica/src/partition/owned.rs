@@ -179,7 +179,12 @@ impl OwnedPartition {
 
     /// Forgets producers that have been silent for too long.
     pub fn expire_producers(&mut self, now: MonotonicMs) {
-        self.log.expire_producers(now);
+        if self.handle.mirror().is_some() {
+            self.log
+                .expire_producers_after(now, super::mirrored::PRODUCER_EXPIRATION_MS);
+        } else {
+            self.log.expire_producers(now);
+        }
     }
 
     /// Changes the log. An I/O error takes its log directory offline.

@@ -165,7 +165,7 @@ impl PartitionManager {
 
     /// Brings the table in line with an image. Called by one task, image after image.
     pub async fn apply(self: &Arc<Self>, image: Arc<ClusterImage>, broker: BrokerConfig) {
-        self.follow_recovery(&image);
+        self.update_gates(&image);
         self.move_throttle
             .set_rate(broker.number_of(keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
         let before = self

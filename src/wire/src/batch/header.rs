@@ -221,6 +221,16 @@ pub(crate) fn write_derived(batch: &mut [u8], header: &BatchHeader) {
     put(batch, CRC_START, crc.to_be_bytes());
 }
 
+/// Gives a whole batch from another cluster this cluster's leader epoch and producer id.
+pub fn write_mirrored(batch: &mut [u8], leader_epoch: i32, producer_id: Option<i64>) {
+    put(batch, 12, leader_epoch.to_be_bytes());
+    if let Some(id) = producer_id {
+        put(batch, 43, id.to_be_bytes());
+        let crc = super::crc32c(batch.get(CRC_COVERED_FROM..).unwrap_or_default());
+        put(batch, CRC_START, crc.to_be_bytes());
+    }
+}
+
 fn put<const N: usize>(batch: &mut [u8], at: usize, value: [u8; N]) {
     let place = batch.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
     if let Some(place) = place {

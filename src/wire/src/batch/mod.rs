@@ -20,7 +20,7 @@ pub use faults::{FaultReason, MAX_LISTED_FAULT_BYTES, RecordFault, RecordFaults}
 pub use form::{FormError, check_form};
 pub use header::{
     BATCH_HEADER_BYTES, BatchHeader, HeaderError, TimestampType, increment_sequence,
-    patch_for_append,
+    patch_for_append, write_mirrored,
 };
 pub use marker::{EndTransactionMarker, TransactionResult};
 pub use record::{Record, RecordError, RecordHeader, RecordView, Records};

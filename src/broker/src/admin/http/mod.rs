@@ -1,11 +1,12 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`,
-//! `/tier/orphans`, `/upgrade/status`. `cluster.rs` and `recovery.rs` have more, and `access.rs` says who may use them.
+//! `/tier/orphans`, `/upgrade/status`. `cluster.rs`, `links.rs` and `recovery.rs` have more, and `access.rs` says who may use them.
 
 mod access;
 mod admission;
 mod authentication;
 mod cluster;
 mod console;
+mod links;
 mod listener;
 mod origin;
 mod recovery;
@@ -151,6 +152,7 @@ pub(crate) async fn serve(
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
         .route("/upgrade/status", get(upgrade))
         .merge(cluster::routes())
+        .merge(links::routes())
         .merge(recovery::routes())
         .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);

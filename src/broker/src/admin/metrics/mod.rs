@@ -7,6 +7,7 @@ mod connections;
 mod disks;
 mod errors;
 mod groups;
+mod links;
 mod memory;
 mod page;
 mod partitions;
@@ -45,6 +46,7 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
     cleaning::render(&mut page, cleaner);
     groups::render(&mut page, &group_lags(broker).await);
     groups::render_share(&mut page, &broker.share);
+    links::render(&mut page, &broker.links.metrics());
     process::render(&mut page);
     quorum::render(&mut page, &broker.node.quorum);
     tasks::render(&mut page, &broker.node.metrics);

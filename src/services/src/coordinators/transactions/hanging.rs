@@ -87,10 +87,7 @@ impl Task for HangingTransactions {
         let before = std::mem::replace(&mut self.epochs, coordinator_epochs(service));
         let has_moved = before.iter().zip(&self.epochs).any(|(old, new)| old != new);
         let mut suspects = Vec::new();
-        for partition in service.partitions.all() {
-            if !partition.is_leader() {
-                continue;
-            }
+        for partition in checked_partitions(service) {
             if has_moved {
                 partition.transactions.watch_all();
             }
@@ -103,12 +100,18 @@ impl Task for HangingTransactions {
             }));
         }
         check(service, suspects).await;
-        let mut leaders = service.partitions.all();
-        leaders.retain(|partition| partition.is_leader());
+        let leaders = checked_partitions(service);
         let open = leaders.iter().flat_map(|p| p.transactions.untrusted());
         let undecided = open.filter(|transaction| transaction.trust != Trust::Watched);
         Incomplete::check(undecided.count(), "transaction(s) may still hang")
     }
+}
+
+/// The markers of a mirror come from its source.
+fn checked_partitions(service: &TransactionService) -> Vec<Arc<Partition>> {
+    let mut leaders = service.partitions.all();
+    leaders.retain(|partition| partition.is_leader() && partition.mirror().is_none());
+    leaders
 }
 
 fn coordinator_epochs(service: &TransactionService) -> Vec<i32> {

@@ -48,6 +48,8 @@ pub async fn write_markers(
             continue;
         }
         match led(service, &partition) {
+            // A mirror has rejected the batches of this transaction.
+            Ok(found) if found.mirror().is_some() => settled.push((at, ErrorCode::None)),
             Ok(found) => {
                 let markers = appends.entry(found.key()).or_insert((found, Vec::new()));
                 markers.1.push((at, marker));

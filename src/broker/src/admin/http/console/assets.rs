@@ -32,6 +32,7 @@ const ASSETS: &[(&str, &str)] = assets![
     "views/cost.js",
     "views/export.js",
     "views/groups.js",
+    "views/links.js",
     "views/login.js",
     "views/partitions.js",
     "views/produce.js",

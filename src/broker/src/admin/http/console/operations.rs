@@ -78,6 +78,7 @@ pub(super) async fn run(
             cost,
             list_restore_points,
             describe_restore_point,
+            list_links,
             list_acls,
             preview_acls,
             describe_access,

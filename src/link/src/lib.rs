@@ -1,0 +1,177 @@
+//! Cluster links: mirrors of another cluster's topics, at the same offsets (ADR 82).
+//!
+//! A link only reads its source, as a consumer. A mirror's log end offset is its only checkpoint.
+//!
+//! | module | job |
+//! |---|---|
+//! | `copier` | decides which batches continue a mirror; pure |
+//! | `fetcher`, `round`, `slot` | copy the partitions that this broker leads |
+//! | `sync`, `groups`, `promotion` | the first broker follows topics, settings and committed offsets |
+//! | `source` | the client of the other cluster |
+//! | `operations`, `status`, `verify`, `access` | the commands of an operator |
+
+mod access;
+mod copier;
+mod fetcher;
+mod groups;
+mod operations;
+mod promotion;
+mod round;
+mod slot;
+mod source;
+mod status;
+mod sync;
+mod verify;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use strandline_metadata::link::{Link, LinkCommand};
+use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
+use strandline_node::Node;
+use strandline_quorum::SubmitError;
+use strandline_remote::Tier;
+use strandline_replica::BrokerConnections;
+use strandline_replica::partition::PartitionManager;
+use strandline_services::cluster::TopicCreator;
+use strandline_services::coordinators::Groups;
+use strandline_types::{TopicId, TopicIdPartition};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+pub use access::AccessCopy;
+pub use groups::CopyOffsets;
+pub use operations::{LinkPlan, PlannedTopic};
+pub use source::check_sources;
+pub use status::{
+    GroupStatus, LinkMetrics, LinkStatus, MirrorStatus, ProgressRequest, SyncRequest,
+};
+pub use verify::{LocalFetch, VerifiedTopic};
+
+use self::fetcher::Fetcher;
+use self::slot::CopyProgress;
+use self::status::SyncReport;
+use self::sync::Synchroniser;
+
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LinkError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("link {0} does not exist")]
+    NotFound(String),
+    #[error("the source: {0}")]
+    Source(String),
+    #[error(transparent)]
+    Commit(#[from] SubmitError),
+}
+
+pub struct Links {
+    node: Arc<Node>,
+    partitions: Arc<PartitionManager>,
+    connections: Arc<BrokerConnections>,
+    groups: Arc<Groups>,
+    topics: Arc<TopicCreator>,
+    tier: Option<Arc<Tier>>,
+    /// Of the partitions that this broker copies, by link.
+    progress: Mutex<HashMap<String, HashMap<TopicIdPartition, CopyProgress>>>,
+    /// Only the first broker has these.
+    reports: Mutex<BTreeMap<String, SyncReport>>,
+    copied_bytes: AtomicU64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn controller_command(command: LinkCommand) -> ControllerCommand {
+    ControllerCommand::Extension(CommandExtension::Link(Box::new(command)))
+}
+
+impl Links {
+    pub fn new(
+        node: Arc<Node>,
+        partitions: Arc<PartitionManager>,
+        connections: Arc<BrokerConnections>,
+        groups: Arc<Groups>,
+        topics: Arc<TopicCreator>,
+        tier: Option<Arc<Tier>>,
+    ) -> Self {
+        Self {
+            node,
+            partitions,
+            connections,
+            groups,
+            topics,
+            tier,
+            progress: Mutex::default(),
+            reports: Mutex::default(),
+            copied_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Each link has its own task, so a source that hangs delays no other.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut images = self.node.quorum.subscribe();
+        let mut tasks = JoinSet::new();
+        let mut running = BTreeMap::<_, AbortHandle>::new();
+        loop {
+            let image = images.borrow_and_update().clone();
+            running.retain(|(name, source): &(String, String), task| {
+                let link = image.links().link(name);
+                let exists = link.is_some_and(|link| link.source_cluster_id == *source);
+                if !exists {
+                    task.abort();
+                    lock(&self.progress).remove(name);
+                    lock(&self.reports).remove(name);
+                }
+                exists
+            });
+            while tasks.try_join_next().is_some() {}
+            for link in image.links().all() {
+                let key = (link.name.clone(), link.source_cluster_id.clone());
+                running.entry(key).or_insert_with(|| {
+                    let fetcher = Fetcher::new(self.clone(), link.clone());
+                    let synchroniser = Synchroniser::new(self.clone(), link.name.clone());
+                    tasks.spawn(async { tokio::join!(fetcher.run(), synchroniser.run()) })
+                });
+            }
+            drop(image);
+            if !matches!(
+                stop.run_until_cancelled(images.changed()).await,
+                Some(Ok(()))
+            ) {
+                return tasks.shutdown().await;
+            }
+        }
+    }
+
+    pub async fn commit(&self, command: LinkCommand) -> Result<(), LinkError> {
+        self.node
+            .quorum
+            .submit_command(controller_command(command))
+            .await?;
+        Ok(())
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.node.quorum.image()
+    }
+
+    fn link(&self, name: &str) -> Result<Arc<Link>, LinkError> {
+        let link = self.image().links().link(name).cloned();
+        link.ok_or_else(|| LinkError::NotFound(name.to_owned()))
+    }
+
+    /// If the commit fails, the next check finds the same fault.
+    async fn fail(&self, id: TopicId, topic: &str, reason: String) {
+        if self
+            .commit(LinkCommand::Fail(id, reason.clone()))
+            .await
+            .is_ok()
+        {
+            tracing::error!(topic, reason, "a mirror has failed, and keeps its records");
+        }
+    }
+}

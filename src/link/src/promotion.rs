@@ -1,0 +1,95 @@
+//! Decides when the mirrors that are being promoted become writable, all in one commit. Pure.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use strandline_metadata::TopicImage;
+use strandline_metadata::link::{LinkCommand, Mirror};
+use strandline_types::TopicPartition;
+
+use crate::status::Progress;
+use crate::sync::{SourceEnds, partitions_of};
+
+/// The source's end offsets must stand still for this time.
+const QUIET: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Promotion {
+    /// The source's end offsets, and since when all of them are known.
+    seen: SourceEnds,
+    since: Option<Instant>,
+}
+
+impl Promotion {
+    /// The error is an obstacle that may pass. A write at the source cancels the promotion, which
+    /// would otherwise happen in some later pause of its producers.
+    pub fn decide(
+        &mut self,
+        mirrors: &[(&Mirror, &TopicImage)],
+        ends: &SourceEnds,
+        progress: &Progress,
+        group_obstacle: Option<String>,
+        now: Instant,
+    ) -> Result<Option<LinkCommand>, String> {
+        let before = std::mem::take(self);
+        let mut end_offsets = BTreeMap::<_, Vec<_>>::new();
+        let mut obstacle = None;
+        let mut is_known = true;
+        for (_, topic) in mirrors {
+            let next = TopicPartition::new(topic.name.clone(), topic.partitions.len() as i32);
+            if ends.contains_key(&next) {
+                obstacle = Some(format!("the mirror lacks {next}"));
+            }
+            for name in partitions_of(topic) {
+                let end = *ends
+                    .get(&name)
+                    .ok_or_else(|| format!("the source does not tell the end of {name}"))?;
+                if before
+                    .seen
+                    .get(&name)
+                    .is_some_and(|earlier| *earlier != end)
+                {
+                    let ids = mirrors.iter().map(|(mirror, _)| mirror.topic_id).collect();
+                    let reason = format!("producers still write to {name} at the source");
+                    *self = Self::default();
+                    return Ok(Some(LinkCommand::CancelPromotion(ids, reason)));
+                }
+                is_known &= before.seen.contains_key(&name);
+                obstacle = obstacle.or_else(|| lagging(&name, end, progress));
+                end_offsets.entry(topic.id).or_default().push(end);
+                self.seen.insert(name, end);
+            }
+        }
+        let since = *self
+            .since
+            .insert(before.since.filter(|_| is_known).unwrap_or(now));
+        match obstacle.or(group_obstacle) {
+            _ if mirrors.is_empty() => Ok(None),
+            Some(obstacle) => Err(obstacle),
+            None if now.saturating_duration_since(since) < QUIET => Err(format!(
+                "the source must get no records for {} s",
+                QUIET.as_secs()
+            )),
+            None => Ok(Some(LinkCommand::FinishPromotion(end_offsets))),
+        }
+    }
+}
+
+fn lagging(name: &TopicPartition, source_end: i64, progress: &Progress) -> Option<String> {
+    match progress.get(name) {
+        None => Some(format!("the mirror {name} has no leader")),
+        Some(at) if at.high_watermark != source_end => Some(format!(
+            "the mirror {name} ends at offset {}, and its source at {source_end}",
+            at.high_watermark
+        )),
+        Some(at) if at.last_stable_offset < source_end => Some(format!(
+            "{name} has an open transaction from offset {}",
+            at.last_stable_offset
+        )),
+        // Equal ends do not prove equal records before the last batch is compared.
+        Some(at) if at.caught_up_ms == 0 || at.problem.is_some() => {
+            Some(format!("{name} is not yet compared with the source"))
+        }
+        Some(_) => None,
+    }
+}

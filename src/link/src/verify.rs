@@ -1,0 +1,375 @@
+//! Reads a mirror and its source as a consumer, and compares their records. One pass covers both
+//! isolation levels: `read_committed` also delivers the aborted records, with their list.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use serde::{Deserialize, Serialize};
+use strandline_client::{AbortedTransactions, check};
+use strandline_metadata::TopicImage;
+use strandline_metadata::link::Mirror;
+use strandline_types::{BrokerId, Offset, TopicPartition};
+use strandline_wire::batch::{Records, TimestampType, split_batches, verify_crc};
+use strandline_wire::special_timestamp::{EARLIEST, LATEST};
+use strandline_wire::text;
+
+use crate::slot::lag_limit_ms;
+use crate::source::{REQUEST_TIMEOUT, Source, SourceMetadata, describe};
+use crate::status::Progress;
+use crate::sync::{SourceEnds, mirrors, partitions_of};
+use crate::{LinkError, Links};
+
+const CONCURRENT_PARTITIONS: usize = 4;
+const FETCH_BYTES: i32 = 1 << 20;
+/// The newest version that names topics.
+const FETCH_VERSION: i16 = 12;
+/// After so many empty responses, no record follows.
+const EMPTY_FETCHES: usize = 10;
+/// Of one compacted partition: the keys with a record that only one side has.
+const MAX_UNMATCHED_KEYS: usize = 1 << 21;
+
+/// Sends a fetch of this version to a broker, in the name of the operator.
+pub type LocalFetch<'a> = dyn Fn(BrokerId, i16, m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
+    + Send
+    + Sync
+    + 'a;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VerifiedTopic {
+    pub topic: String,
+    /// The records that both sides have, and that are equal.
+    pub equal_records: u64,
+    /// The source has these, but the mirror does not, or they are in an open transaction.
+    pub uncompared_offsets: i64,
+    /// The first difference of each partition, or the reason why it was not compared.
+    pub faults: Vec<String>,
+}
+
+#[derive(PartialEq)]
+struct Item {
+    offset: Offset,
+    key: u64,
+    content: u64,
+    /// To a `read_committed` consumer.
+    is_visible: bool,
+    is_tombstone: bool,
+}
+
+struct Reader<'a> {
+    fetch: Box<
+        dyn Fn(m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
+            + Send
+            + Sync
+            + 'a,
+    >,
+    partition: &'a TopicPartition,
+    offsets: Range<Offset>,
+    items: VecDeque<Item>,
+}
+
+struct Verification<'a> {
+    source: &'a Source,
+    local: &'a LocalFetch<'a>,
+    metadata: SourceMetadata,
+    progress: Progress,
+    starts: SourceEnds,
+    ends: SourceEnds,
+}
+
+impl Links {
+    pub async fn verify(
+        &self,
+        name: &str,
+        only: Option<&str>,
+        local: &LocalFetch<'static>,
+    ) -> Result<Vec<VerifiedTopic>, LinkError> {
+        let source = Source::open(&self.node, &*self.link(name)?)
+            .await
+            .map_err(LinkError::Invalid)?;
+        let image = self.image();
+        let mut mirrors = mirrors(&image, name);
+        mirrors.retain(|(_, topic)| only.is_none_or(|only| *topic.name == *only));
+        mirrors.sort_by_key(|(_, topic)| &topic.name);
+        if mirrors.is_empty() {
+            return Err(LinkError::Invalid(format!(
+                "link {name} has no such mirror"
+            )));
+        }
+        let mut verified = Vec::new();
+        for (mirror, topic) in mirrors {
+            // In this order, the source's ends cannot be below the mirror's.
+            let progress = self.gather_progress(name).await;
+            let metadata = source
+                .metadata(Some(&[topic.name.to_string()]))
+                .await
+                .map_err(LinkError::Source)?;
+            let verification = Verification {
+                starts: source
+                    .topic_offsets(&metadata, &[&topic.name], EARLIEST)
+                    .await,
+                ends: source
+                    .topic_offsets(&metadata, &[&topic.name], LATEST)
+                    .await,
+                source: &source,
+                local: &|broker, version, request| local(broker, version, request),
+                metadata,
+                progress,
+            };
+            verified.push(verification.topic(mirror, topic).await);
+        }
+        Ok(verified)
+    }
+}
+
+impl Verification<'_> {
+    async fn topic(&self, mirror: &Mirror, topic: &TopicImage) -> VerifiedTopic {
+        let mut verified = VerifiedTopic {
+            topic: topic.name.to_string(),
+            ..VerifiedTopic::default()
+        };
+        if self
+            .metadata
+            .topic(&topic.name)
+            .is_ok_and(|found| found.partitions.len() > topic.partitions.len())
+        {
+            verified
+                .faults
+                .push("the source has more partitions".into());
+        }
+        let comparisons = partitions_of(topic).map(|name| async move {
+            let compared = self.partition(mirror, topic, &name).await;
+            compared.map_err(|fault| format!("{name}: {fault}"))
+        });
+        let mut comparisons =
+            stream::iter(comparisons.collect::<Vec<_>>()).buffered(CONCURRENT_PARTITIONS);
+        while let Some(compared) = comparisons.next().await {
+            match compared {
+                Ok((equal, uncompared)) => {
+                    verified.equal_records += equal;
+                    verified.uncompared_offsets =
+                        verified.uncompared_offsets.saturating_add(uncompared);
+                }
+                Err(fault) => verified.faults.push(fault),
+            }
+        }
+        verified
+    }
+
+    /// Returns the numbers of equal records and of uncompared offsets.
+    async fn partition(
+        &self,
+        mirror: &Mirror,
+        topic: &TopicImage,
+        name: &TopicPartition,
+    ) -> Result<(u64, i64), String> {
+        self.metadata
+            .topic(&topic.name)?
+            .replaces(mirror)
+            .map_or(Ok(()), Err)?;
+        let silent = "the source's leader does not respond";
+        let theirs = self.metadata.leader(name).ok_or(silent)?.broker;
+        let (&start, &end) = self
+            .starts
+            .get(name)
+            .zip(self.ends.get(name))
+            .ok_or(silent)?;
+        let leader = topic
+            .partitions
+            .get(&name.partition)
+            .and_then(|state| state.leader);
+        let (leader, own) = leader
+            .zip(self.progress.get(name))
+            .ok_or("the mirror has no leader")?;
+        let copied_end = if mirror.is_read_only() {
+            own.last_stable_offset
+        } else {
+            let promoted_at = mirror.end_offsets.get(name.partition as usize);
+            *promoted_at.ok_or("after a failover, the end of the copy is unknown")?
+        };
+        if end < copied_end {
+            return Err(format!(
+                "the source ends at offset {end}, and the mirror at {copied_end}"
+            ));
+        }
+        let offsets = start.max(own.log_start_offset).min(copied_end)..copied_end;
+        let reader = |fetch| Reader {
+            fetch,
+            partition: name,
+            offsets: offsets.clone(),
+            items: VecDeque::new(),
+        };
+        let mirror_reader = reader(Box::new(move |request| {
+            (self.local)(leader, FETCH_VERSION, request)
+        }));
+        let source_reader = reader(Box::new(move |request| {
+            Box::pin(async move {
+                let channel = self.source.cluster.broker(theirs).await.map_err(describe)?;
+                let version = channel.version_of::<m::FetchRequest>().map_err(describe)?;
+                channel
+                    .call_version(&request, version.min(FETCH_VERSION), REQUEST_TIMEOUT)
+                    .await
+                    .map_err(describe)
+            })
+        }));
+        let (equal, unmatched) =
+            compare(source_reader, mirror_reader, lag_limit_ms(mirror).is_some()).await?;
+        let has_later_records = end.max(own.high_watermark) > copied_end;
+        match unmatched.values().min() {
+            Some(offset) if !has_later_records => Err(format!(
+                "the last value of the key at offset {offset} differs"
+            )),
+            _ => {
+                let compared = (copied_end - start.max(offsets.start)).max(0);
+                Ok((
+                    equal,
+                    end.saturating_sub(start) - compared + unmatched.len() as i64,
+                ))
+            }
+        }
+    }
+}
+
+/// Returns the number of equal records, and the keys whose last record is on one side only.
+async fn compare<'a>(
+    mut source: Reader<'a>,
+    mut mirror: Reader<'a>,
+    is_compacted: bool,
+) -> Result<(u64, HashMap<u64, Offset>), String> {
+    let mut equal = 0;
+    let mut unmatched = HashMap::new();
+    loop {
+        if source.items.is_empty() || mirror.items.is_empty() {
+            let (theirs, own) = tokio::join!(source.fill(), mirror.fill());
+            theirs
+                .map_err(|problem| format!("the source: {problem}"))
+                .and(own)?;
+        }
+        let fronts = [&source, &mirror].map(|reader| reader.items.front().map(|item| item.offset));
+        let Some(offset) = fronts.into_iter().flatten().min() else {
+            return Ok((equal, unmatched));
+        };
+        match [&mut source, &mut mirror]
+            .map(|reader| reader.items.pop_front_if(|item| item.offset == offset))
+        {
+            [Some(theirs), Some(own)] if theirs == own => {
+                equal += 1;
+                if own.is_visible {
+                    unmatched.remove(&own.key);
+                }
+            }
+            [Some(item), None] | [None, Some(item)] if is_compacted => match item {
+                Item {
+                    is_visible: false, ..
+                } => {}
+                Item {
+                    is_tombstone: true, ..
+                } => drop(unmatched.remove(&item.key)),
+                _ => drop(unmatched.insert(item.key, offset)),
+            },
+            [None, _] => return Err(format!("the source lacks the record at offset {offset}")),
+            [_, None] => return Err(format!("the mirror lacks the record at offset {offset}")),
+            _ => return Err(format!("the records at offset {offset} differ")),
+        }
+        if unmatched.len() > MAX_UNMATCHED_KEYS {
+            return Err("the two sides are compacted too differently for a comparison".into());
+        }
+    }
+}
+
+impl Reader<'_> {
+    /// Leaves no item only at the end.
+    async fn fill(&mut self) -> Result<(), String> {
+        let mut empty_fetches = 0;
+        while self.items.is_empty() && !self.offsets.is_empty() && empty_fetches < EMPTY_FETCHES {
+            let partition = FetchPartition::default()
+                .with_partition(self.partition.partition)
+                .with_fetch_offset(self.offsets.start)
+                .with_partition_max_bytes(FETCH_BYTES);
+            let topic = FetchTopic::default()
+                .with_topic(m::TopicName(text(&*self.partition.topic)))
+                .with_partitions(vec![partition]);
+            let request = m::FetchRequest::default()
+                .with_max_wait_ms(500)
+                .with_min_bytes(1)
+                .with_max_bytes(FETCH_BYTES)
+                .with_isolation_level(1)
+                .with_topics(vec![topic]);
+            let response = (self.fetch)(request).await?;
+            let throttled =
+                Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+            tokio::time::sleep(throttled.min(REQUEST_TIMEOUT)).await;
+            let data = response
+                .responses
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .next();
+            let data = data.unwrap_or_default();
+            check("Fetch", response.error_code.max(data.error_code), None).map_err(describe)?;
+            let offsets = self.offsets.clone();
+            let decoded = tokio::task::spawn_blocking(move || decode(data, offsets)).await;
+            let (items, next) = decoded.map_err(|error| error.to_string())??;
+            empty_fetches += usize::from(next == self.offsets.start && throttled.is_zero());
+            self.items = items;
+            self.offsets.start = next;
+        }
+        if empty_fetches == EMPTY_FETCHES {
+            self.offsets.start = self.offsets.end;
+        }
+        Ok(())
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Also returns the next fetch offset. Blocks.
+fn decode(data: PartitionData, offsets: Range<Offset>) -> Result<(VecDeque<Item>, Offset), String> {
+    let mut aborted = AbortedTransactions::default();
+    aborted.learn(&data.aborted_transactions.unwrap_or_default());
+    let bytes = data.records.unwrap_or_default();
+    let mut items = VecDeque::new();
+    let mut next = offsets.start;
+    for found in split_batches(&bytes) {
+        let corrupt = |error: &dyn std::fmt::Display| {
+            format!("the batch at offset {next} is corrupt: {error}")
+        };
+        let (at, header) = found.map_err(|e| corrupt(&e))?;
+        let batch = bytes.get(at..at + header.size()).unwrap_or_default();
+        verify_crc(&header, batch).map_err(|e| corrupt(&e))?;
+        let open = || Records::new(header, batch).map_err(|e| corrupt(&e));
+        let mut records = open()?;
+        let is_visible = !aborted.hides(&header, &mut records) && !header.is_control();
+        if header.is_control() {
+            records = open()?;
+        }
+        let append_time = (header.timestamp_type() == TimestampType::LogAppendTime)
+            .then_some(header.max_timestamp);
+        while let Some(record) = records.next_view().map_err(|e| corrupt(&e))? {
+            let headers: Vec<_> = record.headers().collect();
+            items.extend(offsets.contains(&record.offset).then(|| Item {
+                offset: record.offset,
+                key: hash(record.key),
+                content: hash((
+                    append_time.unwrap_or(record.timestamp),
+                    record.value,
+                    headers,
+                )),
+                is_visible,
+                is_tombstone: record.value.is_none(),
+            }));
+        }
+        next = next.max(header.end_offset());
+    }
+    Ok((items, next))
+}

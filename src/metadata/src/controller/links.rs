@@ -1,0 +1,369 @@
+//! Links and the states of their mirrors.
+
+use std::collections::BTreeMap;
+
+use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, is_internal_topic};
+
+use super::configs::{ConfigChange, ConfigOperation, alter_configs};
+use super::restore::check_placed;
+use super::topics::{NewTopic, create_partitions, create_topic};
+use super::{Command, ControllerContext, Refusal};
+use crate::config::{TIER_BY_DEFAULT, TIER_KEY, TopicConfig, validate_topic_configs};
+use crate::link::{Link, LinkAction, LinkCommand, Mirror, MirrorState};
+use crate::{
+    ClusterImage, ClusterRecord, ConfigResource, MetadataRecord, PartitionImage, RecordExtension,
+};
+
+type Decided = Result<Vec<ClusterRecord>, Refusal>;
+
+pub(super) fn decide(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    command: LinkCommand,
+) -> Decided {
+    let copying = |id| {
+        let mirror = image.links.mirror(id).filter(|m| m.state.copies())?;
+        Some((Mirror::clone(mirror), &image.topic_by_id(id)?.name))
+    };
+    match command {
+        LinkCommand::Create(link) => create(image, context, link),
+        LinkCommand::Delete(name) => delete(image, name),
+        LinkCommand::Act(action, name, topic) => act(image, action, &name, topic.as_deref()),
+        LinkCommand::AddMirror(topic, mirror) => add_mirror(image, context, topic, mirror),
+        LinkCommand::FollowPartitions(id, count) => copying(id).map_or(Ok(vec![]), |(_, name)| {
+            Ok(base(create_partitions(image, name, count, None)?))
+        }),
+        LinkCommand::FollowSettings(id, settings) => copying(id)
+            .map_or(Ok(vec![]), |(mirror, name)| {
+                follow_settings(image, context, mirror, name, settings)
+            }),
+        LinkCommand::NoteCaughtUp(id, caught_up_ms) => {
+            let noted = copying(id).map(|(mirror, _)| Mirror {
+                caught_up_ms: caught_up_ms.max(mirror.caught_up_ms),
+                ..mirror
+            });
+            Ok(noted.map(record).into_iter().collect())
+        }
+        LinkCommand::Fail(id, reason) => {
+            let Some((failed, name)) = copying(id) else {
+                return Ok(Vec::new());
+            };
+            // Topics that are promoted together must not be promoted in part.
+            let others = image.links.mirrors_of(&failed.link).map(|m| m.topic_id);
+            let others = others.filter(|_| failed.state == MirrorState::Promoting);
+            let mut records = cancel_promotion(image, others, &format!("{name} has failed"));
+            records.push(in_state(&failed, MirrorState::Failed, Some(reason)));
+            Ok(records)
+        }
+        LinkCommand::CancelPromotion(ids, reason) => Ok(cancel_promotion(image, ids, &reason)),
+        LinkCommand::FinishPromotion(ends) => {
+            let is_ready = |(id, offsets): (&TopicId, &Vec<Offset>)| {
+                is_promoting(image, *id)
+                    && image.topic_by_id(*id).map(|t| t.partitions.len()) == Some(offsets.len())
+            };
+            let is_current = ends.iter().all(is_ready);
+            Ok(if is_current {
+                make_writable(image, &ends)
+            } else {
+                Vec::new()
+            })
+        }
+    }
+}
+
+/// Clients must not change the partitions of a mirror.
+pub(super) fn refuse_mirror(image: &ClusterImage, name: &str) -> Result<(), Refusal> {
+    let mirror = image
+        .topic(name)
+        .and_then(|topic| image.links.mirror(topic.id));
+    match mirror.filter(|mirror| mirror.is_read_only()) {
+        Some(mirror) => Err(Refusal::InvalidPartitions(format!(
+            "{name} is a mirror of link {}, so it has the partitions of its source.",
+            mirror.link
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Notes the settings of a mirror that a client sets. A deleted one gets the source's value again,
+/// because this cluster's default could delete history.
+pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Option<ClusterRecord> {
+    let (Command::AlterConfigs {
+        resource: ConfigResource::Topic(name),
+        ..
+    }
+    | Command::ReplaceConfigs {
+        resource: ConfigResource::Topic(name),
+        ..
+    }) = command
+    else {
+        return None;
+    };
+    let known = image.links.mirror(image.topic(name)?.id);
+    let mut mirror = Mirror::clone(known.filter(|mirror| mirror.is_read_only())?);
+    match command {
+        Command::AlterConfigs { changes, .. } => {
+            for change in changes {
+                if change.operation != ConfigOperation::Delete {
+                    mirror.overridden.insert(change.key.clone());
+                } else if let Some(value) = mirror.source_settings.get(&change.key) {
+                    mirror.overridden.remove(&change.key);
+                    change.operation = ConfigOperation::Set;
+                    change.value = Some(value.clone());
+                }
+            }
+        }
+        Command::ReplaceConfigs { configs, .. } => {
+            mirror.overridden = configs.keys().cloned().collect();
+            for (key, value) in &mirror.source_settings {
+                configs.entry(key.clone()).or_insert_with(|| value.clone());
+            }
+        }
+        _ => {}
+    }
+    Some(record(mirror))
+}
+
+fn record(mirror: Mirror) -> ClusterRecord {
+    ClusterRecord::Extension(RecordExtension::Mirror(mirror))
+}
+
+fn in_state(mirror: &Mirror, state: MirrorState, reason: Option<String>) -> ClusterRecord {
+    record(Mirror {
+        state,
+        reason,
+        ..mirror.clone()
+    })
+}
+
+fn adding_topics(link: &Link, adds_topics: bool) -> ClusterRecord {
+    ClusterRecord::Extension(RecordExtension::Link(Link {
+        adds_topics,
+        ..link.clone()
+    }))
+}
+
+fn base(records: Vec<MetadataRecord>) -> Vec<ClusterRecord> {
+    records.into_iter().map(ClusterRecord::Base).collect()
+}
+
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Link, Refusal> {
+    let missing = || Refusal::ResourceNotFound(format!("link {name} does not exist"));
+    Ok(image.links.link(name).ok_or_else(missing)?)
+}
+
+fn name_of<'a>(image: &'a ClusterImage, mirror: &Mirror) -> &'a str {
+    image
+        .topic_by_id(mirror.topic_id)
+        .map_or("", |topic| &topic.name)
+}
+
+fn is_promoting(image: &ClusterImage, id: TopicId) -> bool {
+    image.links.mirror(id).map(|mirror| mirror.state) == Some(MirrorState::Promoting)
+}
+
+fn create(image: &ClusterImage, context: &ControllerContext, mut link: Link) -> Decided {
+    if image.links.link(&link.name).is_some() {
+        return Err(Refusal::InvalidRequest(format!(
+            "link {} exists",
+            link.name
+        )));
+    } else if image.cluster_id.as_ref() == Some(&link.source_cluster_id) {
+        return Err(Refusal::InvalidRequest(
+            "the source has the id of this cluster".into(),
+        ));
+    } else if link.replication_factor != -1 && link.replication_factor < 1 {
+        let reason = "the replication factor must be at least 1";
+        return Err(Refusal::InvalidReplicationFactor(reason.into()));
+    }
+    // An archive with one limit of its own must not inherit the other.
+    let limits = ["retention.ms", "retention.bytes"];
+    if limits.iter().any(|key| link.settings.contains_key(*key)) {
+        for key in limits {
+            link.settings
+                .entry(key.into())
+                .or_insert_with(|| "-1".into());
+        }
+    }
+    validate_topic_configs(
+        &link.settings,
+        None,
+        &context.broker,
+        context.remote_enabled,
+    )
+    .map_err(Refusal::InvalidConfig)?;
+    Ok(vec![adding_topics(&link, true)])
+}
+
+fn delete(image: &ClusterImage, name: String) -> Decided {
+    find(image, &name)?;
+    if let Some(mirror) = image.links.mirrors_of(&name).find(|m| m.is_read_only()) {
+        return Err(Refusal::InvalidRequest(format!(
+            "{} is still a mirror. To keep the topics, promote the link or fail it over; otherwise pause the link and delete them",
+            name_of(image, mirror)
+        )));
+    }
+    Ok(vec![ClusterRecord::Extension(RecordExtension::RemoveLink(
+        name,
+    ))])
+}
+
+fn act(image: &ClusterImage, action: LinkAction, name: &str, topic: Option<&str>) -> Decided {
+    let link = find(image, name)?;
+    check_placed(image)?;
+    let all = image.links.mirrors_of(name);
+    let mut chosen: Vec<_> = all
+        .filter(|m| topic.is_none_or(|only| only == name_of(image, m)))
+        .collect();
+    if let Some(topic) = topic.filter(|_| chosen.is_empty()) {
+        return Err(Refusal::ResourceNotFound(format!(
+            "{topic} is no mirror of link {name}"
+        )));
+    }
+    chosen.retain(|mirror| mirror.is_read_only());
+    let failed = chosen.iter().find(|m| m.state == MirrorState::Failed);
+    let state = match (action, failed) {
+        (LinkAction::Failover, _) => {
+            let ends = chosen.iter().map(|mirror| (mirror.topic_id, Vec::new()));
+            let mut records = make_writable(image, &ends.collect());
+            records.extend(topic.is_none().then(|| adding_topics(link, false)));
+            return Ok(records);
+        }
+        (_, Some(failed)) if action == LinkAction::Promote || topic.is_some() => {
+            return Err(Refusal::InvalidRequest(format!(
+                "{} has failed; fail it over, or delete it for a new copy: {}",
+                name_of(image, failed),
+                failed.reason.as_deref().unwrap_or_default()
+            )));
+        }
+        (LinkAction::Promote, _) => MirrorState::Promoting,
+        (LinkAction::Pause, _) => MirrorState::Paused,
+        (LinkAction::Resume, _) => MirrorState::Active,
+    };
+    chosen.retain(|mirror| mirror.state != MirrorState::Failed && mirror.state != state);
+    let mut records: Vec<_> = chosen.iter().map(|m| in_state(m, state, None)).collect();
+    if topic.is_none() && action != LinkAction::Promote {
+        records.push(adding_topics(link, action == LinkAction::Resume));
+    }
+    Ok(records)
+}
+
+fn add_mirror(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    mut topic: NewTopic,
+    mirror: Mirror,
+) -> Decided {
+    let link = find(image, &mirror.link)?;
+    if !link.adds_topics || is_internal_topic(&topic.name) {
+        return Ok(Vec::new());
+    }
+    check_placed(image)?;
+    topic.configs = mirror.source_settings.clone();
+    topic.configs.extend(link.settings.clone());
+    let policy = TopicConfig::resolve(&topic.configs, &context.broker).cleanup_policy;
+    if context.remote_enabled && !policy.compact && !topic.configs.contains_key(TIER_KEY) {
+        topic
+            .configs
+            .extend([TIER_KEY, TIER_BY_DEFAULT].map(|key| (key.into(), "true".into())));
+    }
+    let mut records = base(create_topic(image, context, &topic)?);
+    records.push(record(mirror));
+    Ok(records)
+}
+
+fn follow_settings(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    mirror: Mirror,
+    name: &str,
+    source_settings: BTreeMap<String, String>,
+) -> Decided {
+    let changes = source_settings
+        .iter()
+        .filter(|(key, _)| !mirror.overridden.contains(*key));
+    let changes = changes.map(|(key, value)| ConfigChange {
+        key: key.clone(),
+        operation: ConfigOperation::Set,
+        value: Some(value.clone()),
+    });
+    let resource = ConfigResource::Topic(name.to_owned());
+    let mut records = base(alter_configs(
+        image,
+        context,
+        &resource,
+        &changes.collect::<Vec<_>>(),
+    )?);
+    records.push(record(Mirror {
+        source_settings,
+        ..mirror
+    }));
+    Ok(records)
+}
+
+fn cancel_promotion(
+    image: &ClusterImage,
+    ids: impl IntoIterator<Item = TopicId>,
+    reason: &str,
+) -> Vec<ClusterRecord> {
+    let reason = format!("the last promotion was cancelled: {reason}");
+    let promoting = ids.into_iter().filter(|id| is_promoting(image, *id));
+    let mirrors = promoting.filter_map(|id| image.links.mirror(id));
+    mirrors
+        .map(|m| in_state(m, MirrorState::Active, Some(reason.clone())))
+        .collect()
+}
+
+/// A new leader epoch makes each leader check the transactions that the source has left open.
+fn make_writable(
+    image: &ClusterImage,
+    ends: &BTreeMap<TopicId, Vec<Offset>>,
+) -> Vec<ClusterRecord> {
+    let mut records = Vec::new();
+    let mut links = BTreeMap::new();
+    for (id, end_offsets) in ends {
+        let Some((mirror, topic)) = image.links.mirror(*id).zip(image.topic_by_id(*id)) else {
+            continue;
+        };
+        links.extend(
+            image
+                .links
+                .link(&mirror.link)
+                .map(|link| (&link.name, link)),
+        );
+        records.push(record(Mirror {
+            state: MirrorState::Promoted,
+            reason: None,
+            end_offsets: end_offsets.clone(),
+            ..Mirror::clone(mirror)
+        }));
+        records.extend(topic.partitions.iter().map(|(number, state)| {
+            next_epoch(
+                TopicIdPartition {
+                    topic_id: *id,
+                    partition: *number,
+                },
+                state,
+            )
+        }));
+    }
+    for (name, link) in links {
+        let mut mirrors = image.links.mirrors_of(name);
+        if mirrors.all(|mirror| !mirror.is_read_only() || ends.contains_key(&mirror.topic_id)) {
+            records.push(adding_topics(link, false));
+        }
+    }
+    records
+}
+
+fn next_epoch(id: TopicIdPartition, state: &PartitionImage) -> ClusterRecord {
+    ClusterRecord::Base(MetadataRecord::Partition {
+        topic_id: id.topic_id,
+        partition: id.partition,
+        state: PartitionImage {
+            leader_epoch: LeaderEpoch(state.leader_epoch.0 + 1),
+            partition_epoch: state.partition_epoch + 1,
+            ..state.clone()
+        },
+    })
+}

@@ -1,0 +1,233 @@
+//! Links to other clusters, and their mirrors: topics that have the records of a source topic at the
+//! same offsets (ADR 82). The source's address and credentials are in the brokers' files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use minicbor::{Decode, Encode};
+use strandline_types::{Offset, TimestampMs, TopicId};
+
+use crate::controller::NewTopic;
+use crate::{ClusterImage, RecordExtension};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub struct Link {
+    #[n(0)]
+    pub name: String,
+    #[n(1)]
+    pub source_cluster_id: String,
+    /// Regular expressions for whole names.
+    #[n(2)]
+    pub topics: String,
+    #[n(3)]
+    pub groups: String,
+    /// Of new mirrors, instead of the source's.
+    #[n(4)]
+    pub settings: BTreeMap<String, String>,
+    /// −1 is `default.replication.factor`.
+    #[n(5)]
+    pub replication_factor: i16,
+    /// False while the link is paused, and when all its mirrors are promoted.
+    #[n(6)]
+    pub adds_topics: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+#[non_exhaustive]
+pub enum MirrorState {
+    #[default]
+    #[n(0)]
+    Active,
+    #[n(1)]
+    Paused,
+    #[n(2)]
+    Promoting,
+    /// An ordinary topic.
+    #[n(3)]
+    Promoted,
+    /// The source no longer continues these records. Only a failover or a deletion follows.
+    #[n(4)]
+    Failed,
+}
+
+impl MirrorState {
+    pub fn copies(self) -> bool {
+        matches!(self, Self::Active | Self::Promoting)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Paused => "paused",
+            Self::Promoting => "promoting",
+            Self::Promoted => "promoted",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub struct Mirror {
+    #[n(0)]
+    pub topic_id: TopicId,
+    #[n(1)]
+    pub link: String,
+    /// Nil if the source has no topic ids.
+    #[n(2)]
+    pub source_topic_id: TopicId,
+    /// Both clusters count producer ids from 0, so each copied id is combined with this by XOR.
+    #[n(3)]
+    pub producer_mask: i64,
+    #[n(4)]
+    pub state: MirrorState,
+    /// Of a failure, or of the cancellation of a promotion.
+    #[n(5)]
+    pub reason: Option<String>,
+    #[n(6)]
+    pub source_settings: BTreeMap<String, String>,
+    /// Every partition had all records that the source had at this time.
+    #[n(7)]
+    pub caught_up_ms: TimestampMs,
+    /// Of the partitions at their promotion. Empty after a failover.
+    #[n(8)]
+    pub end_offsets: Vec<Offset>,
+    /// The settings that an operator has set, and that do not follow the source.
+    #[n(9)]
+    pub overridden: BTreeSet<String>,
+}
+
+impl Mirror {
+    /// `topic_id` is random, and supplies the mask.
+    pub fn new(topic_id: TopicId, link: &Link, source_topic_id: TopicId) -> Self {
+        let (_, random) = topic_id.0.as_u64_pair();
+        Self {
+            topic_id,
+            link: link.name.clone(),
+            source_topic_id,
+            producer_mask: (random as i64 & i64::MAX) | 1 << 62,
+            state: MirrorState::Active,
+            reason: None,
+            source_settings: BTreeMap::new(),
+            caught_up_ms: 0,
+            end_offsets: Vec::new(),
+            overridden: link.settings.keys().cloned().collect(),
+        }
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.state != MirrorState::Promoted
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+#[non_exhaustive]
+pub enum LinkAction {
+    #[n(0)]
+    Pause,
+    /// Also cancels a promotion.
+    #[n(1)]
+    Resume,
+    #[n(2)]
+    Promote,
+    #[n(3)]
+    Failover,
+}
+
+/// A command about a mirror that is gone, or in another state, changes nothing.
+#[derive(Clone, Debug, Encode, Decode)]
+#[non_exhaustive]
+pub enum LinkCommand {
+    #[n(0)]
+    Create(#[n(0)] Link),
+    #[n(1)]
+    Delete(#[n(0)] String),
+    /// For a link, or for one of its topics.
+    #[n(2)]
+    Act(#[n(0)] LinkAction, #[n(1)] String, #[n(2)] Option<String>),
+    #[n(3)]
+    AddMirror(#[n(0)] NewTopic, #[n(1)] Mirror),
+    /// The source topic's count of partitions.
+    #[n(4)]
+    FollowPartitions(#[n(0)] TopicId, #[n(1)] i32),
+    #[n(5)]
+    FollowSettings(#[n(0)] TopicId, #[n(1)] BTreeMap<String, String>),
+    #[n(6)]
+    NoteCaughtUp(#[n(0)] TopicId, #[n(1)] TimestampMs),
+    #[n(7)]
+    Fail(#[n(0)] TopicId, #[n(1)] String),
+    #[n(8)]
+    CancelPromotion(#[n(0)] Vec<TopicId>, #[n(1)] String),
+    /// With the end offsets of each mirror.
+    #[n(9)]
+    FinishPromotion(#[n(0)] BTreeMap<TopicId, Vec<Offset>>),
+}
+
+/// Cheap to clone and to compare.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinkImage {
+    pub(crate) links: OrdMap<String, Arc<Link>>,
+    pub(crate) mirrors: OrdMap<TopicId, Arc<Mirror>>,
+}
+
+impl ClusterImage {
+    pub fn links(&self) -> &LinkImage {
+        &self.links
+    }
+}
+
+impl LinkImage {
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.links.values()
+    }
+
+    pub fn link(&self, name: &str) -> Option<&Arc<Link>> {
+        self.links.get(name)
+    }
+
+    pub fn mirror(&self, topic: TopicId) -> Option<&Arc<Mirror>> {
+        self.mirrors.get(&topic)
+    }
+
+    pub fn mirrors_of<'a>(&'a self, link: &'a str) -> impl Iterator<Item = &'a Arc<Mirror>> {
+        self.mirrors
+            .values()
+            .filter(move |mirror| mirror.link == link)
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = RecordExtension> {
+        let links = self.all().map(|link| Link::clone(link));
+        let mirrors = self.mirrors.values().map(|mirror| Mirror::clone(mirror));
+        let links = links.map(RecordExtension::Link);
+        links.chain(mirrors.map(RecordExtension::Mirror))
+    }
+
+    /// For a restored cluster, which copies nothing before an operator resumes its links.
+    pub fn paused_records(&self) -> impl Iterator<Item = RecordExtension> {
+        self.records().map(|mut record| {
+            match &mut record {
+                RecordExtension::Link(link) => link.adds_topics = false,
+                RecordExtension::Mirror(mirror) if mirror.state.copies() => {
+                    mirror.state = MirrorState::Paused;
+                }
+                _ => {}
+            }
+            record
+        })
+    }
+
+    pub(crate) fn remove_link(&mut self, name: &str) {
+        self.links.remove(name);
+        let mirrors: Vec<_> = self
+            .mirrors_of(name)
+            .map(|mirror| mirror.topic_id)
+            .collect();
+        for topic in mirrors {
+            self.mirrors.remove(&topic);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The leader of a mirror, which appends the batches of another cluster at their offsets (ADR 82).
+//!
+//! The mirror's state is checked on the owner's thread, so no copied batch follows a client's.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use strandline_log::FetchedError;
+use strandline_metadata::link::{Mirror, MirrorState};
+use strandline_node::runtime::clock::now_ms;
+use strandline_types::{LeaderEpoch, Offset};
+use strandline_wire::ErrorCode;
+use strandline_wire::batch::split_batches;
+use tokio::sync::oneshot;
+
+use super::handle::{Acks, AppendReply, Partition, PartitionError};
+use super::leadership::ReplicaState;
+use super::owned::{OwnedPartition, fetched_error, not_enough_replicas, not_leader};
+
+/// Copied batches are never retried by their producers, and years of producers may pass in a day.
+pub(super) const PRODUCER_EXPIRATION_MS: i64 = 60_000;
+
+impl Partition {
+    /// `None` for an ordinary topic, which a promoted mirror is.
+    pub fn mirror(&self) -> Option<Arc<Mirror>> {
+        let links = self.owner.gate().links.load();
+        links
+            .mirror(self.topic_id)
+            .filter(|mirror| mirror.is_read_only())
+            .cloned()
+    }
+
+    pub(super) fn refuse_mirror(&self) -> Result<(), PartitionError> {
+        self.mirror().map_or(Ok(()), |mirror| {
+            Err(PartitionError::Refused {
+                // Clients retry this error, so they may start before the promotion has ended.
+                code: match mirror.state {
+                    MirrorState::Promoting => ErrorCode::NotEnoughReplicas,
+                    _ => ErrorCode::PolicyViolation,
+                },
+                message: format!(
+                    "{} is a read-only mirror until `strandline link promote {}`",
+                    self.topic_partition.topic, mirror.link
+                ),
+            })
+        })
+    }
+
+    /// Appends whole batches of `leader_epoch` to a log that ends at `end_offset`, and raises the log
+    /// start offset. The receiver completes when the batches are committed, or never will be.
+    pub async fn append_mirrored(
+        &self,
+        leader_epoch: LeaderEpoch,
+        end_offset: Offset,
+        records: Bytes,
+        log_start_offset: Offset,
+    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
+        let _gate = self.pass_gate(&[]).await?;
+        let append = move |owned: &mut OwnedPartition| {
+            owned.append_mirrored(leader_epoch, end_offset, &records, log_start_offset)
+        };
+        self.run(append).await?
+    }
+}
+
+impl OwnedPartition {
+    fn append_mirrored(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        end_offset: Offset,
+        records: &Bytes,
+        log_start_offset: Offset,
+    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
+        let ReplicaState::Leader(state) = &self.state else {
+            return Err(not_leader());
+        };
+        let copies = self
+            .handle
+            .mirror()
+            .is_some_and(|mirror| mirror.state.copies());
+        let is_current =
+            (state.leader_epoch(), self.log.log_end_offset()) == (leader_epoch, end_offset);
+        if !copies || !is_current || self.aside || self.handle.is_offline() {
+            return Err(not_leader());
+        } else if !state.has_enough_replicas() {
+            return Err(not_enough_replicas(ErrorCode::NotEnoughReplicas));
+        } else if !self.handle.take_room(records.len() as u64) {
+            return Err(PartitionError::Refused {
+                code: ErrorCode::KafkaStorageError,
+                message: "the log directory is full".into(),
+            });
+        }
+        let appended = self.log.append_fetched(records, now_ms());
+        for (_, header) in split_batches(records).flatten() {
+            if header.end_offset() <= self.log.log_end_offset() {
+                self.handle.note_transaction(&header);
+            }
+        }
+        let started = appended.and_then(|()| Ok(self.log.advance_log_start(log_start_offset)?));
+        if let Err(error) = started {
+            if let FetchedError::Log(error) = &error {
+                self.report(error);
+            }
+            return Err(fetched_error(error));
+        }
+        let (reply, committed) = oneshot::channel();
+        let response = AppendReply {
+            results: Vec::new(),
+            log_start_offset: self.log.log_start_offset(),
+        };
+        self.waiting
+            .produced(self.log.log_end_offset(), Acks::All, response, reply);
+        Ok(committed)
+    }
+}
