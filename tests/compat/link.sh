@@ -97,8 +97,8 @@ CONFIG
         check "link: kill -9 of Kafka" not stop_node 1 KILL
         jvm -cp "$CACHE/kafka/*" kafka.Kafka "$WORK/linked.properties" >>"$WORK/linked.log" 2>&1 &
         CLUSTER_PIDS[1]=$!
+        check "link: Kafka starts again" wait_for expect '^payments:0:' "$tools/kafka-get-offsets.sh" --bootstrap-server "$SOURCE" --topic payments
     done
-    check "link: Kafka takes records again" wait_for "$tools/kafka-get-offsets.sh" --bootstrap-server "$SOURCE" --topic payments
     check "link: more is written" write_orders last
     for client in java librdkafka; do
         check "link: a group of $client reads a part" consumed_by $client "$SOURCE" 7000
