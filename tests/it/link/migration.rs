@@ -59,7 +59,7 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
     let commit = async |offset| {
         commit_offsets(&old, "g", ("", -1), &[(("t".into(), 0), offset)].into())
             .await
-            .unwrap()
+            .unwrap();
     };
     commit(60).await;
 
