@@ -48,6 +48,7 @@ pub enum LinkCommand {
     },
     /// Copies the source's ACLs and quotas, and lists the SCRAM users that are missing here.
     Acls {
+        /// The name of the link.
         name: String,
         /// Otherwise the command changes nothing.
         #[arg(long)]
@@ -57,6 +58,7 @@ pub enum LinkCommand {
     },
     /// Deletes a link whose mirrors are all promoted or deleted. Deletes no records.
     Delete {
+        /// The name of the link.
         name: String,
         #[command(flatten)]
         output: Output,
@@ -74,6 +76,7 @@ pub struct Output {
 
 #[derive(clap::Args)]
 pub struct Selection {
+    /// The name of the link.
     name: String,
     /// Only this mirror.
     #[arg(long)]
@@ -84,6 +87,7 @@ pub struct Selection {
 
 #[derive(clap::Args)]
 pub struct Create {
+    /// The name of the link.
     name: String,
     /// A regular expression for whole topic names.
     #[arg(long, value_name = "REGEX")]
