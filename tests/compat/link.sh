@@ -66,7 +66,9 @@ transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
 group.initial.rebalance.delay.ms=0
 log.cleaner.backoff.ms=200
+# Otherwise a kill makes Kafka forget its log start offsets.
 log.flush.start.offset.checkpoint.interval.ms=100
+log.initial.task.delay.ms=100
 broker.session.timeout.ms=3000
 broker.heartbeat.interval.ms=500
 CONFIG
