@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use strandline_link::{CopyOffsets, ProgressRequest, SyncRequest};
+use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_services::balancing::ReportRequest;
@@ -11,7 +11,7 @@ use strandline_services::coordinators::share::ShareRequest;
 use strandline_services::coordinators::transactions::StatusRequest;
 
 use crate::forwarding::ConsoleRequest;
-use crate::share::AppendDeadLetters;
+use crate::share::{AppendDeadLetters, copy_share_offsets};
 use crate::{RequestHandler, Services};
 
 impl PeerServer for Services {
@@ -49,6 +49,7 @@ impl PeerServer for Services {
                 }
                 SyncRequest::KIND => serve(body, |r: SyncRequest| r.serve(&self.links)).await,
                 CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
+                CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
                 _ => Err(PeerError::Unsupported),
             }
         })

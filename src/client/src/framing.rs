@@ -9,6 +9,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use strandline_wire::api::codec_version;
+use strandline_wire::primitive::DecodeError;
+use strandline_wire::schema::check_response;
 use strandline_wire::{ApiId, ApiKey, StrBytes};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
@@ -93,6 +95,11 @@ impl Codec {
         if header.map_err(|e| self.malformed(e))?.correlation_id != sent.correlation_id {
             return Err(self.malformed("it belongs to another request"));
         }
+        // `kafka-protocol` allocates for the count of an array before it reads an element.
+        match check_response(sent.key.code(), sent.version, &body) {
+            Ok(()) | Err(DecodeError::Unsupported) => {}
+            Err(error) => return Err(self.malformed(error)),
+        }
         let response = T::decode(&mut body, layout(sent.key, sent.version));
         let response = response.map_err(|e| self.malformed(e))?;
         if body.has_remaining() {
@@ -157,7 +164,19 @@ pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Res
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
+
     use super::*;
+
+    #[test]
+    fn a_count_beyond_the_response_allocates_nothing() {
+        let codec = Codec::new("source");
+        let request = MetadataRequest::default();
+        let (_, sent) = codec.encode(ApiKey::Metadata.into(), 1, &request).unwrap();
+        let body = Bytes::from_static(b"\0\0\0\0\x7f\xff\xff\xff");
+        let decoded = codec.decode::<MetadataResponse>(sent, body);
+        assert!(matches!(decoded, Err(ClientError::Decode { .. })));
+    }
 
     #[tokio::test]
     async fn frames_end_at_their_length_wherever_the_stream_is_split() {

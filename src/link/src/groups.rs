@@ -1,5 +1,5 @@
-//! Copies the committed offsets of the source's groups. An offset never passes the mirror's high
-//! watermark and never moves backwards, and a group with members here is left alone.
+//! Reads the offsets of the source's groups, and sends them to their coordinators. An offset never
+//! passes the mirror's high watermark.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -7,60 +7,31 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use kafka_protocol::messages as m;
-use minicbor::{Decode, Encode};
-use strandline_client::{check, committed};
-use strandline_coordinator::{
-    CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Outcome, Reply,
-};
+use strandline_client::{ClientError, check, committed};
 use strandline_metadata::link::{Link, MirrorState};
-use strandline_node::runtime::clock::now_ms;
-use strandline_replica::peer::PeerRequest;
-use strandline_services::coordinators::partition_for;
-use strandline_types::{BrokerId, OFFSETS_TOPIC, Offset, TopicPartition};
-use strandline_wire::ErrorCode;
+use strandline_types::{Offset, TopicPartition};
+use strandline_wire::share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedOffsets,
+};
 
 use crate::Links;
+use crate::commits::{CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS};
 use crate::operations::compile;
 use crate::source::{Source, describe};
 use crate::status::{GroupStatus, Progress, SyncReport};
 
 const CONCURRENT_GROUPS: usize = 16;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-const EXACT: &str = "exact";
 const ACTIVE: &str = "followed: it has members at the source";
 const BEHIND: &str = "behind the source until the mirror has caught up";
-const AHEAD: &str = "ahead of the source";
-const HAS_MEMBERS: &str = "not copied: it has members in this cluster";
-
-/// For the coordinator of a group. The response is the group's state.
-#[derive(Encode, Decode)]
-pub struct CopyOffsets {
-    #[n(0)]
-    group: String,
-    #[n(1)]
-    offsets: Vec<CopiedOffset>,
-}
-
-#[derive(Clone, Encode, Decode)]
-struct CopiedOffset {
-    #[n(0)]
-    partition: TopicPartition,
-    #[n(1)]
-    offset: Offset,
-    #[n(2)]
-    metadata: String,
-    /// An unchanged offset only replaces a missing one, so that a reset here lasts.
-    #[n(3)]
-    is_changed: bool,
-}
-
-impl PeerRequest for CopyOffsets {
-    const KIND: u16 = 8;
-    const MAX_BYTES: usize = 16 << 20;
-    type Response = String;
-}
 
 type Offsets = HashMap<TopicPartition, Offset>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct SourceGroup {
+    may_have_members: bool,
+    is_share_group: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct GroupCopier {
@@ -75,11 +46,10 @@ struct GroupCopy {
     obstacle: Option<String>,
 }
 
-/// The matching groups of the source, and whether each may have members.
 pub(crate) async fn list_groups(
     link: &Link,
     source: &Source,
-) -> Result<BTreeMap<String, bool>, String> {
+) -> Result<BTreeMap<String, SourceGroup>, String> {
     let pattern = compile(&link.groups).map_err(|error| error.to_string())?;
     let request = m::ListGroupsRequest::default();
     let brokers = source.cluster.nodes().into_keys();
@@ -89,14 +59,17 @@ pub(crate) async fn list_groups(
     {
         let response = response.map_err(describe)?;
         check("ListGroups", response.error_code, None).map_err(describe)?;
-        let listed = response
+        for group in response
             .groups
             .iter()
-            .filter(|group| &*group.protocol_type != "share");
-        let matching = listed.filter(|group| pattern.is_match(&group.group_id));
-        groups.extend(
-            matching.map(|group| (group.group_id.to_string(), &*group.group_state != "Empty")),
-        );
+            .filter(|group| pattern.is_match(&group.group_id))
+        {
+            let listed = SourceGroup {
+                may_have_members: &*group.group_state != "Empty",
+                is_share_group: &*group.protocol_type == "share",
+            };
+            groups.insert(group.group_id.to_string(), listed);
+        }
     }
     Ok(groups)
 }
@@ -130,13 +103,13 @@ impl GroupCopier {
         };
         self.copied.retain(|group, _| groups.contains_key(group));
         let copied = &self.copied;
-        let copies = groups.into_iter().map(|(group, is_active)| async move {
+        let copies = groups.into_iter().map(|(group, listed)| async move {
             let copy = copy_group(
                 links,
                 link,
                 source,
                 progress,
-                (&group, is_active),
+                (&group, listed),
                 copied.get(&group),
             )
             .await;
@@ -180,67 +153,76 @@ async fn copy_group(
     link: &Link,
     source: &Source,
     progress: &Progress,
-    (group, is_active): (&str, bool),
+    (group, listed): (&str, SourceGroup),
     before: Option<&Offsets>,
 ) -> Result<Option<GroupCopy>, String> {
-    let found = committed(&source.cluster, group, None)
+    let found = read_offsets(source, group, listed)
         .await
         .map_err(describe)?;
+    let is_active = listed.may_have_members;
+    let mut copied = Offsets::new();
     let image = links.image();
     let mut offsets = Vec::new();
     let mut is_behind = false;
     let mut is_promoted = false;
     let mut obstacle = None;
-    for ((topic, number), at) in found {
+    for (partition, at, metadata) in found {
         let mirror = image
-            .topic(&topic)
+            .topic(&partition.topic)
             .and_then(|topic| image.links().mirror(topic.id));
         let Some(mirror) =
             mirror.filter(|mirror| mirror.link == link.name && mirror.is_read_only())
         else {
             continue;
         };
-        let partition = TopicPartition::new(topic, number);
         let own = progress.get(&partition).filter(|_| mirror.state.copies());
         is_promoted |= mirror.state == MirrorState::Promoting;
         let Some(end) = own.map(|own| own.high_watermark) else {
             is_behind = true;
             continue;
         };
-        is_behind |= at.offset > end;
-        if is_active && at.offset < end && mirror.state == MirrorState::Promoting {
+        is_behind |= at > end;
+        if is_active && at < end && mirror.state == MirrorState::Promoting {
             obstacle = Some(format!(
                 "group {group} still consumes {partition} at the source"
             ));
         }
-        let offset = at.offset.min(end);
+        let offset = at.min(end);
+        let last = before.and_then(|before| before.get(&partition));
+        // A share group's coordinator cannot tell a copy from a reset, so it is told of every step.
+        let (seen, if_unknown) = if listed.is_share_group {
+            (offset, true)
+        } else {
+            (at, false)
+        };
+        copied.insert(partition.clone(), seen);
         offsets.push(CopiedOffset {
-            is_changed: before.and_then(|before| before.get(&partition)) != Some(&offset),
+            is_changed: last.map_or(if_unknown, |last| *last != seen),
             partition,
             offset,
-            metadata: at.metadata,
+            metadata,
         });
     }
     if offsets.is_empty() {
         return Ok(None);
     }
-    let copied = offsets
-        .iter()
-        .map(|one| (one.partition.clone(), one.offset))
-        .collect();
     let request = CopyOffsets {
         group: group.to_owned(),
         offsets,
     };
     let (_, coordinator) = links.coordinator(group).await?;
-    let state = links
-        .connections
-        .request(coordinator, &request, COMMIT_TIMEOUT)
-        .await;
+    let peers = &links.connections;
+    let state = if listed.is_share_group {
+        peers
+            .request(coordinator, &CopyShareOffsets(request), COMMIT_TIMEOUT)
+            .await
+    } else {
+        peers.request(coordinator, &request, COMMIT_TIMEOUT).await
+    };
     let state = state.map_err(|error| error.to_string())?;
     if is_promoted && state == HAS_MEMBERS {
         obstacle = Some(format!(
-            "group {group} has newer offsets at the source; stop its members in this cluster to get them"
+            "group {group} has other offsets at the source; stop its members in this cluster to get them"
         ));
     }
     Ok(Some(GroupCopy {
@@ -255,88 +237,43 @@ async fn copy_group(
     }))
 }
 
-impl Links {
-    /// A group's partition of `__consumer_offsets`, and its leader.
-    async fn coordinator(&self, group: &str) -> Result<(i32, BrokerId), String> {
-        self.topics
-            .ensure_offsets_topic()
-            .await
-            .map_err(|code| code.to_string())?;
-        let image = self.image();
-        let found = image.topic(OFFSETS_TOPIC).and_then(|topic| {
-            let partition = partition_for(group, topic.partitions.len() as i32);
-            Some((partition, topic.partitions.get(&partition)?.leader?))
-        });
-        found.ok_or_else(|| "the group has no coordinator in this cluster".into())
+/// With their metadata strings. A share group has its start offsets.
+async fn read_offsets(
+    source: &Source,
+    group: &str,
+    listed: SourceGroup,
+) -> Result<Vec<(TopicPartition, Offset, String)>, ClientError> {
+    if !listed.is_share_group {
+        let found = committed(&source.cluster, group, None).await?.into_iter();
+        return Ok(found
+            .map(|((topic, number), at)| {
+                (TopicPartition::new(topic, number), at.offset, at.metadata)
+            })
+            .collect());
     }
-}
-
-impl CopyOffsets {
-    pub async fn serve(self, links: &Links) -> Result<String, String> {
-        let (partition, _) = links.coordinator(&self.group).await?;
-        let (group, offsets) = (self.group.clone(), self.offsets.clone());
-        let commit = links.groups.ask(partition, move |coordinator, token, now| {
-            let commits = self.commits(coordinator);
-            if commits.is_empty() {
-                return Outcome {
-                    replies: vec![(token, Reply::OffsetCommit(Vec::new()))],
-                    appends: Vec::new(),
-                };
-            }
-            let nobody = MemberIdentity {
-                member_id: String::new(),
-                instance_id: None,
-                generation: -1,
-            };
-            coordinator.commit_offsets(token, &self.group, &nobody, commits, now)
-        });
-        let code = match commit.await {
-            Ok(Reply::OffsetCommit(codes)) => {
-                codes.into_iter().find(|code| *code != ErrorCode::None)
-            }
-            other => Some(other.err().unwrap_or(ErrorCode::UnknownServerError)),
-        };
-        match code {
-            Some(ErrorCode::UnknownMemberId) => return Ok(HAS_MEMBERS.into()),
-            Some(code) => return Err(code.to_string()),
-            None => {}
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![RequestedOffsets {
+            group_id: group.into(),
+            topics: None,
+        }],
+    };
+    let code = |response: &DescribeShareGroupOffsetsResponse| {
+        response.groups.first().map_or(0, |one| one.error_code)
+    };
+    let response = source
+        .cluster
+        .call_coordinator(group, &request, code)
+        .await?;
+    check(group, code(&response), None)?;
+    let mut offsets = Vec::new();
+    for topic in response.groups.iter().flat_map(|one| &one.topics) {
+        for one in &topic.partitions {
+            check(&topic.name, one.error_code, None)?;
+            let partition = TopicPartition::new(topic.name.as_str(), one.partition);
+            offsets.extend(
+                (one.start_offset >= 0).then(|| (partition, one.start_offset, String::new())),
+            );
         }
-        let compare = links.groups.running.query(partition, move |coordinator| {
-            let order = |one: &CopiedOffset| {
-                coordinator
-                    .offset(&group, &one.partition)
-                    .map(|at| at.offset)
-                    .cmp(&Some(one.offset))
-            };
-            match offsets.iter().map(order).find(|order| order.is_ne()) {
-                None => EXACT,
-                Some(order) if order.is_gt() => AHEAD,
-                Some(_) => "reset in this cluster",
-            }
-        });
-        compare
-            .await
-            .map(str::to_owned)
-            .map_err(|code| code.to_string())
     }
-
-    fn commits(&self, coordinator: &GroupCoordinator) -> Vec<CommitPartition> {
-        let due = self.offsets.iter().filter(|one| {
-            let own = coordinator.offset(&self.group, &one.partition);
-            own.is_none_or(|own| one.is_changed && own.offset < one.offset)
-        });
-        let commit = |one: &CopiedOffset| CommitPartition {
-            topic: one.partition.topic.to_string(),
-            partition: one.partition.partition,
-            offset: OffsetAndMetadata {
-                offset: one.offset,
-                // A Java consumer that knows the source's epoch would take this cluster's for stale.
-                leader_epoch: -1,
-                metadata: one.metadata.clone(),
-                commit_timestamp_ms: now_ms(),
-                expire_timestamp_ms: None,
-            },
-        };
-        due.map(commit).collect()
-    }
+    Ok(offsets)
 }

@@ -6,11 +6,12 @@
 //! |---|---|
 //! | `copier` | decides which batches continue a mirror; pure |
 //! | `fetcher`, `round`, `slot` | copy the partitions that this broker leads |
-//! | `sync`, `groups`, `promotion` | the first broker follows topics, settings and committed offsets |
+//! | `sync`, `groups`, `commits`, `promotion` | the first broker follows topics, settings and committed offsets |
 //! | `source` | the client of the other cluster |
 //! | `operations`, `status`, `verify`, `access` | the commands of an operator |
 
 mod access;
+mod commits;
 mod copier;
 mod fetcher;
 mod groups;
@@ -41,7 +42,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 pub use access::AccessCopy;
-pub use groups::CopyOffsets;
+pub use commits::{CopyOffsets, CopyShareOffsets};
 pub use operations::{LinkPlan, PlannedTopic};
 pub use source::check_sources;
 pub use status::{

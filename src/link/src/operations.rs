@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use crate::groups::list_groups;
 use crate::source::{Source, SourceMetadata, SourceTopic, TopicSettings};
+use crate::sync::SourceEnds;
 use crate::{LinkError, Links, controller_command};
 
 const MAX_PATTERN_BYTES: usize = 8 << 10;
@@ -78,6 +79,7 @@ pub(crate) fn add_mirror(
     name: &str,
     source: &SourceTopic,
     settings: TopicSettings,
+    ends: &SourceEnds,
 ) -> Result<LinkCommand, String> {
     if image.topic(name).is_some() {
         return Err("a topic with this name exists in this cluster, so it is not copied".into());
@@ -93,6 +95,11 @@ pub(crate) fn add_mirror(
     let mut mirror = Mirror::new(topic.id, link, source.id);
     mirror.source_settings = settings;
     mirror.caught_up_ms = now_ms();
+    for number in 0..topic.partitions {
+        let end = ends.get(&TopicPartition::new(name, number));
+        let unknown = || format!("the source does not tell the end of partition {number}");
+        mirror.history_ends.push(*end.ok_or_else(unknown)?);
+    }
     Ok(LinkCommand::AddMirror(topic, mirror))
 }
 
@@ -150,7 +157,8 @@ impl Links {
                     return Err("the link's user lacks the ACL Read at the source".into());
                 }
                 let settings = all_settings.remove(*name).transpose()?.unwrap_or_default();
-                let command = controller_command(add_mirror(&image, &link, name, topic, settings)?);
+                let command =
+                    controller_command(add_mirror(&image, &link, name, topic, settings, &ends)?);
                 decide_command(&image, &context, command).map_err(|refusal| refusal.to_string())
             });
             PlannedTopic {

@@ -8,7 +8,7 @@ use strandline_metadata::link::{LinkCommand, Mirror};
 use strandline_types::TopicPartition;
 
 use crate::status::Progress;
-use crate::sync::{SourceEnds, partitions_of};
+use crate::sync::{SourceEnds, missing_partition, partitions_of};
 
 /// The source's end offsets must stand still for this time.
 const QUIET: Duration = Duration::from_secs(5);
@@ -36,8 +36,7 @@ impl Promotion {
         let mut obstacle = None;
         let mut is_known = true;
         for (_, topic) in mirrors {
-            let next = TopicPartition::new(topic.name.clone(), topic.partitions.len() as i32);
-            if ends.contains_key(&next) {
+            if let Some(next) = missing_partition(topic, ends) {
                 obstacle = Some(format!("the mirror lacks {next}"));
             }
             for name in partitions_of(topic) {

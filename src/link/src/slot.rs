@@ -134,7 +134,13 @@ impl Links {
         let mut end = view.log_end_offset;
         for _ in 0..MAX_TRAILING_PLACEHOLDERS {
             if end == 0 {
-                return Ok(Copier::new(view.log_end_offset, Tail::Fresh));
+                let number = partition.topic_partition.partition as usize;
+                let mirror = partition.mirror().ok_or("the topic is no mirror")?;
+                let history_end = mirror.history_ends.get(number).copied().unwrap_or(0);
+                return Ok(Copier::new(
+                    view.log_end_offset,
+                    Tail::Fresh { history_end },
+                ));
             } else if end <= view.log_start_offset {
                 break;
             }

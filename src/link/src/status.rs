@@ -17,6 +17,8 @@ use crate::sync::{mirrors, partitions_of};
 use crate::{LinkError, Links, lock};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_PROBLEM_BYTES: usize = 64 << 10;
+const MAX_GROUP_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -105,6 +107,29 @@ pub struct SyncReport {
     pub(crate) promotion_obstacle: Option<String>,
     #[n(5)]
     pub(crate) needs_new_client: bool,
+}
+
+impl SyncReport {
+    /// The source decides how many topics and groups there are, and how long their names are.
+    pub(crate) fn shortened(mut self) -> Self {
+        fn keep<T>(list: &mut Vec<T>, mut room: usize, bytes: impl Fn(&T) -> usize) -> usize {
+            let count = list.len();
+            list.retain(|one| {
+                room = room.saturating_sub(bytes(one) + size_of::<T>());
+                room > 0
+            });
+            count - list.len()
+        }
+        let problems = keep(&mut self.problems, MAX_PROBLEM_BYTES, String::len);
+        let groups = keep(&mut self.groups, MAX_GROUP_BYTES, |one| {
+            one.group.len() + one.state.len()
+        });
+        for (count, kind) in [(problems, "problem(s)"), (groups, "group(s)")] {
+            self.problems
+                .extend((count > 0).then(|| format!("{count} more {kind} are not shown")));
+        }
+        self
+    }
 }
 
 /// For the partitions of a link that the broker leads.
@@ -321,4 +346,31 @@ fn mirror_status(
         }
     }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_has_a_limit_in_bytes_and_counts_what_it_leaves_out() {
+        let group = GroupStatus {
+            group: "g".repeat(1 << 20),
+            state: String::new(),
+        };
+        let report = SyncReport {
+            problems: vec!["p".repeat(30_000); 5],
+            groups: vec![group; 5],
+            ..SyncReport::default()
+        }
+        .shortened();
+        assert_eq!(report.groups.len(), 3);
+        assert_eq!(
+            report.problems[2..],
+            [
+                "3 more problem(s) are not shown",
+                "2 more group(s) are not shown"
+            ]
+        );
+    }
 }

@@ -52,6 +52,12 @@ pub(crate) fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = TopicPar
         .map(|number| TopicPartition::new(topic.name.clone(), *number))
 }
 
+/// The first partition that only the source has.
+pub(crate) fn missing_partition(topic: &TopicImage, ends: &SourceEnds) -> Option<TopicPartition> {
+    let next = TopicPartition::new(topic.name.clone(), topic.partitions.len() as i32);
+    ends.contains_key(&next).then_some(next)
+}
+
 impl Synchroniser {
     pub fn new(links: Arc<Links>, name: String) -> Self {
         Self {
@@ -108,7 +114,7 @@ impl Synchroniser {
         let mut reports = lock(&self.links.reports);
         let known = reports.entry(self.name.clone()).or_default();
         match result {
-            Ok(()) => *known = report,
+            Ok(()) => *known = report.shortened(),
             Err(problem) => {
                 let problem =
                     format!("the source cannot be read, so the lag may be out of date: {problem}");
@@ -156,8 +162,7 @@ impl Synchroniser {
                     topic.name
                 ));
             }
-            let next = TopicPartition::new(topic.name.clone(), topic.partitions.len() as i32);
-            if ends.contains_key(&next) {
+            if let Some(next) = missing_partition(topic, &ends) {
                 report
                     .problems
                     .push(format!("the source has {next}, which is not copied"));
@@ -228,6 +233,12 @@ impl Synchroniser {
                 .map_or(link.adds_topics, |(mirror, _)| mirror.state.copies())
         });
         let mut all_settings = source.settings(&names).await?;
+        let new: Vec<_> = names
+            .iter()
+            .copied()
+            .filter(|name| image.topic(name).is_none())
+            .collect();
+        let ends = source.topic_offsets(metadata, &new, LATEST).await;
         for name in names {
             let followed = async {
                 let topic = metadata.topic(name)?;
@@ -237,7 +248,7 @@ impl Synchroniser {
                 let commit =
                     async |command| self.links.commit(command).await.map_err(|e| e.to_string());
                 let Some((mirror, own)) = known.get(name) else {
-                    return commit(add_mirror(&image, link, name, topic, settings?)?).await;
+                    return commit(add_mirror(&image, link, name, topic, settings?, &ends)?).await;
                 };
                 if let Some(reason) = topic.replaces(mirror) {
                     self.links.fail(own.id, name, reason).await;

@@ -11,6 +11,10 @@ use strandline_types::{Offset, TimestampMs, TopicId};
 use crate::controller::NewTopic;
 use crate::{ClusterImage, RecordExtension};
 
+/// The leader epoch of a committed offset that a link has copied. Clients see −1, because a Java
+/// consumer that knows the source's epoch would take this cluster's for stale.
+pub const COPIED_EPOCH: i32 = -2;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]
 pub struct Link {
@@ -98,6 +102,10 @@ pub struct Mirror {
     /// The settings that an operator has set, and that do not follow the source.
     #[n(9)]
     pub overridden: BTreeSet<String>,
+    /// The source's end offsets when the mirror was created. No later record may be skipped.
+    #[n(10)]
+    #[cbor(default)]
+    pub history_ends: Vec<Offset>,
 }
 
 impl Mirror {
@@ -114,6 +122,7 @@ impl Mirror {
             source_settings: BTreeMap::new(),
             caught_up_ms: 0,
             end_offsets: Vec::new(),
+            history_ends: Vec::new(),
             overridden: link.settings.keys().cloned().collect(),
         }
     }

@@ -29,7 +29,13 @@ use strandline_services::coordinators::partition_for;
 
 /// The partition that keeps a group; `NOT_COORDINATOR` where there is none.
 pub(crate) fn home(call: &Call, group: &str) -> Result<i32, ErrorCode> {
-    let image = call.image();
+    home_in(&call.image(), group)
+}
+
+pub(crate) fn home_in(
+    image: &strandline_metadata::ClusterImage,
+    group: &str,
+) -> Result<i32, ErrorCode> {
     let topic = image
         .topic(OFFSETS_TOPIC)
         .ok_or(ErrorCode::NotCoordinator)?;

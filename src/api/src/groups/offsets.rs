@@ -18,6 +18,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 use strandline_coordinator::{
     CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Outcome, Reply,
 };
+use strandline_metadata::link::COPIED_EPOCH;
 use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicId, TopicPartition};
@@ -379,6 +380,9 @@ fn fetched_of_group(
 
 fn parts(position: Position) -> (ErrorCode, i64, i32, String) {
     match position {
+        Ok(Some(o)) if o.leader_epoch == COPIED_EPOCH => {
+            (ErrorCode::None, o.offset, -1, o.metadata)
+        }
         Ok(Some(o)) => (ErrorCode::None, o.offset, o.leader_epoch, o.metadata),
         Ok(None) => (ErrorCode::None, -1, -1, String::new()),
         Err(code) => (code, -1, -1, String::new()),

@@ -96,7 +96,7 @@ pub(super) fn session_key(
     group: Option<String>,
     member_id: Option<String>,
 ) -> Result<SessionKey, GroupError> {
-    check_enabled(call)?;
+    check_enabled(&call.services)?;
     let group = group.filter(|id| (1..=i16::MAX as usize).contains(&id.len()));
     let group =
         group.ok_or_else(|| GroupError::invalid_request("Invalid group id in the request."))?;

@@ -61,7 +61,7 @@ async fn heartbeat(
     call: &Call,
     mut request: ShareHeartbeatRequest,
 ) -> Result<ShareHeartbeatResponse, GroupError> {
-    check_enabled(call)?;
+    check_enabled(&call.services)?;
     request.validate()?;
     let mut first = send(call, request.clone()).await?;
     let Some(initialization) = first.initialize.take() else {
@@ -122,13 +122,13 @@ async fn initialize(
         };
         (*partition, StateCommand::Initialize(state))
     });
-    let results = on_coordinators(call, group, commands.collect()).await;
+    let results = on_coordinators(&call.services, group, commands.collect()).await;
     let with_state = results
         .into_iter()
         .filter(|(_, result)| matches!(result, Ok(_) | Err(ErrorCode::FencedStateEpoch)));
     let done: Partitions = with_state.map(|(partition, _)| partition).collect();
     let is_complete = done == partitions;
-    let recorded = group_step(call, group, move |coordinator, token, id, _| {
+    let recorded = group_step(&call.services, group, move |coordinator, token, id, _| {
         coordinator.share_state_initialized(token, id, &done)
     });
     recorded.await.is_ok() && is_complete

@@ -34,38 +34,35 @@ pub use dead_letters::{AppendDeadLetters, check_dead_letter_topic};
 pub use fetch::share_fetch;
 pub use membership::{share_group_describe, share_group_heartbeat};
 pub use offsets::{
-    alter_share_group_offsets, delete_share_group, delete_share_group_offsets,
+    alter_share_group_offsets, copy_share_offsets, delete_share_group, delete_share_group_offsets,
     describe_share_group_offsets,
 };
 pub use reply::ShareFetchReply;
 pub use state::{delete_state, initialize_state, read_state, read_state_summary, write_state};
 
-use super::Call;
-use super::groups::home;
+use super::Services;
+use super::groups::home_in;
 
 /// Commands of one request that run at once.
 const CONCURRENT_COMMANDS: usize = 256;
 /// For all commands of one request. A group is locked for longer than this during a change of its state.
 const COMMANDS_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn check_enabled(call: &Call) -> Result<(), GroupError> {
-    call.services
-        .groups
-        .cluster()
-        .check_enabled(GroupType::Share)
+fn check_enabled(services: &Services) -> Result<(), GroupError> {
+    services.groups.cluster().check_enabled(GroupType::Share)
 }
 
 /// Runs a step of the group coordinator that responds with partitions.
 async fn group_step(
-    call: &Call,
+    services: &Services,
     group: &str,
     step: impl FnOnce(&mut GroupCoordinator, Token, &str, Now) -> Outcome + Send + 'static,
 ) -> Result<Partitions, GroupError> {
     let id = group.to_owned();
     let command =
         move |coordinator: &mut GroupCoordinator, token, now| step(coordinator, token, &id, now);
-    let partition = home(call, group)?;
-    match call.services.groups.command(partition, command).await? {
+    let partition = home_in(&services.node.quorum.image(), group)?;
+    match services.groups.command(partition, command).await? {
         Response::SharePartitions(result) => result,
         _ => Err(ErrorCode::UnknownServerError.into()),
     }
@@ -73,7 +70,7 @@ async fn group_step(
 
 /// Runs a command for each partition on its share coordinator. The results have the same order.
 async fn on_coordinators(
-    call: &Call,
+    services: &Services,
     group: &str,
     commands: Vec<(TopicIdPartition, StateCommand)>,
 ) -> Vec<(TopicIdPartition, StateResult)> {
@@ -87,7 +84,7 @@ async fn on_coordinators(
             group: group.to_owned(),
             partition,
         };
-        let executing = call.services.share.states.execute(&key, command);
+        let executing = services.share.states.execute(&key, command);
         let result = tokio::time::timeout(left, executing).await;
         (partition, result.unwrap_or(unavailable))
     });

@@ -24,17 +24,18 @@ use strandline_wire::share_state::InitializeState;
 
 use super::{check_enabled, group_step, on_coordinators, succeeded};
 use crate::failure::WithError;
-use crate::groups::home;
+use crate::groups::{home, home_in};
 use crate::look_up::topic_key;
 use crate::message::AnswerRoom;
-use crate::{Call, text};
+use crate::{Call, Services, text};
+use strandline_link::CopyShareOffsets;
 use strandline_services::coordinators::end_offsets;
 
 /// The size of a partition in a response.
 const PARTITION_BYTES: usize = 32;
 
-fn check_group(call: &Call, group: &str) -> Result<(), GroupError> {
-    check_enabled(call)?;
+fn check_group(services: &Services, group: &str) -> Result<(), GroupError> {
+    check_enabled(services)?;
     let is_valid = !group.trim().is_empty() && i16::try_from(group.len()).is_ok();
     is_valid
         .then_some(())
@@ -103,7 +104,7 @@ async fn describe(
     topics: Option<Vec<RequestedTopic>>,
     room: &mut AnswerRoom,
 ) -> Result<Vec<TopicOffsets>, GroupError> {
-    check_group(call, group)?;
+    check_group(&call.services, group)?;
     let services = &call.services;
     let id = group.to_owned();
     let query = move |c: &GroupCoordinator| c.share_partitions(&id);
@@ -141,7 +142,7 @@ async fn describe(
         }));
     }
     let summaries = wanted.keys().map(|each| (*each, StateCommand::Summary));
-    let states = on_coordinators(call, group, summaries.collect()).await;
+    let states = on_coordinators(&call.services, group, summaries.collect()).await;
     let states = BTreeMap::from_iter(states);
     let ends = end_offsets(
         &services.node,
@@ -215,7 +216,7 @@ pub async fn alter_share_group_offsets(
         topics.push((topic.topic_name, id, partitions));
     }
     let response = m::AlterShareGroupOffsetsResponse::default();
-    let results = match alter(call, &request.group_id, offsets).await {
+    let results = match alter(&call.services, &request.group_id, offsets).await {
         Ok(results) => results,
         Err(error) => return response.with_group_error(error),
     };
@@ -236,22 +237,60 @@ pub async fn alter_share_group_offsets(
     response.with_responses(topics.collect())
 }
 
+/// Sets the start offsets that a link has read at its source.
+pub async fn copy_share_offsets(
+    services: &Services,
+    request: CopyShareOffsets,
+) -> Result<String, String> {
+    let (group, image) = (request.group(), services.node.quorum.image());
+    let copied = async {
+        let id = group.to_owned();
+        let query = move |c: &GroupCoordinator| c.share_partitions(&id);
+        let known = services
+            .groups
+            .running
+            .query(home_in(&image, group)?, query)
+            .await?;
+        let summaries = known
+            .into_iter()
+            .flatten()
+            .map(|each| (each, StateCommand::Summary));
+        let states = on_coordinators(services, group, summaries.collect())
+            .await
+            .into_iter();
+        let own = states.map(|(partition, state)| Ok((partition, state?.start_offset)));
+        let mut own: BTreeMap<_, _> = own.collect::<Result<_, ErrorCode>>()?;
+        own.retain(|_, offset| *offset >= 0);
+        let (due, state) = request.plan(&image, &own);
+        if !due.is_empty() {
+            let results = alter(services, group, due)
+                .await
+                .map_err(|error| error.code)?;
+            results
+                .into_values()
+                .try_for_each(|result| result.map(drop))?;
+        }
+        Ok(state)
+    };
+    copied.await.or_else(CopyShareOffsets::rejected)
+}
+
 /// Each new offset gets the next state epoch, which fences a leader that still has the old state.
 async fn alter(
-    call: &Call,
+    services: &Services,
     group: &str,
     offsets: BTreeMap<TopicIdPartition, i64>,
 ) -> Result<BTreeMap<TopicIdPartition, StateResult>, GroupError> {
-    check_group(call, group)?;
+    check_group(services, group)?;
     let partitions = offsets.keys().copied().collect();
-    let partitions = group_step(call, group, |c, token, id, now| {
+    let partitions = group_step(services, group, |c, token, id, now| {
         c.begin_share_alteration(token, id, partitions, now)
     })
     .await?;
     let summaries = partitions
         .iter()
         .map(|partition| (*partition, StateCommand::Summary));
-    let summaries = on_coordinators(call, group, summaries.collect()).await;
+    let summaries = on_coordinators(services, group, summaries.collect()).await;
     let commands = summaries.iter().zip(offsets.values()).filter_map(
         |((partition, summary), &start_offset)| {
             let state_epoch = summary.as_ref().ok()?.state_epoch.saturating_add(1);
@@ -263,21 +302,23 @@ async fn alter(
             Some((*partition, StateCommand::Initialize(state)))
         },
     );
-    let results = on_coordinators(call, group, commands.collect()).await;
+    let results = on_coordinators(services, group, commands.collect()).await;
     let done = succeeded(&results);
     // The read ties each offset to the present log, so that an unclean election is noticed. The
     // leader's own read does so if this one fails.
-    let image = call.image();
+    let image = services.node.quorum.image();
     let reads = done.iter().filter_map(|partition| {
         let leader_epoch = image.partition(*partition)?.leader_epoch.0;
         Some((*partition, StateCommand::Read { leader_epoch }))
     });
-    let announcing = call
-        .services
+    let announcing = services
         .share
         .announce_reset(group, Vec::from_iter(partitions));
-    let (_, unaware) = tokio::join!(on_coordinators(call, group, reads.collect()), announcing);
-    group_step(call, group, move |c, token, id, _| {
+    let (_, unaware) = tokio::join!(
+        on_coordinators(services, group, reads.collect()),
+        announcing
+    );
+    group_step(services, group, move |c, token, id, _| {
         c.finish_share_alteration(token, id, &done)
     })
     .await?;
@@ -304,9 +345,9 @@ pub async fn delete_share_group_offsets(
         .collect();
     let topics: BTreeSet<TopicId> = ids.iter().flatten().copied().collect();
     let deleting = async {
-        check_group(call, group)?;
+        check_group(&call.services, group)?;
         let deleted = delete_states(call, group, Some(topics.clone())).await?;
-        group_step(call, group, move |c, token, id, _| {
+        group_step(&call.services, group, move |c, token, id, _| {
             c.finish_share_deletion(token, id, &topics)
         })
         .await?;
@@ -357,14 +398,14 @@ async fn delete_states(
     group: &str,
     topics: Option<BTreeSet<TopicId>>,
 ) -> Result<BTreeSet<TopicId>, GroupError> {
-    let partitions = group_step(call, group, move |c, token, id, now| {
+    let partitions = group_step(&call.services, group, move |c, token, id, now| {
         c.begin_share_deletion(token, id, topics.as_ref(), now)
     })
     .await?;
     let commands = partitions
         .iter()
         .map(|partition| (*partition, StateCommand::Delete));
-    let results = on_coordinators(call, group, commands.collect())
+    let results = on_coordinators(&call.services, group, commands.collect())
         .await
         .into_iter();
     let announcing = call

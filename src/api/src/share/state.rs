@@ -22,7 +22,7 @@ async fn serve<P, C: Into<ShareCommand>, R>(
     result: fn(i32, i16, ShareSnapshot) -> R,
 ) -> StateResponse<R> {
     let states = &call.services.share.states;
-    let enabled = check_enabled(call).map_err(|_| ErrorCode::CoordinatorNotAvailable);
+    let enabled = check_enabled(&call.services).map_err(|_| ErrorCode::CoordinatorNotAvailable);
     let commands = TopicData::flatten(request.topics, partition)
         .map(|(partition, entry)| (partition, command(entry).into()));
     let commands: Vec<(_, ShareCommand)> = commands.collect();

@@ -33,8 +33,10 @@ pub(crate) enum Fault {
 /// The end of a mirror's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Tail {
-    /// No record was ever copied.
-    Fresh,
+    /// No record was ever copied. The source may delete the records that are older than the mirror.
+    Fresh {
+        history_end: Offset,
+    },
     Batch(BatchHeader),
     /// Retention or compaction has removed the last batch.
     Removed,
@@ -111,7 +113,10 @@ impl Copier {
             return Ok(());
         }
         match self.tail {
-            Tail::Fresh => self.first_offset = source.start,
+            Tail::Fresh { history_end } if source.start > history_end => {
+                return Err(Fault::Lost(history_end.max(self.end_offset)..source.start));
+            }
+            Tail::Fresh { .. } => self.first_offset = source.start,
             _ if source.start > self.end_offset => {
                 return Err(Fault::Lost(self.end_offset..source.start));
             }
@@ -174,7 +179,7 @@ impl Copier {
             };
         }
         let lacks_records = source.base_offset > self.end_offset || source.lacks_records();
-        if lacks_records && rules.is_outdated && !matches!(self.tail, Tail::Fresh) {
+        if lacks_records && rules.is_outdated && !matches!(self.tail, Tail::Fresh { .. }) {
             return Err(Fault::Outdated(self.end_offset));
         } else if is_placeholder(&source) {
             return self.bridge(source.end_offset(), rules, copy);

@@ -23,6 +23,8 @@ struct World {
     /// Every value of the source's current history, also after its removal.
     history: BTreeMap<Offset, u64>,
     written: u64,
+    /// The source's end when the mirror was created.
+    history_end: Offset,
     was_truncated: bool,
     mirror: Vec<Batch>,
 }
@@ -101,7 +103,12 @@ impl World {
             .map_or(0, |batch| batch.header.end_offset());
         Copier::new(
             end,
-            last.map_or(Tail::Fresh, |last| Tail::Batch(last.header)),
+            last.map_or(
+                Tail::Fresh {
+                    history_end: self.history_end,
+                },
+                |last| Tail::Batch(last.header),
+            ),
         )
     }
 
@@ -156,6 +163,8 @@ fn run(seed: u64) -> Option<Fault> {
         offsets: start..start,
         ..World::default()
     };
+    (0..rng.random_range(0..3)).for_each(|_| world.produce(rng));
+    world.history_end = world.offsets.end;
     let mut copier = world.restart();
     for step in 0..300 {
         let count = world.source.len();
@@ -187,7 +196,8 @@ fn run(seed: u64) -> Option<Fault> {
                     let is_due = match &fault {
                         Fault::Lost(lost) => {
                             lost.end == world.offsets.start
-                                && world.restart().end_offset == lost.start
+                                && [world.restart().end_offset, world.history_end]
+                                    .contains(&lost.start)
                         }
                         Fault::Differs(_) | Fault::Truncated(..) => world.was_truncated,
                         _ => false,
@@ -208,7 +218,8 @@ fn run(seed: u64) -> Option<Fault> {
     }
     world.check_form();
     let copied = values(&world.mirror);
-    let readable = values(&world.source).split_off(&world.offsets.start);
+    let needed = world.offsets.start.min(world.history_end);
+    let readable = values(&world.source).split_off(&needed);
     let is_whole = readable
         .iter()
         .all(|(at, value)| copied.get(at) == Some(value));

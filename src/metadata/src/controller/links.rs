@@ -103,6 +103,17 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
     let mut mirror = Mirror::clone(known.filter(|mirror| mirror.is_read_only())?);
     match command {
         Command::AlterConfigs { changes, .. } => {
+            let set = changes
+                .iter()
+                .filter(|change| change.operation != ConfigOperation::Delete);
+            let lifted = lifted_limit(set.map(|change| &change.key)).filter(|key| {
+                !mirror.overridden.contains(*key) && changes.iter().all(|change| change.key != *key)
+            });
+            changes.extend(lifted.map(|key| ConfigChange {
+                key: key.into(),
+                operation: ConfigOperation::Set,
+                value: Some("-1".into()),
+            }));
             for change in changes {
                 if change.operation != ConfigOperation::Delete {
                     mirror.overridden.insert(change.key.clone());
@@ -114,6 +125,7 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
             }
         }
         Command::ReplaceConfigs { configs, .. } => {
+            configs.extend(lifted_limit(configs.keys()).map(|key| (key.into(), "-1".into())));
             mirror.overridden = configs.keys().cloned().collect();
             for (key, value) in &mirror.source_settings {
                 configs.entry(key.clone()).or_insert_with(|| value.clone());
@@ -122,6 +134,15 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
         _ => {}
     }
     Some(record(mirror))
+}
+
+/// An archive with one limit of its own must not inherit the other from its source.
+fn lifted_limit<'a>(keys: impl Iterator<Item = &'a String> + Clone) -> Option<&'static str> {
+    match ["retention.ms", "retention.bytes"].map(|limit| keys.clone().any(|key| key == limit)) {
+        [true, false] => Some("retention.bytes"),
+        [false, true] => Some("retention.ms"),
+        _ => None,
+    }
 }
 
 fn record(mirror: Mirror) -> ClusterRecord {
@@ -176,15 +197,9 @@ fn create(image: &ClusterImage, context: &ControllerContext, mut link: Link) -> 
         let reason = "the replication factor must be at least 1";
         return Err(Refusal::InvalidReplicationFactor(reason.into()));
     }
-    // An archive with one limit of its own must not inherit the other.
-    let limits = ["retention.ms", "retention.bytes"];
-    if limits.iter().any(|key| link.settings.contains_key(*key)) {
-        for key in limits {
-            link.settings
-                .entry(key.into())
-                .or_insert_with(|| "-1".into());
-        }
-    }
+    let lifted = lifted_limit(link.settings.keys());
+    link.settings
+        .extend(lifted.map(|key| (key.into(), "-1".into())));
     validate_topic_configs(
         &link.settings,
         None,

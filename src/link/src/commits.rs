@@ -1,0 +1,205 @@
+//! A coordinator's side of the copy of offsets. A copied offset follows the source in both
+//! directions. Any other only moves forwards, and only after a change at the source, so a commit or
+//! a reset in this cluster lasts.
+
+use std::collections::BTreeMap;
+
+use minicbor::{Decode, Encode};
+use strandline_coordinator::{
+    CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Outcome, Reply,
+};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::link::COPIED_EPOCH;
+use strandline_node::runtime::clock::now_ms;
+use strandline_replica::peer::PeerRequest;
+use strandline_services::coordinators::partition_for;
+use strandline_types::{BrokerId, OFFSETS_TOPIC, Offset, TopicIdPartition, TopicPartition};
+use strandline_wire::ErrorCode;
+
+use crate::Links;
+
+pub(crate) const EXACT: &str = "exact";
+pub(crate) const HAS_MEMBERS: &str = "not copied: it has members in this cluster";
+const AHEAD: &str = "ahead of the source";
+const RESET: &str = "reset in this cluster";
+
+/// For the coordinator of a group. The response is the group's state.
+#[derive(Encode, Decode)]
+pub struct CopyOffsets {
+    #[n(0)]
+    pub(crate) group: String,
+    #[n(1)]
+    pub(crate) offsets: Vec<CopiedOffset>,
+}
+
+/// As [`CopyOffsets`], for the start offsets of a share group. None of them counts as copied.
+#[derive(Encode, Decode)]
+pub struct CopyShareOffsets(#[n(0)] pub(crate) CopyOffsets);
+
+#[derive(Clone, Encode, Decode)]
+pub(crate) struct CopiedOffset {
+    #[n(0)]
+    pub partition: TopicPartition,
+    #[n(1)]
+    pub offset: Offset,
+    #[n(2)]
+    pub metadata: String,
+    #[n(3)]
+    pub is_changed: bool,
+}
+
+impl PeerRequest for CopyOffsets {
+    const KIND: u16 = 8;
+    const MAX_BYTES: usize = 16 << 20;
+    type Response = String;
+}
+
+impl PeerRequest for CopyShareOffsets {
+    const KIND: u16 = 9;
+    const MAX_BYTES: usize = CopyOffsets::MAX_BYTES;
+    type Response = String;
+}
+
+impl CopiedOffset {
+    fn replaces(&self, own: Offset, is_copied: bool) -> bool {
+        is_copied && own != self.offset || self.is_changed && own < self.offset
+    }
+
+    /// `None` after a promotion, which a late request must not undo.
+    fn place(&self, image: &ClusterImage) -> Option<TopicIdPartition> {
+        let topic_id = image.topic(&self.partition.topic)?.id;
+        image
+            .links()
+            .mirror(topic_id)?
+            .is_read_only()
+            .then_some(TopicIdPartition {
+                topic_id,
+                partition: self.partition.partition,
+            })
+    }
+}
+
+/// Of a group with these own and copied offsets.
+fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>) -> String {
+    let orders: Vec<_> = offsets
+        .map(|(own, copied)| own.cmp(&Some(copied)))
+        .collect();
+    match (orders.iter().min(), orders.iter().max()) {
+        (Some(lowest), _) if lowest.is_lt() => RESET,
+        (_, Some(highest)) if highest.is_gt() => AHEAD,
+        _ => EXACT,
+    }
+    .into()
+}
+
+impl CopyShareOffsets {
+    pub fn group(&self) -> &str {
+        &self.0.group
+    }
+
+    /// The offsets to set in a group that has `own`, and the response if that succeeds.
+    pub fn plan(
+        &self,
+        image: &ClusterImage,
+        own: &BTreeMap<TopicIdPartition, Offset>,
+    ) -> (BTreeMap<TopicIdPartition, Offset>, String) {
+        let placed = self
+            .0
+            .offsets
+            .iter()
+            .filter_map(|one| Some((one.place(image)?, one)));
+        let due = placed
+            .clone()
+            .filter(|(id, one)| own.get(id).is_none_or(|own| one.replaces(*own, false)));
+        let due: BTreeMap<_, _> = due.map(|(id, one)| (id, one.offset)).collect();
+        let after =
+            state(placed.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset)));
+        (due, after)
+    }
+
+    pub fn rejected(code: ErrorCode) -> Result<String, String> {
+        match code {
+            ErrorCode::NonEmptyGroup => Ok(HAS_MEMBERS.into()),
+            code => Err(code.to_string()),
+        }
+    }
+}
+
+impl Links {
+    /// A group's partition of `__consumer_offsets`, and its leader.
+    pub(crate) async fn coordinator(&self, group: &str) -> Result<(i32, BrokerId), String> {
+        self.topics
+            .ensure_offsets_topic()
+            .await
+            .map_err(|code| code.to_string())?;
+        let image = self.image();
+        let found = image.topic(OFFSETS_TOPIC).and_then(|topic| {
+            let partition = partition_for(group, topic.partitions.len() as i32);
+            Some((partition, topic.partitions.get(&partition)?.leader?))
+        });
+        found.ok_or_else(|| "the group has no coordinator in this cluster".into())
+    }
+}
+
+impl CopyOffsets {
+    pub async fn serve(mut self, links: &Links) -> Result<String, String> {
+        let (partition, _) = links.coordinator(&self.group).await?;
+        let image = links.image();
+        self.offsets.retain(|one| one.place(&image).is_some());
+        let (group, offsets) = (self.group.clone(), self.offsets.clone());
+        let commit = links.groups.ask(partition, move |coordinator, token, now| {
+            let commits = self.commits(coordinator);
+            if commits.is_empty() {
+                return Outcome {
+                    replies: vec![(token, Reply::OffsetCommit(Vec::new()))],
+                    appends: Vec::new(),
+                };
+            }
+            let nobody = MemberIdentity {
+                member_id: String::new(),
+                instance_id: None,
+                generation: -1,
+            };
+            coordinator.commit_offsets(token, &self.group, &nobody, commits, now)
+        });
+        let code = match commit.await {
+            Ok(Reply::OffsetCommit(codes)) => {
+                codes.into_iter().find(|code| *code != ErrorCode::None)
+            }
+            other => Some(other.err().unwrap_or(ErrorCode::UnknownServerError)),
+        };
+        match code {
+            Some(ErrorCode::UnknownMemberId) => return Ok(HAS_MEMBERS.into()),
+            Some(code) => return Err(code.to_string()),
+            None => {}
+        }
+        let compare = links.groups.running.query(partition, move |coordinator| {
+            let own = |one: &CopiedOffset| {
+                coordinator
+                    .offset(&group, &one.partition)
+                    .map(|at| at.offset)
+            };
+            state(offsets.iter().map(|one| (own(one), one.offset)))
+        });
+        compare.await.map_err(|code| code.to_string())
+    }
+
+    fn commits(&self, coordinator: &GroupCoordinator) -> Vec<CommitPartition> {
+        let due = self.offsets.iter().filter(|one| {
+            let own = coordinator.offset(&self.group, &one.partition);
+            own.is_none_or(|own| one.replaces(own.offset, own.leader_epoch == COPIED_EPOCH))
+        });
+        let commit = |one: &CopiedOffset| CommitPartition {
+            topic: one.partition.topic.to_string(),
+            partition: one.partition.partition,
+            offset: OffsetAndMetadata {
+                offset: one.offset,
+                leader_epoch: COPIED_EPOCH,
+                metadata: one.metadata.clone(),
+                commit_timestamp_ms: now_ms(),
+                expire_timestamp_ms: None,
+            },
+        };
+        due.map(commit).collect()
+    }
+}
