@@ -46,38 +46,44 @@ is_compacted() {
     [ "$(records_of "$SOURCE" orders-by-key read_uncommitted | wc -l)" -lt 2000 ]
 }
 
-suite_link() {
-    echo "--- a cluster link from Kafka"
-    local port controller_port tools=$WORK/tools round client kills=${KILLS:-1} total
-    install_python_clients || return 1
-    port=$(free_port) controller_port=$(free_port)
+# Kafka at $SOURCE, and a Strandline whose link reads it over TLS and SASL. SOURCE_JARS names another release of Kafka.
+start_both() {
+    local port secure_port login='org.apache.kafka.common.security.plain.PlainLoginModule required'
+    port=$(free_port) secure_port=$(free_port)
     SOURCE=127.0.0.1:$port
-    cat >"$WORK/linked.properties" <<CONFIG
-process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:$controller_port
-controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://$SOURCE,CONTROLLER://127.0.0.1:$controller_port
-log.dirs=$WORK/linked
-offsets.topic.replication.factor=1
-offsets.topic.num.partitions=3
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-transaction.state.log.num.partitions=1
-group.initial.rebalance.delay.ms=0
-log.cleaner.backoff.ms=200
-# Otherwise a kill makes Kafka forget its log start offsets.
-log.flush.start.offset.checkpoint.interval.ms=100
-log.initial.task.delay.ms=100
-broker.session.timeout.ms=3000
-broker.heartbeat.interval.ms=500
-CONFIG
-    start_kafka "$WORK/linked"
+    openssl req -x509 -newkey rsa:2048 -nodes -keyout "$WORK/authority.key" -out "$WORK/authority.crt" -days 2 -subj /CN=authority 2>/dev/null &&
+        openssl req -x509 -newkey rsa:2048 -nodes -keyout "$WORK/kafka.pem" -days 2 -subj /CN=kafka -CA "$WORK/authority.crt" -CAkey "$WORK/authority.key" \
+            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -out "$WORK/kafka.crt" 2>/dev/null || return 1
+    cat "$WORK/kafka.crt" >>"$WORK/kafka.pem"
+    # Without the short interval of its checkpoint, a kill makes Kafka forget its log start offsets.
+    KAFKA_JARS=${SOURCE_JARS:-} MORE_LISTENERS=",SASL_SSL://127.0.0.1:$secure_port" start_single_kafka linked "$port" \
+        transaction.state.log.num.partitions=1 log.cleaner.backoff.ms=200 log.flush.start.offset.checkpoint.interval.ms=100 \
+        log.initial.task.delay.ms=100 broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=500 \
+        ssl.keystore.type=PEM "ssl.keystore.location=$WORK/kafka.pem" sasl.enabled.mechanisms=PLAIN \
+        "listener.name.sasl_ssl.plain.sasl.jaas.config=$login user_link=\"secret\";" || return 1
     CLUSTER_PIDS[1]=$KAFKA_PID
-    "$STRANDLINE" tools install "$tools" >/dev/null
-    local topics=("$tools/kafka-topics.sh" --bootstrap-server "$SOURCE") setting="strandline.link.old.bootstrap.servers=$SOURCE"
+    "$STRANDLINE" tools install "$WORK/tools" >/dev/null
+    LINK_SETTINGS=$(printf 'strandline.link.old.%s\n' "bootstrap.servers=127.0.0.1:$secure_port" security.protocol=SASL_SSL sasl.mechanism=PLAIN \
+        "ssl.truststore.location=$WORK/authority.crt" "sasl.jaas.config=$login username=\"link\" password=\"secret\";")
     rm -rf "$WORK/data" "$WORK/orders"
-    start_broker "$setting" || { tail "$WORK/broker.log"; return 1; }
+    start_broker "$LINK_SETTINGS" || { tail "$WORK/broker.log"; return 1; }
+}
+
+stop_both() {
+    stop_node 1 KILL
+    check "link: Strandline stops cleanly" stop_broker
+    rm -rf "$WORK/data" "$WORK/linked" "$WORK"/read.*
+}
+
+suite_link-kafka3() {
+    install_jars kafka3 kafka3 && SOURCE_JARS=$CACHE/kafka3 suite_link
+}
+
+suite_link() {
+    echo "--- a cluster link from $(cd "${SOURCE_JARS:-$CACHE/kafka}" && echo kafka_2.13-*.jar)"
+    local tools=$WORK/tools round client kills=${KILLS:-1} total
+    install_python_clients && start_both || return 1
+    local topics=("$tools/kafka-topics.sh" --bootstrap-server "$SOURCE")
     check "link: Kafka starts" wait_for "${topics[@]}" --create --topic orders --partitions 100
     check "link: a topic for transactions" "${topics[@]}" --create --topic payments --partitions 1
     check "link: a compacted topic" "${topics[@]}" --create --topic orders-by-key --partitions 1 --config cleanup.policy=compact \
@@ -94,10 +100,10 @@ CONFIG
     for round in $(seq "$kills"); do
         launch "writer-$round" write_orders "$round"
         check "link: kill -9 of Strandline" killed
-        check "link: Strandline starts again" start_broker "$setting"
+        check "link: Strandline starts again" start_broker "$LINK_SETTINGS"
         check "link: the writer ends" wait_for not lives "writer-$round"
         check "link: kill -9 of Kafka" not stop_node 1 KILL
-        jvm -cp "$CACHE/kafka/*" kafka.Kafka "$WORK/linked.properties" >>"$WORK/linked.log" 2>&1 &
+        jvm -cp "${SOURCE_JARS:-$CACHE/kafka}/*" kafka.Kafka "$WORK/linked.properties" >>"$WORK/linked.log" 2>&1 &
         CLUSTER_PIDS[1]=$!
         check "link: Kafka starts again" wait_for expect '^payments:0:' "$tools/kafka-get-offsets.sh" --bootstrap-server "$SOURCE" --topic payments
     done
@@ -121,12 +127,53 @@ CONFIG
         check "link: it has skipped and repeated nothing" same_lines "$WORK/all" "$WORK/read.$client"
     done
     check "link: transactional producers continue here" "$CACHE/python-newest/bin/python" "$COMPAT/ecosystem/aborted.py" "$BOOTSTRAP" payments
-    check "link: delete" printed delete
     check "link: nothing was written to Kafka" expect '^__consumer_offsets __transaction_state orders orders-by-key payments $' \
         bash -c "${topics[*]} --list | tr '\n' ' '"
-    stop_node 1 KILL
-    check "link: Strandline stops cleanly" stop_broker
-    rm -rf "$WORK/data" "$WORK/linked" "$WORK"/read.*
+    check "link: a topic comes too late" "${topics[@]}" --create --topic orders-late
+    check "link: promote then fails" wait_for not printed promote
+    check "link: it names the topic" says 'orders-late matches, but is not copied' printed promote
+    check "link: delete" printed delete
+    check "link: a record" bash -c "echo intact | kcat -b $SOURCE -P -t orders-late"
+    # Kafka serves a corrupt batch as it is.
+    printf X | dd of="$WORK/linked/orders-late-0/00000000000000000000.log" bs=1 seek=68 conv=notrunc status=none
+    check "link: another link" "$STRANDLINE" link create old --topics orders-late --http "127.0.0.1:$HTTP_PORT"
+    check "link: a corrupt batch is named" wait_for says '^orders-late +active +1 +0 .*offset 0 is unusable' printed status
+    stop_both
+}
+
+# The application is killed at the source, in a transaction and with unread input.
+suite_link-streams() {
+    echo "--- an exactly-once Kafka Streams application moves through a link"
+    local begin=$((($(date +%s) - 7200) * 1000)) topic WAIT_SECONDS=120
+    build_words && start_both || return 1
+    local -x STRANDLINE_HTTP=127.0.0.1:$HTTP_PORT
+    local link=("$STRANDLINE" link) repartition=exact-by-word-repartition
+    for topic in words-lines exact-totals exact-minutes; do
+        check "link-streams: $topic" wait_for "$WORK/tools/kafka-topics.sh" --bootstrap-server "$SOURCE" --create --topic $topic --partitions 4
+    done
+    BOOTSTRAP=$SOURCE words before exact exactly_once_v2
+    check "link-streams: the application runs" wait_for grep -q 'state RUNNING' "$WORK/before.log"
+    check "link-streams: create" "${link[@]}" create old --topics 'words-lines|exact-.*'
+    check "link-streams: a mirror falls behind" wait_for "${link[@]}" pause old --topic $repartition
+    BOOTSTRAP=$SOURCE check "link-streams: lines are written" feed_words "$begin" 0 30000
+    BOOTSTRAP=$SOURCE check "link-streams: Streams deletes what it has read" wait_for words_are_done exact exactly_once_v2
+    BOOTSTRAP=$SOURCE check "link-streams: all of it" wait_for repartition_is_purged exact exactly_once_v2
+    check "link-streams: resume" "${link[@]}" resume old
+    check "link-streams: that mirror fails" wait_for says "^$repartition +failed" "${link[@]}" status
+    BOOTSTRAP=$SOURCE check "link-streams: more lines are written" feed_words "$begin" 30000 150000
+    check "link-streams: kill -9 of the application" finish before KILL
+    BOOTSTRAP=$SOURCE check "link-streams: lines are written meanwhile" feed_words "$begin" 150000 160000
+    check "link-streams: the mirror is deleted" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --delete --topic $repartition
+    check "link-streams: and is copied again" wait_for says "^$repartition +active" "${link[@]}" status
+    check "link-streams: promote" "${link[@]}" promote old --timeout 120s
+    words after exact exactly_once_v2
+    check "link-streams: it counts on" wait_for words_are_done exact exactly_once_v2
+    check "link-streams: the counts are right" wait_for counted exact-totals totals "$begin" 160000
+    check "link-streams: by the minute, too" wait_for counted exact-minutes minutes "$begin" 160000
+    check "link-streams: each count is there once" counts_rise exact-totals
+    check "link-streams: it has restored both stores" [ "$(grep -cE '^restored (totals|minutes) [0-3] [1-9]' "$WORK/after.log")" = 8 ]
+    check "link-streams: the application stops" finish after
+    stop_both
 }
 
 has_no_lag() {

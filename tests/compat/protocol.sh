@@ -58,23 +58,9 @@ resets_alike() {
 # The same random requests to a broker and to Apache Kafka; REQUESTS and SEED choose.
 suite_differential() {
     echo "--- the same requests to Strandline and to Kafka"
-    local kafka_port controller_port
+    local kafka_port
     kafka_port=$(free_port)
-    controller_port=$(free_port)
-    cat >"$WORK/peer.properties" <<CONFIG
-process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:$controller_port
-controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://127.0.0.1:$kafka_port,CONTROLLER://127.0.0.1:$controller_port
-log.dirs=$WORK/peer
-offsets.topic.replication.factor=1
-offsets.topic.num.partitions=3
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-group.initial.rebalance.delay.ms=0
-CONFIG
-    start_kafka "$WORK/peer" || { echo "Kafka did not start"; return 1; }
+    start_single_kafka peer "$kafka_port" || { echo "Kafka did not start"; return 1; }
     start_broker offsets.topic.num.partitions=3 || { tail "$WORK/broker.log"; return 1; }
     wait_for bash -c "(: </dev/tcp/127.0.0.1/$kafka_port)"
     check "offsets of an unknown topic or partition are reset nowhere" resets_alike "127.0.0.1:$kafka_port"

@@ -71,16 +71,27 @@ install_node_client() {
 
 # Runs one of Kafka's tools: class, then arguments.
 kafka() {
-    timeout "${TOOL_SECONDS:-120}" java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$CACHE/kafka/*" \
+    timeout "${TOOL_SECONDS:-120}" java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "${KAFKA_JARS:-$CACHE/kafka}/*" \
         -Dorg.slf4j.simpleLogger.defaultLogLevel=error "$@"
 }
 
 # Formats the directories of an Apache Kafka node with the properties in $1.properties and starts it, logging to $1.log.
 start_kafka() {
     kafka kafka.tools.StorageTool format -t AAAAAAAAQACAAAAAAAAAAg -c "$1.properties" >/dev/null 2>&1 || return 1
-    java -Xmx512m -Xms256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$CACHE/kafka/*" -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
+    java -Xmx512m -Xms256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "${KAFKA_JARS:-$CACHE/kafka}/*" -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
         kafka.Kafka "$1.properties" >>"$1.log" 2>&1 &
     KAFKA_PID=$!
+}
+
+# start_single_kafka NAME PORT [PROPERTY]…: a cluster of one Apache Kafka node in $WORK/NAME. MORE_LISTENERS begins with a comma.
+start_single_kafka() {
+    local controller_port
+    controller_port=$(free_port)
+    printf '%s\n' process.roles=broker,controller node.id=1 "controller.quorum.voters=1@127.0.0.1:$controller_port" \
+        controller.listener.names=CONTROLLER "listeners=PLAINTEXT://127.0.0.1:$2,CONTROLLER://127.0.0.1:$controller_port${MORE_LISTENERS:-}" \
+        "log.dirs=$WORK/$1" offsets.topic.replication.factor=1 offsets.topic.num.partitions=3 transaction.state.log.replication.factor=1 \
+        transaction.state.log.min.isr=1 group.initial.rebalance.delay.ms=0 "${@:3}" >"$WORK/$1.properties"
+    start_kafka "$WORK/$1"
 }
 
 # A port on which no process listens, each once in a run. The port lies below those that the kernel gives to outgoing

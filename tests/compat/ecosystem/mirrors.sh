@@ -65,22 +65,10 @@ position_is_kept() {
 }
 
 job_mirrors() {
-    local controller_port peer peer_port
+    local peer peer_port
     peer_port=$(free_port)
-    controller_port=$(free_port)
     peer=127.0.0.1:$peer_port
-    cat >"$WORK/peer.properties" <<CONFIG
-process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:$controller_port
-controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://$peer,CONTROLLER://127.0.0.1:$controller_port
-log.dirs=$WORK/peer
-offsets.topic.replication.factor=1
-offsets.topic.num.partitions=3
-group.initial.rebalance.delay.ms=0
-CONFIG
-    start_kafka "$WORK/peer"
+    start_single_kafka peer "$peer_port"
     echo "$KAFKA_PID" >"$WORK/peer.pid"
     check "mirrors: Apache Kafka" wait_for "$WORK/tools/kafka-topics.sh" --bootstrap-server "$peer" --list
     check "mirrors: a topic there" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$peer" --create --topic eastern --partitions 3

@@ -175,3 +175,80 @@ async fn a_wrong_request_or_setting_is_named() {
             .contains("would ignore")
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loss_before_the_first_copied_record_is_noticed() {
+    let source = start_source(&[]).await;
+    filled(&source, "t", &[], 0).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    shows(&target.http_address(), "/mirrors/0/state", "active").await;
+    act(&target, "pause").await;
+    produce(&mut source.client().await, "t", 100, 20).await;
+    delete_records(
+        &mut Connection::open(&source.address()).await.unwrap(),
+        "t",
+        0,
+        60,
+    )
+    .await;
+    act(&target, "resume").await;
+    shows(
+        &target.http_address(),
+        "/mirrors/0/problem",
+        "deleted the offsets 0 to 59",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_batch_holds_its_mirror_until_the_source_is_repaired() {
+    let mut source = start_source(&[]).await;
+    let written = filled(&source, "t", &[("internal.segment.bytes", "5000")], 100).await;
+    filled(&source, "well", &[], 10).await;
+    source.stop().await;
+    let file = source.path().join("log/t-0/00000000000000000000.log");
+    let intact = std::fs::read(&file).unwrap();
+    let mut corrupt = intact.clone();
+    *corrupt.last_mut().unwrap() ^= 1;
+    std::fs::write(&file, corrupt).unwrap();
+    source.resume().await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    shows(
+        &target.http_address(),
+        "/mirrors/0/problem",
+        "partition 0: the source: CORRUPT_MESSAGE",
+    )
+    .await;
+    becomes_equal(&source.address(), &target.address(), "well").await;
+    assert!(offset_of(&target, "t", LATEST).await < 20);
+    source.stop().await;
+    std::fs::write(&file, intact).unwrap();
+    source.resume().await;
+    wait_for_offset(&target, "t", LATEST, 100).await;
+    assert!(values_of(&target, "t").await == written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_retention_limit_of_a_mirror_lifts_the_other() {
+    let source = start_source(&[]).await;
+    filled(&source, "t", &[("retention.bytes", "777000")], 10).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 10).await;
+    let browser = crate::console::Browser::at(target.http_address());
+    let has_limit = async || {
+        let settings = browser.ok("describe_settings", json!({"topic": "t"})).await;
+        settings.to_string().contains("777000")
+    };
+    assert!(has_limit().await);
+    set(
+        &target,
+        TOPIC_RESOURCE,
+        "t",
+        &[("retention.ms", "31536000000")],
+    )
+    .await;
+    assert!(!has_limit().await);
+}

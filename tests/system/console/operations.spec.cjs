@@ -1,5 +1,6 @@
 // Topics, settings, groups, costs, restore points and logins. Kafka's tools check each change.
 
+const { execFileSync } = require("node:child_process");
 const fs = require("node:fs");
 const { expect, test } = require("./fixtures.cjs");
 
@@ -150,4 +151,19 @@ test("a user logs in, sees what the ACLs allow, and is logged out by a deletion"
   await ui.sees("Use your Kafka credentials");
   await page.reload();
   await ui.sees("Use your Kafka credentials");
+});
+
+test("a link shows its mirrors, groups and problems", async ({ ui, broker, ownCluster }) => {
+  await ownCluster.start(() => [`strandline.link.old.bootstrap.servers=${broker.connection[1]}`]);
+  ownCluster.tool("topics", "--create --topic taken");
+  broker.tool("topics", "--create --topic taken --if-not-exists");
+  const http = new URL(ownCluster.url).host;
+  execFileSync(process.env.STRANDLINE, ["link", "create", "old", "--topics", "orders|taken", "--http", http]);
+  await ui.open(ownCluster, "links");
+  await ui.enter({ User: "admin", Password: "admin" });
+  await ui.click("Log in");
+  await expect(ui.rows("Mirrors of old")).toHaveText([/orders\s*active\s*5\s*90,000\s*0/], { timeout: 60_000 });
+  await expect(ui.rows("Groups of old").filter({ hasText: "billing" })).toContainText("exact", { timeout: 30_000 });
+  await ui.sees("taken: a topic with this name exists in this cluster");
+  await ui.inspect("links");
 });

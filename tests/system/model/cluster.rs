@@ -165,6 +165,15 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// For the next start of each node.
+    pub fn add_setting(&self, key: &str, value: &str) -> Result<()> {
+        (1..=self.spare()).try_for_each(|id| {
+            let path = self.path(id, ".properties");
+            let properties = fs::read_to_string(&path)?;
+            Ok(fs::write(path, format!("{properties}{key}={value}\n"))?)
+        })
+    }
+
     /// Without the spare broker.
     pub fn nodes(&self) -> Vec<NodeId> {
         (1..self.spare()).collect()

@@ -9,6 +9,8 @@ pub const FIRST_LOGS: usize = 4;
 pub const LOGS: usize = 6;
 /// A topic outside the model, above all clones.
 pub const ERASED: TopicId = 1000 * LOGS;
+/// The topic of the link's source, and its mirror.
+pub const MIRRORED: TopicId = 1001 * LOGS;
 
 /// The logs of a clone have the places of their sources, at a multiple of [`LOGS`].
 pub fn topic_of(log: TopicId) -> TopicId {

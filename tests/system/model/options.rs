@@ -9,7 +9,7 @@ use crate::disk::FileSystem;
 use crate::operations::OPERATIONS;
 
 /// Drives real brokers with random operations and compares every response with a model. See docs/TESTING.md.
-#[derive(Parser, Debug)]
+#[derive(Parser, Clone, Debug)]
 pub struct Options {
     /// The broker's binary.
     #[arg(long)]
@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long, value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|n| n.parse::<usize>()))]
     pub nodes: Option<usize>,
     /// Seeds that run at the same time.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=60))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=30))]
     pub jobs: u8,
     /// Seconds of operations in each seed, before the final audit.
     #[arg(long, default_value_t = 6)]
@@ -53,4 +53,10 @@ pub struct Options {
     /// Keep the directories of passed seeds too.
     #[arg(long)]
     pub keep: bool,
+}
+
+impl Options {
+    pub fn includes(&self, operation: &str) -> bool {
+        !self.without.iter().any(|name| name == operation)
+    }
 }

@@ -61,6 +61,9 @@ impl Worker<'_> {
         for (group, topic) in committed {
             self.check_committed_offset(&group, topic)?;
         }
+        if run.source.is_some() && !run.has_failed() {
+            self.continue_restored_link()?;
+        }
         self.client.retry("the end of the restore", |client| {
             client.call_route("POST", "/tier/restore/finish")
         })?;

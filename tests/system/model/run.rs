@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
@@ -23,6 +24,8 @@ use crate::options::Options;
 use crate::settings::{TopicProfile, TopicSettings};
 
 const RECORDS_PER_SECOND: usize = 150;
+/// The sources of links have the addresses of the jobs from this one on.
+const SOURCE_JOBS: u8 = 30;
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Topic {
@@ -34,6 +37,8 @@ pub struct Topic {
 /// The state that the workers of a seed share.
 pub struct Run {
     pub cluster: Cluster,
+    /// The one-node cluster at the other end of the link.
+    pub source: Option<Box<Run>>,
     topics: Vec<Topic>,
     /// The number of logs that exist.
     pub log_count: AtomicUsize,
@@ -79,32 +84,21 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
     let directory = tempfile::Builder::new()
         .prefix(&format!("strandline-model-{seed}-"))
         .tempdir_in(options.directory.canonicalize()?)?;
-    let topics = (0..TOPICS).map(|_| {
-        let profile = TopicProfile::random(&mut rng);
-        Topic {
-            profile,
-            settings: Mutex::new(TopicSettings::random(&profile, nodes, &mut rng)),
-        }
-    });
-    let run = Run {
-        topics: topics.collect(),
-        cluster: Cluster::new(options, directory.path(), (job, nodes), &mut rng)?,
-        log_count: AtomicUsize::new(TOPICS),
-        history: History::default(),
-        cuts: AtomicUsize::new(0),
-        has_share_group: !options
-            .without
-            .iter()
-            .any(|name| name == "consume_as_share_member"),
-        has_restore_points: !seed.is_multiple_of(3) && !options.without_restore,
-        clones: Mutex::default(),
-        states: Mutex::default(),
-        began: OnceLock::new(),
-        duration: Duration::from_secs(options.seconds),
-        model: Mutex::new(Model::new(LOGS)),
-        operations: Mutex::default(),
-        failure: OnceLock::new(),
-    };
+    let mut run = Run::new(options, seed, directory.path(), (job, nodes), &mut rng)?;
+    if operations::has_link(options) {
+        let plain = Options {
+            secured: false,
+            power_loss: Vec::new(),
+            ..options.clone()
+        };
+        let directory = directory.path().join("source");
+        std::fs::create_dir(&directory)?;
+        let source = Run::new(&plain, seed, &directory, (job + SOURCE_JOBS, 1), &mut rng)?;
+        let address = source.cluster.address(1).to_string();
+        run.cluster
+            .add_setting("strandline.link.old.bootstrap.servers", &address)?;
+        run.source = Some(Box::new(source));
+    }
     run.watch(|| run.drive(options, &mut rng));
     let mut report = Report {
         failure: run.failure.into_inner(),
@@ -118,7 +112,7 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
     if is_kept {
         run.cluster.store.save(directory.path())?;
     }
-    drop(run.cluster);
+    drop((run.cluster, run.source));
     if is_kept {
         let directory = directory.keep();
         std::fs::write(directory.join("history.log"), run.history.full())?;
@@ -128,6 +122,39 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
 }
 
 impl Run {
+    fn new(
+        options: &Options,
+        seed: u64,
+        directory: &Path,
+        (job, nodes): (u8, usize),
+        rng: &mut StdRng,
+    ) -> Result<Self> {
+        let topics = (0..TOPICS).map(|_| {
+            let profile = TopicProfile::random(rng);
+            Topic {
+                profile,
+                settings: Mutex::new(TopicSettings::random(&profile, nodes, rng)),
+            }
+        });
+        Ok(Self {
+            source: None,
+            topics: topics.collect(),
+            cluster: Cluster::new(options, directory, (job, nodes), rng)?,
+            log_count: AtomicUsize::new(TOPICS),
+            history: History::default(),
+            cuts: AtomicUsize::new(0),
+            has_share_group: options.includes("consume_as_share_member"),
+            has_restore_points: !seed.is_multiple_of(3) && !options.without_restore,
+            clones: Mutex::default(),
+            states: Mutex::default(),
+            began: OnceLock::new(),
+            duration: Duration::from_secs(options.seconds),
+            model: Mutex::new(Model::new(LOGS)),
+            operations: Mutex::default(),
+            failure: OnceLock::new(),
+        })
+    }
+
     pub fn model(&self) -> MutexGuard<'_, Model> {
         self.model.lock().unwrap()
     }
@@ -216,9 +243,12 @@ impl Run {
             let worker = scope.spawn(|| self.note(work()));
             while !worker.is_finished() {
                 std::thread::sleep(WATCH_INTERVAL);
-                self.note(self.cluster.check_health());
-                if self.has_failed() {
-                    self.cluster.shut_down();
+                for run in self.source.as_deref().into_iter().chain([self]) {
+                    self.note(run.cluster.check_health());
+                    if self.has_failed() {
+                        run.note(Err(anyhow!("the seed has failed")));
+                        run.cluster.shut_down();
+                    }
                 }
             }
             self.note(worker.join().map_err(|_| anyhow!("the test panicked")));
@@ -240,9 +270,12 @@ impl Run {
         for _ in TOPICS..FIRST_LOGS {
             setup.add_partition()?;
         }
-        let erases = !options.without.iter().any(|name| name == "erase_value");
+        let erases = options.includes("erase_value");
         if erases {
             setup.create_erased_topic()?;
+        }
+        if self.source.is_some() {
+            setup.create_link()?;
         }
         if self.has_share_group {
             setup.client.configure_share_group()?;
@@ -269,6 +302,12 @@ impl Run {
         audit(self, rng)?;
         if erases && !self.has_failed() {
             setup.audit_erasure()?;
+        }
+        if self.source.is_some() && !self.has_failed() {
+            setup.audit_mirror()?;
+            if options.without_restore || rng.random() {
+                setup.promote_mirror()?;
+            }
         }
         if !self.has_failed() {
             setup.corrupt_sealed_byte()?;

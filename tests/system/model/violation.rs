@@ -24,6 +24,7 @@ pub enum Rule {
     ShareRedelivery,
     ShareRecordLost,
     DeadLetter,
+    MirrorDiffers,
     RevokedPassword,
     BrokerFailure,
     Liveness,

@@ -10,7 +10,7 @@ pub enum Isolation {
     ReadCommitted = 1,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     Marker {
         timestamp_ms: i64,
@@ -20,7 +20,7 @@ pub enum Content {
     Aborted(RecordId, Payload),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedRecord {
     pub offset: i64,
     pub content: Content,

@@ -7,6 +7,7 @@ mod admin;
 mod console;
 mod erasure;
 mod faults;
+mod mirror;
 mod power;
 mod reads;
 mod recovery;
@@ -50,11 +51,13 @@ pub enum Role {
     Operator,
     Scaler,
     Eraser,
+    Source,
+    Linker,
 }
 
 use Role::{
-    Admin, Eraser, Faults, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Store,
-    Transactor, Users,
+    Admin, Eraser, Faults, Linker, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Source,
+    Store, Transactor, Users,
 };
 
 impl Role {
@@ -72,14 +75,16 @@ impl Role {
         (Operator, 1),
         (Scaler, 1),
         (Eraser, 2),
+        (Source, 1),
+        (Linker, 1),
     ];
 
     /// The longest pause before an operation.
     fn pause_ms(self) -> u64 {
         match self {
             Producer | Transactor | Reader => 25,
-            SlowReader | Sharer | Eraser => 100,
-            Admin | Users => 500,
+            SlowReader | Sharer | Eraser | Source => 100,
+            Admin | Users | Linker => 500,
             Faults | Operator => 1_500,
             Store | Scaler => 3_000,
         }
@@ -156,12 +161,22 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Operator, 1, scrub),
     operation!(Scaler, 1, add_and_decommission_broker),
     operation!(Eraser, 1, erase_value),
+    operation!(Source, 60, write_to_source),
+    operation!(Source, 10, commit_at_source, has_link),
+    operation!(Source, 1, kill_source, has_link),
+    operation!(Linker, 6, read_mirror, has_link),
+    operation!(Linker, 3, move_mirror, has_link),
+    operation!(Linker, 1, pause_link, has_link),
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
     operation!(Store, 1, store_outage),
     operation!(Store, 1, rotate_store_key),
     operation!(Users, 1, rotate_password, |options| options.secured),
 ];
+
+pub fn has_link(options: &Options) -> bool {
+    options.includes("write_to_source")
+}
 
 fn cuts_power(options: &Options) -> bool {
     !options.power_loss.is_empty()
@@ -171,9 +186,8 @@ fn cuts_power(options: &Options) -> bool {
 pub fn choose_weights(options: &Options, rng: &mut StdRng) -> Vec<(&'static Operation, u32)> {
     let weighted = OPERATIONS.iter();
     let weighted = weighted.map(|o| (o, o.weight * pick(rng, &[1, 3, 3, 9])));
-    let is_wanted = |o: &Operation| !options.without.iter().any(|name| name == o.name);
     weighted
-        .filter(|(o, _)| (o.is_enabled)(options) && is_wanted(o))
+        .filter(|(o, _)| (o.is_enabled)(options) && options.includes(o.name))
         .collect()
 }
 

@@ -1,0 +1,134 @@
+//! The offsets of groups, and the command's verdict on a promotion.
+
+use strandline_client::{commit_offsets, committed};
+use strandline_wire::share::{DescribeShareGroupOffsetsRequest, RequestedOffsets};
+
+use super::*;
+
+fn client_of(broker: &TestBroker) -> std::sync::Arc<Cluster> {
+    Cluster::new(&broker.address(), ClientOptions::default())
+}
+
+async fn commit(broker: &TestBroker, topic: &str, offset: i64) {
+    let offsets = [((topic.into(), 0), offset)].into();
+    commit_offsets(&client_of(broker), "g", ("", -1), &offsets)
+        .await
+        .unwrap();
+}
+
+async fn is_at(broker: &TestBroker, topic: &str, expected: i64) {
+    eventually(
+        &format!("the group is at {expected} in {topic}"),
+        || async {
+            let offsets = committed(&client_of(broker), "g", None).await.ok()?;
+            let at = offsets.get(&(topic.into(), 0))?;
+            assert_eq!(at.leader_epoch, -1);
+            (at.offset == expected).then_some(())
+        },
+    )
+    .await;
+}
+
+/// A member of the group that consumes nothing.
+async fn join(broker: &TestBroker) {
+    let request = m::ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(m::GroupId("g".into()))
+        .with_member_id("member".into())
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![m::TopicName("a".into())]))
+        .with_topic_partitions(Some(Vec::new()));
+    let cluster = client_of(broker);
+    let joined = cluster
+        .call_coordinator("g", &request, |response| response.error_code)
+        .await;
+    assert_eq!(joined.unwrap().error_code, 0);
+}
+
+async fn linked() -> (TestBroker, TestBroker) {
+    let source = start_source(&[]).await;
+    for topic in ["a", "b"] {
+        filled(&source, topic, &[], 100).await;
+        commit(&source, topic, 80).await;
+    }
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    is_at(&target, "a", 80).await;
+    is_at(&target, "b", 80).await;
+    (source, target)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_offset_follows_a_rewind_and_a_reset_outlasts_a_restart() {
+    let (source, mut target) = linked().await;
+    commit(&target, "a", 5).await;
+    target.kill().await;
+    commit(&source, "b", 2).await;
+    target.resume().await;
+    is_at(&target, "b", 2).await;
+    shows(
+        &target.http_address(),
+        "/groups/0/state",
+        "reset in this cluster",
+    )
+    .await;
+    is_at(&target, "a", 5).await;
+    commit(&source, "a", 90).await;
+    is_at(&target, "a", 90).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_exact_only_if_nothing_can_differ_and_otherwise_holds_a_promotion_back() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    shows(&http, "/groups/0/state", "exact").await;
+    act(&target, "pause&topic=b").await;
+    shows(&http, "/groups/0/state", "behind the source").await;
+    act(&target, "resume").await;
+    join(&target).await;
+    commit(&source, "b", 100).await;
+    act(&target, "promote&topic=b").await;
+    shows(
+        &http,
+        "/promotion_obstacle",
+        "stop its members in this cluster",
+    )
+    .await;
+    act(&target, "resume").await;
+    commit(&source, "b", 80).await;
+    join(&source).await;
+    shows(&http, "/groups/0/state", "it has members at the source").await;
+    act(&target, "promote").await;
+    shows(&http, "/promotion_obstacle", "still consumes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_group_gets_its_start_offsets() {
+    let (source, target) = linked().await;
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![RequestedOffsets {
+            group_id: "queue".into(),
+            topics: None,
+        }],
+    };
+    for (reset, expected) in [("--to-earliest", 0), ("--to-latest", 100)] {
+        let arguments = format!("--reset-offsets --group queue --topic a {reset} --execute");
+        assert!(run_tool(&source.address(), "kafka-share-groups", &arguments).await);
+        eventually("the start offset follows", || async {
+            let response = client_of(&target)
+                .call_coordinator("queue", &request, |_| 0)
+                .await
+                .ok()?;
+            let start = response
+                .groups
+                .first()?
+                .topics
+                .first()?
+                .partitions
+                .first()?
+                .start_offset;
+            (start == expected).then_some(())
+        })
+        .await;
+    }
+    shows(&target.http_address(), "/groups/1", r#""exact""#).await;
+}
