@@ -59,6 +59,7 @@ start_both() {
     KAFKA_JARS=${SOURCE_JARS:-} MORE_LISTENERS=",SASL_SSL://127.0.0.1:$secure_port" start_single_kafka linked "$port" \
         transaction.state.log.num.partitions=1 log.cleaner.backoff.ms=200 log.flush.start.offset.checkpoint.interval.ms=100 \
         log.initial.task.delay.ms=100 broker.session.timeout.ms=3000 broker.heartbeat.interval.ms=500 \
+        listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL \
         ssl.keystore.type=PEM "ssl.keystore.location=$WORK/kafka.pem" sasl.enabled.mechanisms=PLAIN \
         "listener.name.sasl_ssl.plain.sasl.jaas.config=$login user_link=\"secret\";" || return 1
     CLUSTER_PIDS[1]=$KAFKA_PID
@@ -165,7 +166,8 @@ suite_link-streams() {
     BOOTSTRAP=$SOURCE check "link-streams: lines are written meanwhile" feed_words "$begin" 150000 160000
     check "link-streams: the mirror is deleted" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --delete --topic $repartition
     check "link-streams: and is copied again" wait_for says "^$repartition +active" "${link[@]}" status
-    check "link-streams: promote" "${link[@]}" promote old --timeout 120s
+    # The abort of the open transaction cancels a promotion.
+    check "link-streams: promote" wait_for "${link[@]}" promote old
     words after exact exactly_once_v2
     check "link-streams: it counts on" wait_for words_are_done exact exactly_once_v2
     check "link-streams: the counts are right" wait_for counted exact-totals totals "$begin" 160000

@@ -49,7 +49,9 @@ impl Promotion {
                     .is_some_and(|earlier| *earlier != end)
                 {
                     let ids = mirrors.iter().map(|(mirror, _)| mirror.topic_id).collect();
-                    let reason = format!("producers still write to {name} at the source");
+                    let reason = format!(
+                        "producers still write to {name} at the source, or a transaction has ended there"
+                    );
                     *self = Self::default();
                     return Ok(Some(LinkCommand::CancelPromotion(ids, reason)));
                 }
