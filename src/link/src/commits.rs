@@ -2,7 +2,7 @@
 //! directions. Any other only moves forwards, and only after a change at the source, so a commit or
 //! a reset in this cluster lasts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use minicbor::{Decode, Encode};
 use strandline_coordinator::{
@@ -20,7 +20,10 @@ use crate::Links;
 
 pub(crate) const EXACT: &str = "exact";
 pub(crate) const HAS_MEMBERS: &str = "not copied: it has members in this cluster";
+/// An unchanged copy is written again after this time, or it would expire before the source's.
+const REFRESH_MS: i64 = 3_600_000;
 const AHEAD: &str = "ahead of the source";
+const LEFT_OVER: &str = "has offsets that the source has deleted";
 const RESET: &str = "reset in this cluster";
 
 /// For the coordinator of a group. The response is the group's state.
@@ -30,6 +33,11 @@ pub struct CopyOffsets {
     pub(crate) group: String,
     #[n(1)]
     pub(crate) offsets: Vec<CopiedOffset>,
+    #[n(2)]
+    pub(crate) link: String,
+    /// The source has offsets for these partitions too, which cannot be copied now.
+    #[n(3)]
+    pub(crate) waiting: Vec<TopicPartition>,
 }
 
 /// As [`CopyOffsets`], for the start offsets of a share group. None of them counts as copied.
@@ -147,6 +155,12 @@ impl CopyOffsets {
         let image = links.image();
         self.offsets.retain(|one| one.place(&image).is_some());
         let (group, offsets) = (self.group.clone(), self.offsets.clone());
+        let link = self.link.clone();
+        let named = offsets
+            .iter()
+            .map(|one| &one.partition)
+            .chain(&self.waiting);
+        let named: HashSet<_> = named.cloned().collect();
         let commit = links.groups.ask(partition, move |coordinator, token, now| {
             let commits = self.commits(coordinator);
             if commits.is_empty() {
@@ -168,12 +182,23 @@ impl CopyOffsets {
             }
             other => Some(other.err().unwrap_or(ErrorCode::UnknownServerError)),
         };
-        match code {
-            Some(ErrorCode::UnknownMemberId) => return Ok(HAS_MEMBERS.into()),
+        let has_members = match code {
+            Some(ErrorCode::UnknownMemberId) => true,
             Some(code) => return Err(code.to_string()),
-            None => {}
-        }
+            None => false,
+        };
         let compare = links.groups.running.query(partition, move |coordinator| {
+            let is_left_over = |(partition, own): (&TopicPartition, &OffsetAndMetadata)| {
+                let mirror = image
+                    .topic(&partition.topic)
+                    .and_then(|topic| image.links().mirror(topic.id));
+                own.leader_epoch == COPIED_EPOCH
+                    && !named.contains(partition)
+                    && mirror.is_some_and(|mirror| mirror.link == link && mirror.is_read_only())
+            };
+            if coordinator.offsets(&group).any(is_left_over) {
+                return LEFT_OVER.into();
+            }
             let own = |one: &CopiedOffset| {
                 coordinator
                     .offset(&group, &one.partition)
@@ -181,13 +206,22 @@ impl CopyOffsets {
             };
             state(offsets.iter().map(|one| (own(one), one.offset)))
         });
-        compare.await.map_err(|code| code.to_string())
+        let state = compare.await.map_err(|code| code.to_string())?;
+        Ok(if has_members && state == RESET {
+            HAS_MEMBERS.into()
+        } else {
+            state
+        })
     }
 
     fn commits(&self, coordinator: &GroupCoordinator) -> Vec<CommitPartition> {
         let due = self.offsets.iter().filter(|one| {
             let own = coordinator.offset(&self.group, &one.partition);
-            own.is_none_or(|own| one.replaces(own.offset, own.leader_epoch == COPIED_EPOCH))
+            own.is_none_or(|own| {
+                let is_copied = own.leader_epoch == COPIED_EPOCH;
+                let is_old = now_ms().saturating_sub(own.commit_timestamp_ms) > REFRESH_MS;
+                is_copied && is_old || one.replaces(own.offset, is_copied)
+            })
         });
         let commit = |one: &CopiedOffset| CommitPartition {
             topic: one.partition.topic.to_string(),

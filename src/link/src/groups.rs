@@ -2,30 +2,47 @@
 //! passes the mirror's high watermark.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use kafka_protocol::messages as m;
 use strandline_client::{ClientError, check, committed};
+use strandline_metadata::config::group_def;
+use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation};
 use strandline_metadata::link::{Link, MirrorState};
+use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::{Offset, TopicPartition};
 use strandline_wire::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedOffsets,
 };
+use strandline_wire::{ErrorCode, text};
 
 use crate::Links;
 use crate::commits::{CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS};
 use crate::operations::compile;
-use crate::source::{Source, describe};
+use crate::source::{REQUEST_TIMEOUT, Source, describe};
 use crate::status::{GroupStatus, Progress, SyncReport};
 
+/// The first version of OffsetFetch that tells of open transactions.
+const STABLE_OFFSETS: i16 = 7;
 const CONCURRENT_GROUPS: usize = 16;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-const ACTIVE: &str = "followed: it has members at the source";
+const ACTIVE: &str = "followed: it has members at the source, or still commits there";
+/// A consumer that assigns its partitions itself is no member. Five seconds are the default between its commits.
+const QUIET: Duration = Duration::from_secs(5);
 const BEHIND: &str = "behind the source until the mirror has caught up";
 
-type Offsets = HashMap<TopicPartition, Offset>;
+/// A group at its last look.
+#[derive(Clone, Default)]
+struct Seen {
+    /// The offsets of the last successful copy of each partition.
+    copied: HashMap<TopicPartition, Offset>,
+    /// The source's offsets, and their last change.
+    offsets: HashMap<TopicPartition, Offset>,
+    changed: Option<Instant>,
+    is_share_group: bool,
+}
 
 #[derive(Clone, Copy)]
 pub(crate) struct SourceGroup {
@@ -35,13 +52,12 @@ pub(crate) struct SourceGroup {
 
 #[derive(Default)]
 pub(crate) struct GroupCopier {
-    /// The offsets of the last successful copy.
-    copied: HashMap<String, Offsets>,
+    seen: HashMap<String, Seen>,
 }
 
 struct GroupCopy {
     state: String,
-    copied: Option<Offsets>,
+    seen: Seen,
     /// The reason why the group keeps a promotion waiting.
     obstacle: Option<String>,
 }
@@ -92,7 +108,7 @@ impl GroupCopier {
         {
             return None;
         }
-        let groups = match list_groups(link, source).await {
+        let mut groups = match list_groups(link, source).await {
             Ok(groups) => groups,
             Err(problem) => {
                 let problem = format!("committed offsets are not copied: {problem}");
@@ -101,8 +117,15 @@ impl GroupCopier {
                 return Some(problem);
             }
         };
-        self.copied.retain(|group, _| groups.contains_key(group));
-        let copied = &self.copied;
+        // A listing lacks the groups of a coordinator that is down. Their offsets tell whether they are gone.
+        for (group, seen) in &self.seen {
+            let unlisted = SourceGroup {
+                may_have_members: false,
+                is_share_group: seen.is_share_group,
+            };
+            groups.entry(group.clone()).or_insert(unlisted);
+        }
+        let seen = &self.seen;
         let copies = groups.into_iter().map(|(group, listed)| async move {
             let copy = copy_group(
                 links,
@@ -110,7 +133,7 @@ impl GroupCopier {
                 source,
                 progress,
                 (&group, listed),
-                copied.get(&group),
+                seen.get(&group),
             )
             .await;
             (group, copy)
@@ -123,11 +146,13 @@ impl GroupCopier {
         let mut obstacle = None;
         for (group, copy) in copies {
             let state = match copy {
-                Ok(None) => continue,
+                Ok(None) => {
+                    self.seen.remove(&group);
+                    continue;
+                }
                 Ok(Some(copy)) => {
                     obstacle = obstacle.or(copy.obstacle);
-                    self.copied
-                        .extend(copy.copied.map(|offsets| (group.clone(), offsets)));
+                    self.seen.insert(group.clone(), copy.seen);
                     copy.state
                 }
                 Err(problem) => {
@@ -154,14 +179,34 @@ async fn copy_group(
     source: &Source,
     progress: &Progress,
     (group, listed): (&str, SourceGroup),
-    before: Option<&Offsets>,
+    before: Option<&Seen>,
 ) -> Result<Option<GroupCopy>, String> {
+    let image = links.image();
+    if !listed.is_share_group
+        && image
+            .links()
+            .mirrors_of(&link.name)
+            .any(|mirror| mirror.state == MirrorState::Promoting)
+    {
+        check_stable(&image, source, group)
+            .await
+            .map_err(describe)?;
+    }
     let found = read_offsets(source, group, listed)
         .await
         .map_err(describe)?;
-    let is_active = listed.may_have_members;
-    let mut copied = Offsets::new();
-    let image = links.image();
+    let mut seen = before.cloned().unwrap_or_default();
+    seen.is_share_group = listed.is_share_group;
+    seen.offsets = found
+        .iter()
+        .map(|(partition, at, _)| (partition.clone(), *at))
+        .collect();
+    if before.is_some_and(|before| before.offsets != seen.offsets) {
+        seen.changed = Some(Instant::now());
+    }
+    let is_active = listed.may_have_members || seen.changed.is_some_and(|at| at.elapsed() < QUIET);
+    let mut copied = Vec::new();
+    let mut waiting = Vec::new();
     let mut offsets = Vec::new();
     let mut is_behind = false;
     let mut is_promoted = false;
@@ -177,42 +222,46 @@ async fn copy_group(
         };
         let own = progress.get(&partition).filter(|_| mirror.state.copies());
         is_promoted |= mirror.state == MirrorState::Promoting;
-        let Some(end) = own.map(|own| own.high_watermark) else {
+        let Some((end, source_end)) = own.map(|own| (own.high_watermark, own.source_end)) else {
             is_behind = true;
+            waiting.push(partition);
             continue;
         };
-        is_behind |= at > end;
+        is_behind |= at > end && source_end != Some(end);
         if is_active && at < end && mirror.state == MirrorState::Promoting {
             obstacle = Some(format!(
                 "group {group} still consumes {partition} at the source"
             ));
         }
         let offset = at.min(end);
-        let last = before.and_then(|before| before.get(&partition));
+        let last = seen.copied.get(&partition);
         // A share group's coordinator cannot tell a copy from a reset, so it is told of every step.
-        let (seen, if_unknown) = if listed.is_share_group {
+        let (step, if_unknown) = if listed.is_share_group {
             (offset, true)
         } else {
             (at, false)
         };
-        copied.insert(partition.clone(), seen);
+        copied.push((partition.clone(), step));
         offsets.push(CopiedOffset {
-            is_changed: last.map_or(if_unknown, |last| *last != seen),
+            is_changed: last.map_or(if_unknown, |last| *last != step),
             partition,
             offset,
             metadata,
         });
     }
-    if offsets.is_empty() {
+    if offsets.is_empty() && waiting.is_empty() {
         return Ok(None);
     }
     let request = CopyOffsets {
         group: group.to_owned(),
         offsets,
+        link: link.name.clone(),
+        waiting,
     };
     let (_, coordinator) = links.coordinator(group).await?;
     let peers = &links.connections;
     let state = if listed.is_share_group {
+        copy_share_settings(links, source, group).await?;
         peers
             .request(coordinator, &CopyShareOffsets(request), COMMIT_TIMEOUT)
             .await
@@ -225,8 +274,11 @@ async fn copy_group(
             "group {group} has other offsets at the source; stop its members in this cluster to get them"
         ));
     }
+    if state != HAS_MEMBERS {
+        seen.copied.extend(copied);
+    }
     Ok(Some(GroupCopy {
-        copied: (state != HAS_MEMBERS).then_some(copied),
+        seen,
         state: match &*state {
             EXACT if is_behind => BEHIND.into(),
             // The group was listed before its offsets were read, so an empty one has no later commit.
@@ -235,6 +287,64 @@ async fn copy_group(
         },
         obstacle,
     }))
+}
+
+/// Fails while an open transaction has an offset of the group in a mirror that is being promoted.
+async fn check_stable(
+    image: &ClusterImage,
+    source: &Source,
+    group: &str,
+) -> Result<(), ClientError> {
+    let channel = source
+        .cluster
+        .broker(source.cluster.coordinator(group).await?)
+        .await?;
+    let version = channel
+        .version_of::<m::OffsetFetchRequest>()?
+        .min(STABLE_OFFSETS);
+    let request = m::OffsetFetchRequest::default()
+        .with_group_id(m::GroupId(text(group)))
+        .with_topics(None)
+        .with_require_stable(version == STABLE_OFFSETS);
+    let response = channel
+        .call_version(&request, version, REQUEST_TIMEOUT)
+        .await?;
+    if response.error_code != ErrorCode::GroupIdNotFound.code() {
+        check(group, response.error_code, None)?;
+    }
+    let promoting = response.topics.iter().filter(|topic| {
+        let mirror = image
+            .topic(&topic.name)
+            .and_then(|topic| image.links().mirror(topic.id));
+        mirror.is_some_and(|mirror| mirror.state == MirrorState::Promoting)
+    });
+    let mut partitions = promoting.flat_map(|topic| &topic.partitions);
+    partitions.try_for_each(|one| check("an open transaction", one.error_code, None))
+}
+
+/// A value that is set in this cluster stays.
+async fn copy_share_settings(links: &Links, source: &Source, group: &str) -> Result<(), String> {
+    let (resource, image) = (ConfigResource::Group(group.into()), links.image());
+    let settings = source.share_settings(group).await?.into_iter();
+    let due = settings.filter(|(key, value)| {
+        !image.configs(&resource).contains_key(key)
+            && group_def(key).is_some_and(|def| def.default.as_ref() != Some(value))
+    });
+    let set = |(key, value)| ConfigChange {
+        key,
+        operation: ConfigOperation::Set,
+        value: Some(value),
+    };
+    let changes: Vec<_> = due.map(set).collect();
+    if !changes.is_empty() {
+        let command = Command::AlterConfigs { resource, changes };
+        links
+            .node
+            .submit(command, false)
+            .await
+            .map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 /// With their metadata strings. A share group has its start offsets.
@@ -264,7 +374,9 @@ async fn read_offsets(
         .cluster
         .call_coordinator(group, &request, code)
         .await?;
-    check(group, code(&response), None)?;
+    if code(&response) != ErrorCode::GroupIdNotFound.code() {
+        check(group, code(&response), None)?;
+    }
     let mut offsets = Vec::new();
     for topic in response.groups.iter().flat_map(|one| &one.topics) {
         for one in &topic.partitions {

@@ -1,6 +1,7 @@
 //! Decides when the mirrors that are being promoted become writable, all in one commit. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::TopicImage;
@@ -12,6 +13,8 @@ use crate::sync::{SourceEnds, missing_partition, partitions_of};
 
 /// The source's end offsets must stand still for this time.
 const QUIET: Duration = Duration::from_secs(5);
+/// The first end offsets of a longer read may be out of date.
+const LONGEST_READ: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct Promotion {
@@ -22,14 +25,14 @@ pub(crate) struct Promotion {
 
 impl Promotion {
     /// The error is an obstacle that may pass. A write at the source cancels the promotion, which
-    /// would otherwise happen in some later pause of its producers.
+    /// would otherwise happen in some later pause of its producers. `read` is the time in which `ends` were read.
     pub fn decide(
         &mut self,
         mirrors: &[(&Mirror, &TopicImage)],
         ends: &SourceEnds,
         progress: &Progress,
         group_obstacle: Option<String>,
-        now: Instant,
+        read: Range<Instant>,
     ) -> Result<Option<LinkCommand>, String> {
         let before = std::mem::take(self);
         let mut end_offsets = BTreeMap::<_, Vec<_>>::new();
@@ -63,11 +66,14 @@ impl Promotion {
         }
         let since = *self
             .since
-            .insert(before.since.filter(|_| is_known).unwrap_or(now));
+            .insert(before.since.filter(|_| is_known).unwrap_or(read.end));
         match obstacle.or(group_obstacle) {
             _ if mirrors.is_empty() => Ok(None),
             Some(obstacle) => Err(obstacle),
-            None if now.saturating_duration_since(since) < QUIET => Err(format!(
+            None if read.end.duration_since(read.start) > LONGEST_READ => {
+                Err("the source is slow to tell its end offsets".into())
+            }
+            None if read.start.saturating_duration_since(since) < QUIET => Err(format!(
                 "the source must get no records for {} s",
                 QUIET.as_secs()
             )),
@@ -92,5 +98,36 @@ fn lagging(name: &TopicPartition, source_end: i64, progress: &Progress) -> Optio
             Some(format!("{name} is not yet compared with the source"))
         }
         Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::link::Link;
+    use strandline_metadata::{ClusterImage, MetadataRecord};
+    use strandline_types::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_slow_read_is_no_quiet_time() {
+        let id = TopicId(uuid::Uuid::nil());
+        let mut image = ClusterImage::default();
+        image.apply(MetadataRecord::Topic {
+            name: "t".into(),
+            id,
+        });
+        let mirrors = [(
+            &Mirror::new(id, &Link::default(), id),
+            &**image.topic("t").unwrap(),
+        )];
+        let (mut promotion, began) = (Promotion::default(), Instant::now());
+        let is_promoted = [(0, 4), (8, 8), (9, 15), (15, 15)].map(|(start, end)| {
+            let read = began + Duration::from_secs(start)..began + Duration::from_secs(end);
+            promotion
+                .decide(&mirrors, &SourceEnds::new(), &Progress::new(), None, read)
+                .is_ok()
+        });
+        assert_eq!(is_promoted, [false, false, false, true]);
     }
 }

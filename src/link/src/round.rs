@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::Links;
 use crate::copier::{Copier, Fault, Rules};
 use crate::fetcher::RETRY;
-use crate::slot::{Slot, lag_limit_ms};
+use crate::slot::{MIN_LAG_LIMIT_MS, Slot, history_end, lag_limit_ms};
 use crate::source::{REQUEST_TIMEOUT, Source, SourceLeader, describe};
 
 /// The first version that names topics by id.
@@ -277,11 +277,13 @@ async fn copy(
     let config = slot.partition.config();
     let lag_limit_ms = lag_limit_ms(mirror);
     let lag_ms = asked_ms.saturating_sub(mirror.caught_up_ms.max(slot.progress.caught_up_ms));
+    let is_history = copier.end_offset() < history_end(mirror, &slot.partition);
+    let least_ms = if is_history { MIN_LAG_LIMIT_MS } else { 0 };
     let rules = Rules {
         leader_epoch: slot.leader_epoch,
         producer_mask: mirror.producer_mask,
         is_compacted: config.cleanup_policy.compact || lag_limit_ms.is_some(),
-        is_outdated: lag_limit_ms.is_some_and(|limit| lag_ms > limit),
+        is_outdated: lag_limit_ms.is_some_and(|limit| lag_ms > limit.max(least_ms)),
     };
     let end_offset = copier.end_offset();
     let batches = copier.accept(&records, data.high_watermark, rules)?;

@@ -19,8 +19,8 @@ const MIN_FREE_BYTES: u64 = 32 << 20;
 /// Enough for the largest gap.
 const MAX_TRAILING_PLACEHOLDERS: usize = 4096;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// A shorter `delete.retention.ms` counts as this, or no copy of such a topic could begin.
-const MIN_LAG_LIMIT_MS: i64 = 600_000;
+/// For the history, a shorter `delete.retention.ms` counts as this, or no such copy could begin.
+pub(crate) const MIN_LAG_LIMIT_MS: i64 = 600_000;
 
 #[derive(Clone, Default)]
 pub(crate) struct CopyProgress {
@@ -49,8 +49,13 @@ pub(crate) fn lag_limit_ms(mirror: &Mirror) -> Option<i64> {
     settings
         .get("cleanup.policy")
         .filter(|policy| policy.contains("compact"))?;
-    let retention_ms: i64 = settings.get("delete.retention.ms")?.parse().ok()?;
-    Some(retention_ms.max(MIN_LAG_LIMIT_MS))
+    settings.get("delete.retention.ms")?.parse().ok()
+}
+
+/// The first offset that was written after the mirror's creation.
+pub(crate) fn history_end(mirror: &Mirror, partition: &Partition) -> Offset {
+    let number = partition.topic_partition.partition as usize;
+    mirror.history_ends.get(number).copied().unwrap_or(0)
 }
 
 impl Slot {
@@ -134,9 +139,8 @@ impl Links {
         let mut end = view.log_end_offset;
         for _ in 0..MAX_TRAILING_PLACEHOLDERS {
             if end == 0 {
-                let number = partition.topic_partition.partition as usize;
                 let mirror = partition.mirror().ok_or("the topic is no mirror")?;
-                let history_end = mirror.history_ends.get(number).copied().unwrap_or(0);
+                let history_end = history_end(&mirror, partition);
                 return Ok(Copier::new(
                     view.log_end_offset,
                     Tail::Fresh { history_end },

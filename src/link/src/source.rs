@@ -22,6 +22,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The link's own loops repeat a request after this time.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 32;
 const TOPICS_IN_A_REQUEST: usize = 500;
 
 /// Their effective values are copied, because this cluster's defaults could delete history.
@@ -80,6 +81,17 @@ pub fn check_sources(file: &BrokerConfig) -> Result<(), SettingsError> {
     link_names(file)
         .into_iter()
         .try_for_each(|name| Source::read(file, name).map(drop))
+}
+
+/// A compacted topic ignores its retention. A mirror with another `cleanup.policy` must not apply it either.
+fn without_idle_limits(mut settings: TopicSettings) -> TopicSettings {
+    if settings
+        .get("cleanup.policy")
+        .is_some_and(|policy| !policy.contains("delete"))
+    {
+        settings.extend(["retention.ms", "retention.bytes"].map(|key| (key.into(), "-1".into())));
+    }
+    settings
 }
 
 impl SourceMetadata {
@@ -241,27 +253,50 @@ impl Source {
         &self,
         topics: &[&str],
     ) -> Result<HashMap<String, Result<TopicSettings, String>>, String> {
+        self.describe_settings(TOPIC_RESOURCE, topics, &COPIED_SETTINGS)
+            .await
+    }
+
+    /// The settings that decide which records a share group gets.
+    pub async fn share_settings(&self, group: &str) -> Result<TopicSettings, String> {
+        let keys = ["share.auto.offset.reset", "share.isolation.level"];
+        let described = self
+            .describe_settings(GROUP_RESOURCE, &[group], &keys)
+            .await?;
+        described
+            .into_values()
+            .next()
+            .ok_or("the source lacks its settings")?
+    }
+
+    async fn describe_settings(
+        &self,
+        resource_type: i8,
+        names: &[&str],
+        keys: &[&str],
+    ) -> Result<HashMap<String, Result<TopicSettings, String>>, String> {
         let mut all = HashMap::new();
-        for names in topics.chunks(TOPICS_IN_A_REQUEST) {
+        for names in names.chunks(TOPICS_IN_A_REQUEST) {
             let resources = names.iter().map(|name| {
                 DescribeConfigsResource::default()
-                    .with_resource_type(TOPIC_RESOURCE)
+                    .with_resource_type(resource_type)
                     .with_resource_name(text(*name))
-                    .with_configuration_keys(Some(COPIED_SETTINGS.map(text).into()))
+                    .with_configuration_keys(Some(keys.iter().map(|key| text(*key)).collect()))
             });
             let request = m::DescribeConfigsRequest::default().with_resources(resources.collect());
             for result in self.call(&request).await?.results {
                 let copied = result
                     .configs
                     .iter()
-                    .filter(|one| COPIED_SETTINGS.contains(&&*one.name));
+                    .filter(|one| keys.contains(&&*one.name));
                 let values = copied.filter_map(|one| {
                     Some((one.name.to_string(), one.value.as_ref()?.to_string()))
                 });
                 let read = check("DescribeConfigs at the source", result.error_code, None);
                 all.insert(
                     result.resource_name.to_string(),
-                    read.map(|()| values.collect()).map_err(describe),
+                    read.map(|()| without_idle_limits(values.collect()))
+                        .map_err(describe),
                 );
             }
         }

@@ -82,7 +82,7 @@ pub struct PartitionProgress {
     #[n(2)]
     pub(crate) last_stable_offset: Offset,
     #[n(3)]
-    source_end: Option<Offset>,
+    pub(crate) source_end: Option<Offset>,
     /// 0 if this leader has not yet had all records of the source.
     #[n(4)]
     pub(crate) caught_up_ms: TimestampMs,

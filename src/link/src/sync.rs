@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use strandline_metadata::link::{Link, LinkCommand, Mirror, MirrorState};
 use strandline_metadata::{ClusterImage, TopicImage};
-use strandline_types::{Offset, TopicPartition};
+use strandline_types::{OFFSETS_TOPIC, Offset, TopicPartition};
 use strandline_wire::special_timestamp::LATEST;
 
 use crate::groups::GroupCopier;
 use crate::operations::{add_mirror, matching_topics};
 use crate::promotion::Promotion;
-use crate::slot::lag_limit_ms;
+use crate::slot::{MIN_LAG_LIMIT_MS, lag_limit_ms};
 use crate::source::{Source, SourceMetadata};
 use crate::status::{Progress, SyncReport};
 use crate::{Links, lock};
@@ -162,6 +162,16 @@ impl Synchroniser {
                     topic.name
                 ));
             }
+            let replaced = metadata
+                .topic(&topic.name)
+                .ok()
+                .and_then(|found| found.replaces(mirror));
+            if let Some(reason) = replaced.filter(|_| !mirror.is_read_only()) {
+                report.problems.push(format!(
+                    "{}: {reason} since the promotion, and is not copied",
+                    topic.name
+                ));
+            }
             if let Some(next) = missing_partition(topic, &ends) {
                 report
                     .problems
@@ -189,9 +199,23 @@ impl Synchroniser {
             .into_iter()
             .filter(|(m, _)| m.state == MirrorState::Promoting)
             .collect();
+        // The groups may have taken long, and a promotion must not rest on old end offsets.
+        let (mut ends, mut progress, mut began) = (ends, progress, Instant::now());
+        if !promoting.is_empty() {
+            progress = self.links.gather_progress(&link.name).await;
+            began = Instant::now();
+            ends = source.topic_offsets(&metadata, &names, LATEST).await;
+        }
+        let offsets = metadata
+            .topic(OFFSETS_TOPIC)
+            .into_iter()
+            .flat_map(|topic| topic.partitions.values());
+        let is_leaderless = offsets.copied().any(|leader| leader.is_none());
+        let unready = unready
+            .or(is_leaderless.then(|| "some groups of the source have no coordinator".into()));
         match self
             .promotion
-            .decide(&promoting, &ends, &progress, unready, Instant::now())
+            .decide(&promoting, &ends, &progress, unready, began..Instant::now())
         {
             Ok(Some(command)) => report.problems.extend(
                 self.links
@@ -219,6 +243,7 @@ impl Synchroniser {
             .map(|(mirror, topic)| (&*topic.name, (mirror, topic)))
             .collect();
         let mut names = matching_topics(link, metadata).map_err(|error| error.to_string())?;
+        names.retain(|name| !link.promoted.contains(*name));
         for name in names
             .iter()
             .filter(|name| !link.adds_topics && !known.contains_key(**name))
@@ -280,9 +305,9 @@ impl Synchroniser {
         let times =
             partitions_of(topic).map(|name| progress.get(&name).map_or(0, |at| at.caught_up_ms));
         let time_ms = times.min().unwrap_or(0);
-        if lag_limit_ms(mirror)
-            .is_some_and(|limit| time_ms.saturating_sub(mirror.caught_up_ms) > limit / 8)
-        {
+        if lag_limit_ms(mirror).is_some_and(|limit| {
+            time_ms.saturating_sub(mirror.caught_up_ms) > limit.max(MIN_LAG_LIMIT_MS) / 8
+        }) {
             drop(
                 self.links
                     .commit(LinkCommand::NoteCaughtUp(topic.id, time_ms))

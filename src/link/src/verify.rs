@@ -206,10 +206,10 @@ impl Verification<'_> {
             offsets: offsets.clone(),
             items: VecDeque::new(),
         };
-        let mirror_reader = reader(Box::new(move |request| {
+        let mut mirror_reader = reader(Box::new(move |request| {
             (self.local)(leader, FETCH_VERSION, request)
         }));
-        let source_reader = reader(Box::new(move |request| {
+        let mut source_reader = reader(Box::new(move |request| {
             Box::pin(async move {
                 let channel = self.source.cluster.broker(theirs).await.map_err(describe)?;
                 let version = channel.version_of::<m::FetchRequest>().map_err(describe)?;
@@ -219,28 +219,42 @@ impl Verification<'_> {
                     .map_err(describe)
             })
         }));
-        let (equal, unmatched) =
-            compare(source_reader, mirror_reader, lag_limit_ms(mirror).is_some()).await?;
-        let has_later_records = end.max(own.high_watermark) > copied_end;
+        let is_compacted = lag_limit_ms(mirror).is_some();
+        let (equal, mut unmatched) =
+            compare(&mut source_reader, &mut mirror_reader, is_compacted).await?;
+        let compared = (copied_end - start.max(offsets.start)).max(0) - unmatched.len() as i64;
+        if !unmatched.is_empty() {
+            // A later record of the same key lets one side compact earlier.
+            let leaders = self
+                .metadata
+                .leader(name)
+                .map(|leader| (name.clone(), leader));
+            let end = *self
+                .source
+                .offsets(leaders, LATEST)
+                .await
+                .get(name)
+                .ok_or(silent)?;
+            source_reader
+                .forget_keys(copied_end..end, &mut unmatched)
+                .await?;
+            mirror_reader
+                .forget_keys(copied_end..own.high_watermark, &mut unmatched)
+                .await?;
+        }
         match unmatched.values().min() {
-            Some(offset) if !has_later_records => Err(format!(
+            Some(offset) => Err(format!(
                 "the last value of the key at offset {offset} differs"
             )),
-            _ => {
-                let compared = (copied_end - start.max(offsets.start)).max(0);
-                Ok((
-                    equal,
-                    end.saturating_sub(start) - compared + unmatched.len() as i64,
-                ))
-            }
+            None => Ok((equal, end.saturating_sub(start) - compared)),
         }
     }
 }
 
 /// Returns the number of equal records, and the keys whose last record is on one side only.
 async fn compare<'a>(
-    mut source: Reader<'a>,
-    mut mirror: Reader<'a>,
+    source: &mut Reader<'a>,
+    mirror: &mut Reader<'a>,
     is_compacted: bool,
 ) -> Result<(u64, HashMap<u64, Offset>), String> {
     let mut equal = 0;
@@ -256,7 +270,7 @@ async fn compare<'a>(
         let Some(offset) = fronts.into_iter().flatten().min() else {
             return Ok((equal, unmatched));
         };
-        match [&mut source, &mut mirror]
+        match [&mut *source, &mut *mirror]
             .map(|reader| reader.items.pop_front_if(|item| item.offset == offset))
         {
             [Some(theirs), Some(own)] if theirs == own => {
@@ -285,6 +299,21 @@ async fn compare<'a>(
 }
 
 impl Reader<'_> {
+    async fn forget_keys(
+        &mut self,
+        offsets: Range<Offset>,
+        keys: &mut HashMap<u64, Offset>,
+    ) -> Result<(), String> {
+        self.offsets = offsets;
+        while !self.offsets.is_empty() && !keys.is_empty() {
+            self.fill().await?;
+            for item in self.items.drain(..) {
+                keys.remove(&item.key);
+            }
+        }
+        Ok(())
+    }
+
     /// Leaves no item only at the end.
     async fn fill(&mut self) -> Result<(), String> {
         let mut empty_fetches = 0;

@@ -36,6 +36,10 @@ pub struct Link {
     /// False while the link is paused, and when all its mirrors are promoted.
     #[n(6)]
     pub adds_topics: bool,
+    /// The topics that have become writable. After a deletion they are not copied again.
+    #[n(7)]
+    #[cbor(default)]
+    pub promoted: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -215,11 +219,21 @@ impl LinkImage {
         links.chain(mirrors.map(RecordExtension::Mirror))
     }
 
-    /// For a restored cluster, which copies nothing before an operator resumes its links.
-    pub fn paused_records(&self) -> impl Iterator<Item = RecordExtension> {
-        self.records().map(|mut record| {
+    /// For a restored cluster, which copies nothing before an operator resumes its links. A
+    /// mirror that has lost records fails, because its log would go on behind the gap.
+    pub fn paused_records(
+        &self,
+        has_gap: impl Fn(TopicId) -> bool,
+    ) -> impl Iterator<Item = RecordExtension> {
+        self.records().map(move |mut record| {
             match &mut record {
                 RecordExtension::Link(link) => link.adds_topics = false,
+                RecordExtension::Mirror(mirror)
+                    if mirror.is_read_only() && has_gap(mirror.topic_id) =>
+                {
+                    mirror.state = MirrorState::Failed;
+                    mirror.reason = Some("the restore point lacked some of its records".into());
+                }
                 RecordExtension::Mirror(mirror) if mirror.state.copies() => {
                     mirror.state = MirrorState::Paused;
                 }

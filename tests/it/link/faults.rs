@@ -237,12 +237,6 @@ async fn one_retention_limit_of_a_mirror_lifts_the_other() {
     let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
     post(&target, CREATE).await;
     wait_for_offset(&target, "t", LATEST, 10).await;
-    let browser = crate::console::Browser::at(target.http_address());
-    let has_limit = async || {
-        let settings = browser.ok("describe_settings", json!({"topic": "t"})).await;
-        settings.to_string().contains("777000")
-    };
-    assert!(has_limit().await);
     set(
         &target,
         TOPIC_RESOURCE,
@@ -250,5 +244,95 @@ async fn one_retention_limit_of_a_mirror_lifts_the_other() {
         &[("retention.ms", "31536000000")],
     )
     .await;
-    assert!(!has_limit().await);
+    act(&target, "failover").await;
+    let browser = crate::console::Browser::at(target.http_address());
+    let settings = browser
+        .ok("describe_settings", json!({"topic": "t"}))
+        .await
+        .to_string();
+    assert!(settings.contains("31536000000") && !settings.contains("777000"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_pause_that_may_miss_a_tombstone_fails_the_mirror_and_verify_finds_the_key() {
+    let source = start_source(&[("log.cleaner.backoff.ms", "50")]).await;
+    let compact = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "50"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", "1"),
+    ];
+    filled(&source, "t", &compact, 0).await;
+    let write = async |key: &'static str, value: Option<&'static str>| {
+        let keyed = RecordToWrite {
+            key: Some(key.into()),
+            value: value.map(Into::into),
+            ..record("")
+        };
+        let timed = RecordToWrite {
+            timestamp: std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64,
+            ..keyed
+        };
+        source
+            .client()
+            .await
+            .produce("t", 0, Compression::None, &[timed])
+            .await
+            .unwrap();
+    };
+    write("gone", Some("secret")).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 1).await;
+    act(&target, "pause").await;
+    write("gone", None).await;
+    eventually("the tombstone is removed", || async {
+        write("other", Some("stays")).await;
+        (consume(&source.address(), "t", false)
+            .await?
+            .first()?
+            .offset
+            > 1)
+        .then_some(())
+    })
+    .await;
+    let verified = post(&target, "/links/verify?name=old").await;
+    assert_eq!(
+        verified[0]["faults"],
+        json!(["t-0: the last value of the key at offset 0 differs"])
+    );
+    act(&target, "resume").await;
+    shows(
+        &target.http_address(),
+        "/mirrors/0/problem",
+        "longer than delete.retention.ms",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_that_a_restore_leaves_with_a_gap_fails() {
+    let source = start_source(&[]).await;
+    filled(&source, "t", &[], 10).await;
+    let mut target =
+        TestBroker::start_tiered(&[(SERVERS, &source.address()), crate::recovery::ON_REQUEST])
+            .await;
+    post(
+        &target,
+        &format!("{CREATE}&settings={{%22strandline.remote.restore.point.enable%22:%22false%22}}"),
+    )
+    .await;
+    wait_for_offset(&target, "t", LATEST, 10).await;
+    crate::recovery::take_point(&target.http_address()).await;
+    crate::recovery::lose(&mut target).await;
+    crate::server::restore::run(&target.settings(), |_| {})
+        .await
+        .unwrap();
+    target.resume().await;
+    shows(
+        &target.http_address(),
+        "/mirrors/0/problem",
+        "the restore point lacked",
+    )
+    .await;
 }

@@ -1,6 +1,6 @@
 //! The offsets of groups, and the command's verdict on a promotion.
 
-use strandline_client::{commit_offsets, committed};
+use strandline_client::{CommittedOffset, GroupMetadata, commit_offsets, committed};
 use strandline_wire::share::{DescribeShareGroupOffsetsRequest, RequestedOffsets};
 
 use super::*;
@@ -72,8 +72,30 @@ async fn a_copied_offset_follows_a_rewind_and_a_reset_outlasts_a_restart() {
     )
     .await;
     is_at(&target, "a", 5).await;
+    act(&target, "pause&topic=a").await;
+    shows(
+        &target.http_address(),
+        "/groups/0/state",
+        "behind the source",
+    )
+    .await;
     commit(&source, "a", 90).await;
+    act(&target, "resume").await;
     is_at(&target, "a", 90).await;
+    assert!(
+        run_tool(
+            &source.address(),
+            "kafka-consumer-groups",
+            "--delete-offsets --group g --topic b"
+        )
+        .await
+    );
+    shows(
+        &target.http_address(),
+        "/groups/0/state",
+        "that the source has deleted",
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,6 +132,8 @@ async fn a_share_group_gets_its_start_offsets() {
             topics: None,
         }],
     };
+    let isolate = "--alter --group queue --add-config share.isolation.level=read_committed";
+    assert!(run_tool(&source.address(), "kafka-configs", isolate).await);
     for (reset, expected) in [("--to-earliest", 0), ("--to-latest", 100)] {
         let arguments = format!("--reset-offsets --group queue --topic a {reset} --execute");
         assert!(run_tool(&source.address(), "kafka-share-groups", &arguments).await);
@@ -131,4 +155,64 @@ async fn a_share_group_gets_its_start_offsets() {
         .await;
     }
     shows(&target.http_address(), "/groups/1", r#""exact""#).await;
+    let resource = m::describe_configs_request::DescribeConfigsResource::default()
+        .with_resource_type(32)
+        .with_resource_name("queue".into());
+    let request = m::DescribeConfigsRequest::default().with_resources(vec![
+        resource.with_configuration_keys(Some(vec!["share.isolation.level".into()])),
+    ]);
+    let described = client_of(&target).call_any("test", &request).await.unwrap();
+    assert_eq!(
+        described.results[0].configs[0].value.as_deref(),
+        Some("read_committed")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_without_members_hold_a_promotion_back_and_a_promoted_name_stays_free() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    act(&target, "promote&topic=a").await;
+    commit(&source, "a", 81).await;
+    shows(&http, "/promotion_obstacle", "still consumes a-0").await;
+    shows(&http, "/mirrors/0/state", "promoted").await;
+    is_at(&target, "a", 81).await;
+    delete_topic(&source.address(), "a").await;
+    filled(&source, "a", &[], 10).await;
+    shows(&http, "/problems", "created again since the promotion").await;
+    delete_topic(&target.address(), "a").await;
+    filled(&source, "c", &[], 10).await;
+    shows(&http, "/mirrors/1/topic", "c").await;
+    shows(&http, "/mirrors/0/topic", "b").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_in_an_open_transaction_holds_a_promotion_back() {
+    let (source, target) = linked().await;
+    let open = producer(&source.address(), "p", None).await;
+    open.begin_transaction().unwrap();
+    let offset = CommittedOffset {
+        offset: 95,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    let group = GroupMetadata {
+        group_id: "g".into(),
+        generation: -1,
+        member_id: String::new(),
+        instance_id: None,
+    };
+    open.send_offsets_to_transaction(vec![(("a".into(), 0), offset)], group)
+        .await
+        .unwrap();
+    act(&target, "promote").await;
+    shows(
+        &target.http_address(),
+        "/promotion_obstacle",
+        "an open transaction",
+    )
+    .await;
+    open.commit_transaction().await.unwrap();
+    shows(&target.http_address(), "/mirrors/0/state", "promoted").await;
+    is_at(&target, "a", 95).await;
 }

@@ -143,7 +143,7 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
     };
     assert_eq!(
         [value("retention.ms"), value("max.message.bytes")],
-        ["888000000", "1048588"]
+        ["-1", "1048588"]
     );
     browser
         .until(
@@ -178,6 +178,8 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
     act(&target, "promote").await;
     shows(&http, "/mirrors/1/state", "promoted").await;
     offset_of_group(&new, 130).await;
+    let settings = browser.ok("describe_settings", json!({"topic": "t"})).await;
+    assert!(settings.to_string().contains(r#""value":"888000000""#));
     becomes_equal(&from, &to, "t").await;
 
     send_idempotently(&to, "new").await;

@@ -60,18 +60,18 @@ def scale(machine):
     """The partitions have the same size at N and at 10 N."""
     source = machine.node(4, host="127.0.0.1", voters=(4,)).start()
     cluster, records, work = Cluster(machine, 1, LINK).start(), 500, []
-    value = os.urandom(RECORD_BYTES)
+    value, unlinked = os.urandom(RECORD_BYTES), peak_megabytes(cluster.first)
     for count in (100, 1000):
         topic, node = f"t{count}", cluster.first
         source.create_topic(topic, f"--partitions {count}")
         send(producer_of(TO_SOURCE), topic, ((partition, None, value) for partition in range(count) for _ in range(records)))
-        memory, cpu, moved = peak_megabytes(node), cpu_seconds(node), loopback_bytes()
+        cpu, moved = cpu_seconds(node), loopback_bytes()
         link(f"create old --topics {topic}")
         seconds = wait_for("the copy", lambda count=count: time.sleep(0.2) or copied_offsets() == count * records, 300)
         cpu, moved = cpu_seconds(node) - cpu, (loopback_bytes() - moved) / (count * records * RECORD_BYTES)
         idle = loopback_bytes()
         time.sleep(10)
-        idle, memory = (loopback_bytes() - idle) / 10, peak_megabytes(node) - memory
+        idle, memory = (loopback_bytes() - idle) / 10, peak_megabytes(node) - unlinked
         assert f"{count * records} equal record(s); 0 offset" in link("verify old")
         began = time.monotonic()
         link("promote old")
@@ -92,7 +92,7 @@ def java(machine, name, *arguments):
 
 
 def orders(count):
-    """JSON that lz4 shrinks to about a third."""
+    """JSON that lz4 shrinks to about a fifth."""
     rng = random.Random(1)
 
     def order():
@@ -149,6 +149,7 @@ def speed(machine):
     maker.process.kill()
     raw = json.loads(sh(f"{os.environ['LOAD']} fetch {SOURCE} copied --partitions 12 --records {end}"))
     stored = raw["mb"] * records / end
+    os.sync()
     began = time.monotonic()
     sh(f"dd if=/dev/zero of={machine.directory}/raw bs=1M count={stored * MB / 2**20:.0f} conv=fsync status=none")
     disk = time.monotonic() - began

@@ -14,6 +14,8 @@ use crate::{
     ClusterImage, ClusterRecord, ConfigResource, MetadataRecord, PartitionImage, RecordExtension,
 };
 
+const LIMITS: [&str; 2] = ["retention.ms", "retention.bytes"];
+
 type Decided = Result<Vec<ClusterRecord>, Refusal>;
 
 pub(super) fn decide(
@@ -101,6 +103,7 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
     };
     let known = image.links.mirror(image.topic(name)?.id);
     let mut mirror = Mirror::clone(known.filter(|mirror| mirror.is_read_only())?);
+    let followed = without_limits(&mirror.source_settings);
     match command {
         Command::AlterConfigs { changes, .. } => {
             let set = changes
@@ -117,7 +120,7 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
             for change in changes {
                 if change.operation != ConfigOperation::Delete {
                     mirror.overridden.insert(change.key.clone());
-                } else if let Some(value) = mirror.source_settings.get(&change.key) {
+                } else if let Some(value) = followed.get(&change.key) {
                     mirror.overridden.remove(&change.key);
                     change.operation = ConfigOperation::Set;
                     change.value = Some(value.clone());
@@ -127,7 +130,7 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
         Command::ReplaceConfigs { configs, .. } => {
             configs.extend(lifted_limit(configs.keys()).map(|key| (key.into(), "-1".into())));
             mirror.overridden = configs.keys().cloned().collect();
-            for (key, value) in &mirror.source_settings {
+            for (key, value) in &followed {
                 configs.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
@@ -138,11 +141,19 @@ pub(super) fn note_overrides(image: &ClusterImage, command: &mut Command) -> Opt
 
 /// An archive with one limit of its own must not inherit the other from its source.
 fn lifted_limit<'a>(keys: impl Iterator<Item = &'a String> + Clone) -> Option<&'static str> {
-    match ["retention.ms", "retention.bytes"].map(|limit| keys.clone().any(|key| key == limit)) {
+    match LIMITS.map(|limit| keys.clone().any(|key| key == limit)) {
         [true, false] => Some("retention.bytes"),
         [false, true] => Some("retention.ms"),
         _ => None,
     }
+}
+
+/// Until its promotion, a mirror deletes only what its source has deleted. A copied limit could be
+/// out of date, and deleted records are never fetched again.
+fn without_limits(source_settings: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut settings = source_settings.clone();
+    settings.extend(LIMITS.map(|key| (key.into(), "-1".into())));
+    settings
 }
 
 fn record(mirror: Mirror) -> ClusterRecord {
@@ -241,7 +252,8 @@ fn act(image: &ClusterImage, action: LinkAction, name: &str, topic: Option<&str>
         (LinkAction::Failover, _) => {
             let ends = chosen.iter().map(|mirror| (mirror.topic_id, Vec::new()));
             let mut records = make_writable(image, &ends.collect());
-            records.extend(topic.is_none().then(|| adding_topics(link, false)));
+            records
+                .extend((chosen.is_empty() && topic.is_none()).then(|| adding_topics(link, false)));
             return Ok(records);
         }
         (_, Some(failed)) if action == LinkAction::Promote || topic.is_some() => {
@@ -274,7 +286,7 @@ fn add_mirror(
         return Ok(Vec::new());
     }
     check_placed(image)?;
-    topic.configs = mirror.source_settings.clone();
+    topic.configs = without_limits(&mirror.source_settings);
     topic.configs.extend(link.settings.clone());
     let policy = TopicConfig::resolve(&topic.configs, &context.broker).cleanup_policy;
     if context.remote_enabled && !policy.compact && !topic.configs.contains_key(TIER_KEY) {
@@ -294,7 +306,11 @@ fn follow_settings(
     name: &str,
     source_settings: BTreeMap<String, String>,
 ) -> Decided {
-    let changes = source_settings
+    let mut followed = without_limits(&source_settings);
+    // An archive must not begin to compact its history.
+    let is_archive = LIMITS.iter().any(|key| mirror.overridden.contains(*key));
+    followed.retain(|key, _| !is_archive || key != "cleanup.policy");
+    let changes = followed
         .iter()
         .filter(|(key, _)| !mirror.overridden.contains(*key));
     let changes = changes.map(|(key, value)| ConfigChange {
@@ -340,12 +356,26 @@ fn make_writable(
         let Some((mirror, topic)) = image.links.mirror(*id).zip(image.topic_by_id(*id)) else {
             continue;
         };
-        links.extend(
-            image
-                .links
-                .link(&mirror.link)
-                .map(|link| (&link.name, link)),
-        );
+        if let Some(link) = image.links.link(&mirror.link) {
+            let link = links.entry(&link.name).or_insert_with(|| Link::clone(link));
+            link.promoted.insert(topic.name.to_string());
+        }
+        let limits = LIMITS
+            .into_iter()
+            .filter(|key| !mirror.overridden.contains(*key));
+        records.extend(limits.map(|key| {
+            ClusterRecord::Base(MetadataRecord::Config {
+                resource: ConfigResource::Topic(topic.name.to_string()),
+                key: key.into(),
+                value: Some(
+                    mirror
+                        .source_settings
+                        .get(key)
+                        .map_or("-1", String::as_str)
+                        .into(),
+                ),
+            })
+        }));
         records.push(record(Mirror {
             state: MirrorState::Promoted,
             reason: None,
@@ -364,9 +394,9 @@ fn make_writable(
     }
     for (name, link) in links {
         let mut mirrors = image.links.mirrors_of(name);
-        if mirrors.all(|mirror| !mirror.is_read_only() || ends.contains_key(&mirror.topic_id)) {
-            records.push(adding_topics(link, false));
-        }
+        let has_more =
+            mirrors.any(|mirror| mirror.is_read_only() && !ends.contains_key(&mirror.topic_id));
+        records.push(adding_topics(&link, link.adds_topics && has_more));
     }
     records
 }

@@ -95,7 +95,18 @@ impl Restore<'_> {
             .chain(inherited_points(chosen.image.recovery(), &listed))
             .chain([MetadataRecord::UnplacedTopics(Some(unplaced))])
             .for_each(|record| image.apply(record));
-        for record in chosen.image.links().paused_records() {
+        let with_gaps = report
+            .topics
+            .iter()
+            .filter(|topic| topic.partitions.iter().any(|one| !one.lost.is_empty()));
+        let with_gaps: Vec<_> = with_gaps
+            .filter_map(|topic| Some(chosen.image.topic(&topic.topic)?.id))
+            .collect();
+        for record in chosen
+            .image
+            .links()
+            .paused_records(|id| with_gaps.contains(&id))
+        {
             image.apply_record(strandline_metadata::ClusterRecord::Extension(record));
         }
         self.format(image, &claim, directories, &mut report).await?;

@@ -167,6 +167,7 @@ pub async fn run(command: LinkCommand) -> Result<(), String> {
                 return Err(format!("{topic} is no mirror of link {}", selection.name));
             }
             print(&before, selection.output.json, |before| {
+                output::problems(before);
                 output::failover(selection.mirrors(before), execute);
             })
         }
@@ -276,7 +277,12 @@ async fn promote(selection: &Selection, timeout: Duration) -> Result<Vec<LinkSta
             ));
         }
         tokio::time::sleep(POLL).await;
-        links = selection.status().await?;
+        // The promotion goes on while this broker restarts.
+        match selection.status().await {
+            Ok(status) => links = status,
+            Err(error) if began.elapsed() >= timeout => return Err(error),
+            Err(_) => {}
+        }
     }
 }
 

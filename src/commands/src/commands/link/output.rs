@@ -100,10 +100,13 @@ pub(super) fn links(links: &[LinkStatus]) {
         link.promotion_obstacle
             .iter()
             .for_each(|obstacle| line("the promotion waits: ", obstacle));
-        link.problems
-            .iter()
-            .for_each(|problem| line("problem: ", problem));
+        problems(std::slice::from_ref(link));
     }
+}
+
+pub(super) fn problems(links: &[LinkStatus]) {
+    let all = links.iter().flat_map(|link| &link.problems);
+    all.for_each(|problem| line("problem: ", problem));
 }
 
 pub(super) fn verification(topics: &[VerifiedTopic]) {
