@@ -249,13 +249,19 @@ variable "bucket_noncurrent_version_days" {
 # --- Cost
 
 variable "expected_load" {
-  description = "For estimated_monthly_cost and the check of the disks: MB/s written by producers as compressed by them (5 for the estimate), days of retention, and the share of it that is read from remote storage."
+  description = "For estimated_monthly_cost and the check of the disks: MB/s written by producers as compressed by them (5 for the estimate), days of retention, the share of it that is read from remote storage, and the share in topics with strandline.relay.enable."
   type = object({
     produced_mb_per_second = optional(number)
     retention_days         = optional(number, 30)
     share_of_reads_cold    = optional(number, 0.1)
+    share_relayed          = optional(number, 0)
   })
   default = {}
+
+  validation {
+    condition     = var.expected_load.share_relayed >= 0 && var.expected_load.share_relayed <= 1
+    error_message = "share_relayed is a number from 0 to 1."
+  }
 }
 
 variable "prices" {

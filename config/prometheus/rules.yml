@@ -147,6 +147,13 @@ groups:
         annotations:
           summary: "{{ $value }} objects in the bucket are missing or corrupt. Repair them while replicas still have their records."
           runbook: Objects are missing or corrupt
+      - alert: StrandlineRelayFallback
+        expr: sum by (reason) (rate(strandline_relay_fallbacks_total{reason=~"store|memory|slow_client"}[5m])) > 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Relayed topics are replicated across zones at the full price, for the reason {{ $labels.reason }}."
+          runbook: The relay falls back
       - alert: StrandlineLinkProblem
         expr: sum(strandline_link_problems) > 0
         for: 5m

@@ -146,6 +146,22 @@ run "the_disks_of_the_production_example_fit_its_load" {
   }
 }
 
+run "the_relay_trades_replication_for_requests" {
+  command   = plan
+  state_key = "empty"
+
+  variables {
+    number_of_broker_nodes   = 6
+    broker_node_storage_info = { volume_size = 16000 }
+    expected_load            = { produced_mb_per_second = 30, share_relayed = 1 }
+  }
+
+  assert {
+    condition     = floor(output.estimated_monthly_cost.cross_zone) == 1067 && floor(output.estimated_monthly_cost.requests) == 436
+    error_message = "Without the relay, these are $3 916 and $20."
+  }
+}
+
 run "small_disks_are_a_warning" {
   command   = plan
   state_key = "empty"

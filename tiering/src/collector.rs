@@ -5,6 +5,7 @@ mod delete;
 mod schedule;
 
 use std::collections::{BTreeMap, HashSet};
+use std::time::SystemTime;
 
 use futures::future::ready;
 use futures::{StreamExt, TryStreamExt};
@@ -85,6 +86,23 @@ pub async fn purge_topic(
         }
     }
     Ok(purged)
+}
+
+/// Deletes the relay objects that were written before `limit`. Returns whether the store had any.
+pub async fn delete_relay_objects(
+    store: &RemoteStore,
+    limit: SystemTime,
+) -> Result<bool, PurgeError> {
+    let mut pages = store.relay_objects().try_chunks(LISTED_AT_ONCE);
+    let mut had_any = false;
+    while let Some(page) = pages.try_next().await.map_err(|failed| failed.1)? {
+        had_any = true;
+        let old = page
+            .into_iter()
+            .filter(|object| SystemTime::from(object.last_modified) < limit);
+        delete_all(store, old.map(|object| object.location).collect()).await?;
+    }
+    Ok(had_any)
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod produce;
 mod quorum;
 mod quotas;
 mod records;
+mod relay;
 pub mod response;
 mod sasl;
 mod scram;

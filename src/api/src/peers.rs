@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
+use strandline_remote::relay::ReadSection;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_services::balancing::ReportRequest;
 use strandline_services::coordinators::share::ShareRequest;
@@ -50,6 +51,9 @@ impl PeerServer for Services {
                 SyncRequest::KIND => serve(body, |r: SyncRequest| r.serve(&self.links)).await,
                 CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
                 CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
+                ReadSection::KIND => {
+                    serve(body, |r: ReadSection| r.serve(self.relay.clone())).await
+                }
                 _ => Err(PeerError::Unsupported),
             }
         })

@@ -30,6 +30,7 @@ pub struct Services {
     pub fetch_sessions: Arc<FetchSessions>,
     pub tier: Option<Arc<Tier>>,
     pub recovery: Option<Arc<Recovery>>,
+    pub relay: Option<Arc<strandline_remote::relay::Relay>>,
     pub groups: Arc<Groups>,
     pub share: Arc<ShareService>,
     pub telemetry: Arc<ClientTelemetry>,

@@ -289,6 +289,7 @@ interface Cost extends Paged {
     prices_source: string;
     period_seconds: number;
     missing: string[];
+    relay_notes: string[];
     what_if: Record<string, string>;
     dollars_per_month: number;
     other_dollars_per_month: number;
@@ -303,6 +304,7 @@ interface TopicCost {
   dollars_per_month: number;
   projected_dollars_per_month: number;
   current_projected_dollars_per_month: number;
+  relay_saving_dollars_per_month: number;
 }
 
 type RestorePoint = { id: number; time_ms: number; complete: boolean; precedes_deletion: boolean };

@@ -86,7 +86,7 @@ pub fn levels() -> impl Iterator<Item = (i16, &'static str)> {
         LEVEL_4,
         "cordoned brokers, eviction from full disks, restore points with lists of any length and a shared base, \
          the usage history, idle partitions, the last records of deleted topics, dead-letter topics, \
-         updates of share state",
+         updates of share state, cluster links, relay replication",
     )])
 }
 

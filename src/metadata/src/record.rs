@@ -212,7 +212,9 @@ impl MetadataRecord {
                 resource: ConfigResource::Topic(_) | ConfigResource::Group(_),
                 key,
                 value: Some(_),
-            } if key.starts_with(dead_letters::KEY_PREFIX) => LEVEL_4,
+            } if key.starts_with(dead_letters::KEY_PREFIX) || key == crate::config::RELAY_KEY => {
+                LEVEL_4
+            }
             Self::ClusterId(_)
             | Self::Broker(_)
             | Self::UnregisterBroker(_)

@@ -7,6 +7,7 @@
 //! | `eviction` | frees a filling log directory |
 //! | `compaction` | compacts and merges remote segments |
 //! | `garbage` | deletes released objects, expired restore points and bundles, and finds orphans |
+//! | [`relay`] | carries batches to followers in other racks through the bucket |
 //! | `restore_point` | takes restore points |
 //! | [`restore`] | prepares a new cluster from the bucket |
 //! | `clone` | clone and undelete |
@@ -29,6 +30,7 @@ mod prefix_keeper;
 mod read;
 mod recovery;
 mod recovery_error;
+pub mod relay;
 pub mod restore;
 mod restore_point;
 mod scrub;

@@ -21,6 +21,7 @@ use strandline_types::{
 use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
+use crate::relay::RelayStats;
 use crate::status::TierStatus;
 use crate::upload::copy_slots::CopySlots;
 use crate::{compaction, eviction, lock};
@@ -49,6 +50,7 @@ pub struct Tier {
     pub failed_reads: AtomicU64,
     pub failed_steps: AtomicU64,
     pub rewrites: compaction::RewriteStats,
+    pub relay: RelayStats,
     /// Held while a bundle is written.
     pub(crate) bundle_turn: tokio::sync::Mutex<()>,
     read_throttle: Arc<Throttle>,
@@ -135,6 +137,7 @@ impl Tier {
             failed_reads: AtomicU64::new(0),
             failed_steps: AtomicU64::new(0),
             rewrites: compaction::RewriteStats::default(),
+            relay: RelayStats::default(),
             bundle_turn: tokio::sync::Mutex::default(),
             read_throttle: reads,
             copy_slots: CopySlots::new(config.number_of(COPIERS)),

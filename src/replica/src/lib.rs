@@ -17,6 +17,7 @@ mod leadership_check;
 mod log_dir_monitor;
 pub mod partition;
 pub mod peer;
+pub mod relayed;
 mod remote_log;
 pub mod retention;
 pub mod timers;

@@ -166,6 +166,11 @@ impl S3Server {
         store.objects = renamed.collect();
     }
 
+    /// Deletes the objects whose keys contain `part`.
+    pub fn remove(&self, part: &str) {
+        self.lock().objects.retain(|key, _| !key.contains(part));
+    }
+
     pub fn heal(&self) {
         self.lock().faults.clear();
     }

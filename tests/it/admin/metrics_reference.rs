@@ -29,8 +29,9 @@ and `client_id`, `client_instance_id`, `client_software_name` and `principal`. O
 push intervals, but not within a minute. [RESOURCE-LIMITS.md](RESOURCE-LIMITS.md) lists the limits on series.
 ";
 
-/// The labels of the metrics that have samples only under a quota, with a link, or with several voters.
-const UNSAMPLED: [(&str, &str); 3] = [
+/// The labels of the metrics that have samples only under a quota, with a link or the relay, or with several voters.
+const UNSAMPLED: [(&str, &str); 4] = [
+    ("strandline_relay_bytes_", "`topic`, `path`"),
     ("strandline_link_lag_", "`link`, `topic`"),
     ("strandline_quota_", "`quota`, `user`"),
     ("strandline_quorum_voter_", "`voter`"),

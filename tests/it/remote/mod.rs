@@ -16,6 +16,7 @@ pub(crate) mod object_store_faults;
 pub(crate) mod orphans;
 mod read_ahead;
 pub(crate) mod region;
+mod relay;
 pub(crate) mod rolled_back;
 pub(crate) mod several_stores;
 pub(crate) mod slow_completions;

@@ -29,6 +29,7 @@ pub struct Shape {
     pub brokers: i32,
     /// Numbered behind the brokers; with none, every broker is a controller.
     pub controllers: i32,
+    pub relays: bool,
 }
 
 impl Shape {
@@ -240,7 +241,8 @@ impl Cluster {
             .hosts
             .as_ref()
             .map(|_| addresses::properties(self.lane, self.shape, id));
-        let text = text + &by_names.unwrap_or_default();
+        let relay = self.shape.relays.then(|| crate::relay::properties(id));
+        let text = text + &by_names.unwrap_or_default() + &relay.unwrap_or_default();
         fs::write(directory.join("server.properties"), text).map_err(|e| e.to_string())
     }
 

@@ -403,18 +403,30 @@ pub async fn run(options: &Options, faults: &[Nemesis], number: u64) -> Result<S
     let began = history.began;
     // Every fault has its turn over the histories, in another order in each.
     let mut turn = number as usize * 5;
-    while began.elapsed() < Duration::from_secs(options.seconds) {
-        let nemesis = faults[turn % faults.len()];
-        turn += 1 + random.random_range(0..2);
-        println!("  {:>5.1} s {nemesis:?}", began.elapsed().as_secs_f64());
-        let (cluster, network, store) = (&mut history.cluster, &history.network, &history.store);
-        match (nemesis, &mut history.neighbour) {
-            (Nemesis::MoveAddresses, Some(neighbour)) => {
-                neighbour.move_addresses(cluster, &mut random).await?;
+    let bootstrap = history.cluster.bootstrap();
+    let striking = async {
+        while began.elapsed() < Duration::from_secs(options.seconds) {
+            let nemesis = faults[turn % faults.len()];
+            turn += 1 + random.random_range(0..2);
+            println!("  {:>5.1} s {nemesis:?}", began.elapsed().as_secs_f64());
+            let (cluster, network, store) =
+                (&mut history.cluster, &history.network, &history.store);
+            match (nemesis, &mut history.neighbour) {
+                (Nemesis::MoveAddresses, Some(neighbour)) => {
+                    neighbour.move_addresses(cluster, &mut random).await?;
+                }
+                _ => nemesis.strike(cluster, network, store, &mut random).await?,
             }
-            _ => nemesis.strike(cluster, network, store, &mut random).await?,
+            tokio::time::sleep(Duration::from_millis(random.random_range(500..3000))).await;
         }
-        tokio::time::sleep(Duration::from_millis(random.random_range(500..3000))).await;
+        Ok::<_, String>(())
+    };
+    tokio::select! {
+        struck = striking => struck?,
+        () = crate::relay::disturb(options, &bootstrap, &history.store, number) => {}
+    }
+    if options.relay {
+        crate::relay::check(&history.store)?;
     }
     history.end().await
 }

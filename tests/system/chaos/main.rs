@@ -22,6 +22,7 @@ mod nemesis;
 mod network;
 mod purged;
 mod reborn;
+mod relay;
 mod replicas;
 mod secured;
 mod shims;
@@ -116,6 +117,9 @@ struct Options {
     /// Histories with TLS, logins and access control everywhere, while certificates and passwords are replaced.
     #[arg(long)]
     secured: bool,
+    /// Histories in three racks, while the relay is switched on and off and its objects are deleted.
+    #[arg(long, conflicts_with_all = ["secured", "before"])]
+    relay: bool,
     /// Where data and logs of failed histories stay.
     #[arg(long, default_value = "target/chaos")]
     keep: PathBuf,
@@ -126,6 +130,7 @@ impl Options {
         Shape {
             brokers: self.brokers,
             controllers: self.controllers,
+            relays: self.relay,
         }
     }
 

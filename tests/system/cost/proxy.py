@@ -25,13 +25,17 @@ class Proxy:
         self.markers = collections.Counter()
         # The seconds before the first byte, by the number of the GET.
         self.delay = lambda _number: 0
+        # For relay objects instead, by the price class.
+        self.relay_delays = {}
         self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
         threading.Thread(target=self.serve, args=[socket.create_server(("127.0.0.1", 9001), backlog=1024)], daemon=True).start()
 
     def cluster(self, machine, size, properties=""):
+        """`NODE` in the properties stands for each node's number."""
         cluster = Cluster(machine, size, properties)
         for node in cluster.nodes:
-            node.config.write_text(node.config.read_text().replace(ENDPOINT, "http://127.0.0.1:9001"))
+            text = node.config.read_text().replace(ENDPOINT, "http://127.0.0.1:9001")
+            node.config.write_text(text.replace("NODE", str(node.number)))
         return cluster.start()
 
     def objects(self, folder=""):
@@ -61,6 +65,9 @@ class Proxy:
                 self.counts[price_class(method, target)] += 1
                 self.uploaded += length
                 delay = self.delay(self.counts["get"]) if price_class(method, target) == "get" else 0
+                if "/relay/" in target:
+                    self.counts[f"relay {price_class(method, target)}"] += 1
+                    delay = self.relay_delays.get(price_class(method, target), 0)
             time.sleep(delay)
             server.sendall(head + line)
             while length and (block := stream.read(min(length, BLOCK))):

@@ -66,6 +66,8 @@ strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
 strandline.log.dir.journal.retention.ms=5000
 strandline.stray.retention.ms=5000
+strandline.relay.min.bytes.per.second=0
+strandline.relay.interval.ms=10
 ";
 
 /// Each seed takes one value of each of these settings.
@@ -84,6 +86,8 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
     ),
     ("strandline.log.dir.eviction.percent", &["0", "80", "80"]),
     ("strandline.remote.cache.memory.bytes", &["0", "268435456"]),
+    ("strandline.relay.timeout.ms", &["100", "1000"]),
+    ("strandline.relay.memory.bytes", &["1048576", "134217728"]),
     ("log.index.interval.bytes", &["200", "4096"]),
     ("strandline.remote.chunk.bytes", &["65536", "4194304"]),
     (
@@ -347,6 +351,7 @@ impl Cluster {
             format!("process.roles={roles}"),
             security.map(|s| s.settings.clone()).unwrap_or_default(),
             format!("node.id={id}"),
+            format!("broker.rack=rack{}", id % 3),
             format!("controller.quorum.voters={}", voters.join(",")),
             format!("listeners={listener}://{host}:{CLIENT_PORT}{controller}"),
             format!("advertised.listeners={listener}://{host}:{CLIENT_PORT}"),

@@ -107,6 +107,8 @@ pub fn run_seed(options: &Options, seed: u64, nodes: usize, job: u8) -> Result<R
         cuts: run.cuts.load(Ordering::Relaxed),
         operations: run.operations.into_inner().unwrap(),
     };
+    let sections = run.cluster.store.server.count("GET", "/relay/");
+    report.operations.insert("(relay sections read)", sections);
     run.cluster.shut_down();
     let is_kept = report.failure.is_some() || options.keep;
     if is_kept {
@@ -266,6 +268,9 @@ impl Run {
         }
         for topic in 0..TOPICS {
             setup.create_topic(topic)?;
+            if options.includes("switch_relay") {
+                setup.choose_relay(topic)?;
+            }
         }
         for _ in TOPICS..FIRST_LOGS {
             setup.add_partition()?;

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::budget::{Archive, CheckBudget};
 use super::prices::{ClassPrices, PriceSheet};
+use super::relay::RelayEffect;
 use super::settings::CostSettings;
 use super::usage::{TopicUsage, Traffic};
 use crate::upload::PART_BYTES;
@@ -61,6 +62,7 @@ pub(super) struct Estimate<'a> {
     pub checks: &'a CheckBudget,
     /// The other topics, which share the budget of the checks.
     pub others: Archive,
+    pub relay: RelayEffect,
 }
 
 /// `None` if `whole` is zero.
@@ -210,11 +212,24 @@ impl Estimate<'_> {
         Dollars {
             local_disk: sizes.local / GB * prices.disk_gb_month,
             remote_storage: sizes.remote * self.price_of_a_byte(class),
-            requests: request_dollars(logs, class) + request_dollars(indexes, default) + checks,
+            requests: request_dollars(logs, class)
+                + request_dollars(indexes, default)
+                + request_dollars(self.relay.requests, default)
+                + checks,
             restore_points: tails / GB * default.gb_month
                 + request_dollars(usage.restore_point_traffic, default),
-            cross_zone: usage.cross_zone * MONTH / GB * 2.0 * prices.cross_zone_gb,
+            cross_zone: self.cross_zone((usage.cross_zone - self.relay.saved).max(0.0)),
         }
+    }
+
+    /// After the price of the relay's requests.
+    pub fn relay_saving(&self) -> f64 {
+        self.cross_zone(self.relay.saved.min(self.usage.cross_zone))
+            - request_dollars(self.relay.requests, self.prices.class(None))
+    }
+
+    fn cross_zone(&self, bytes_per_second: f64) -> f64 {
+        bytes_per_second * MONTH / GB * 2.0 * self.prices.cross_zone_gb
     }
 
     /// The cost on a cluster without a bucket.
@@ -224,7 +239,7 @@ impl Estimate<'_> {
             .local
             .max(sizes.log * self.usage.replication_factor as f64);
         let dollars = self.dollars(Sizes { local, ..sizes });
-        dollars.local_disk + dollars.cross_zone
+        dollars.local_disk + self.cross_zone(self.usage.cross_zone)
     }
 
     /// The bytes per second by which the log grows, before retention.

@@ -37,6 +37,14 @@ pub enum Counter {
     ProducedBytes(#[n(0)] TopicId),
     #[n(5)]
     CrossZoneBytes(#[n(0)] TopicId),
+    /// The part of the cross-zone bytes that the relay has saved.
+    #[n(6)]
+    RelayedBytes(#[n(0)] TopicId),
+    /// These two are also in [`Account::Other`].
+    #[n(7)]
+    RelayPuts,
+    #[n(8)]
+    RelayGets,
 }
 
 impl Counter {

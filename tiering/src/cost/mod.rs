@@ -4,6 +4,7 @@ mod budget;
 mod estimate;
 mod history;
 mod prices;
+mod relay;
 mod report;
 mod settings;
 #[cfg(test)]
@@ -14,6 +15,7 @@ pub use budget::{Archive, CheckBudget, CheckSchedule, SCRUB_OBJECT_BYTES, SCRUB_
 pub use estimate::Dollars;
 pub use history::{Counter, RateHistory};
 pub use prices::{ClassPrices, PriceSheet};
+pub use relay::{RELAY_OBJECT_BYTES, RelayLeader, RelayUsage, TopicRelay};
 pub use report::{CostReport, Saving, TopicCost};
 pub use settings::{CostSettings, WhatIf};
 pub use usage::{ClusterUsage, MeasuredUsage, StoredBytes, TopicUsage, Traffic};

@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use strandline_metadata::config::{STORAGE_CLASS_KEY, storage_classes};
+use strandline_metadata::config::{RELAY_KEY, STORAGE_CLASS_KEY, storage_classes};
 use strandline_types::is_internal_topic;
 
 use super::budget::{Archive, CheckBudget};
 use super::estimate::{Dollars, Estimate, GB, request_dollars};
+use super::relay::{RelayEffect, RelayLoad, RelayUsage};
 use super::settings::{CostSettings, WhatIf};
-use super::usage::ClusterUsage;
+use super::usage::{ClusterUsage, MeasuredUsage, TopicUsage};
 
 const SAVINGS: usize = 3;
+const MAX_OBSTACLES: usize = 100;
+const RELAY_EFFECT: &str = "followers in other zones read from the bucket, and each produce request takes about 300 ms longer";
 /// The checks of a store at the start fail on purpose.
 const EXPECTED_FAILURES: u64 = 10;
 /// A saving is worth a line from so many dollars on, or from this share of a smaller bill.
@@ -48,6 +51,8 @@ pub struct CostReport {
     /// The failed ones among `put_requests`.
     pub failed_put_requests: u64,
     pub savings: Vec<Saving>,
+    /// The reasons why the relay saves less than it could.
+    pub relay_notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -62,6 +67,8 @@ pub struct TopicCost {
     pub dollars_per_month: f64,
     pub dollars_per_month_without_tiering: f64,
     pub projected_dollars_per_month: f64,
+    /// Contained in the amounts above.
+    pub relay_saving_dollars_per_month: f64,
     /// Without the changes of `what_if`.
     pub current_dollars_per_month: f64,
     pub current_projected_dollars_per_month: f64,
@@ -87,13 +94,32 @@ impl CostReport {
         Self::with_checks(cluster, &CheckBudget::default(), topic, what_if)
     }
 
-    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    /// As [`Self::of`], without the relay.
     pub fn with_checks(
         cluster: &ClusterUsage,
         checks: &CheckBudget,
         topic: Option<&str>,
         what_if: WhatIf,
     ) -> Result<Self, String> {
+        let measured = MeasuredUsage {
+            usage: cluster.clone(),
+            checks: *checks,
+            relay: RelayUsage::default(),
+        };
+        Self::of(&measured, topic, what_if)
+    }
+
+    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    pub fn of(
+        measured: &MeasuredUsage,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        let MeasuredUsage {
+            usage: cluster,
+            checks,
+            relay,
+        } = measured;
         if let Some(topic) = topic.filter(|topic| is_internal_topic(topic) && !what_if.is_empty()) {
             return Err(format!(
                 "--what-if does not apply to the internal topic {topic:?}"
@@ -108,14 +134,73 @@ impl CostReport {
         });
         let changed_settings = changed_settings.collect::<Result<Vec<_>, _>>()?;
         let own_settings = cluster.topics.iter().map(|usage| &usage.settings);
-        let own = estimates(cluster, checks, own_settings);
-        let changed = estimates(cluster, checks, changed_settings.iter());
+        let is_relayed = |usage: &TopicUsage| {
+            what_if
+                .relays()
+                .filter(|_| is_changed(&usage.topic))
+                .unwrap_or(relay.is_enabled(usage))
+        };
+        let own_load = RelayLoad::of(
+            relay,
+            cluster
+                .topics
+                .iter()
+                .filter(|usage| relay.is_enabled(usage)),
+        );
+        let load = RelayLoad::of(
+            relay,
+            cluster.topics.iter().filter(|usage| is_relayed(usage)),
+        );
+        let effect = |usage: &TopicUsage| match (relay.is_enabled(usage), is_relayed(usage)) {
+            (_, false) => RelayEffect::default(),
+            (true, true) => load.measured(usage),
+            (false, true) => load.predicted(usage),
+        };
+        let own = estimates(cluster, checks, own_settings, |usage| {
+            if relay.is_enabled(usage) {
+                load.measured(usage)
+            } else {
+                RelayEffect::default()
+            }
+        });
+        let changed = estimates(cluster, checks, changed_settings.iter(), effect);
+        let relayed = cluster
+            .topics
+            .iter()
+            .filter(|usage| is_reported(&usage.topic) && is_relayed(usage));
+        let obstacles = relayed.filter_map(|usage| {
+            Some(format!(
+                "{RELAY_KEY} saves nothing on {}: {}",
+                usage.topic,
+                load.obstacle(usage)?
+            ))
+        });
+        let relay_notes = relay
+            .notes
+            .iter()
+            .cloned()
+            .chain(obstacles.take(MAX_OBSTACLES))
+            .collect();
         let mut topics = Vec::new();
         let mut savings = Vec::new();
         for (own, changed) in own.iter().zip(&changed) {
             topics.extend(is_reported(&own.usage.topic).then(|| TopicCost::new(own, changed)));
             if is_changed(&own.usage.topic) {
                 savings.extend(savings_of(own, cluster));
+                if !relay.is_enabled(own.usage) {
+                    let relayed = Estimate {
+                        relay: own_load.predicted_with(own.usage),
+                        ..*own
+                    };
+                    let change = format!("{RELAY_KEY}=true");
+                    savings.extend(Saving::of(
+                        own,
+                        cluster,
+                        relayed.relay_saving(),
+                        &change,
+                        RELAY_EFFECT,
+                    ));
+                }
             }
         }
         if let Some(topic) = topic.filter(|_| topics.is_empty()) {
@@ -167,6 +252,7 @@ impl CostReport {
             get_requests: cluster.get_requests,
             failed_put_requests: cluster.failed_put_requests,
             savings,
+            relay_notes,
         };
         if report.has_failing_uploads() {
             report.savings.clear();
@@ -195,6 +281,7 @@ impl TopicCost {
             dollars_per_month: dollars.total(),
             dollars_per_month_without_tiering: changed.without_tiering(),
             projected_dollars_per_month: changed.dollars(changed.projected()).total(),
+            relay_saving_dollars_per_month: changed.relay_saving(),
             current_dollars_per_month: own.dollars(own.next_month()).total(),
             current_projected_dollars_per_month: own.dollars(own.projected()).total(),
         }
@@ -206,6 +293,7 @@ fn estimates<'a>(
     cluster: &'a ClusterUsage,
     checks: &'a CheckBudget,
     settings: impl Iterator<Item = &'a CostSettings>,
+    relay: impl Fn(&TopicUsage) -> RelayEffect,
 ) -> Vec<Estimate<'a>> {
     let topics = cluster
         .topics
@@ -217,6 +305,7 @@ fn estimates<'a>(
             prices: &cluster.prices,
             checks,
             others: Archive::default(),
+            relay: relay(usage),
         });
     let mut topics: Vec<_> = topics.collect();
     let archive = |one: &Estimate<'_>| one.archive(one.next_month());
@@ -227,14 +316,42 @@ fn estimates<'a>(
     topics
 }
 
+impl Saving {
+    fn of(
+        own: &Estimate<'_>,
+        cluster: &ClusterUsage,
+        saved: f64,
+        change: &str,
+        effect: &'static str,
+    ) -> Option<Self> {
+        let topic = &own.usage.topic;
+        (saved > 0.0).then(|| Self {
+            topic: topic.clone(),
+            dollars_per_month: saved,
+            effect,
+            command: format!(
+                "kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name={topic} --add-config {change}",
+                cluster.bootstrap_server
+            ),
+        })
+    }
+}
+
 fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
-    let (topic, before) = (&own.usage.topic, own.dollars(own.projected()).total());
-    candidates(own.settings, &cluster.provider).into_iter().filter_map(|(change, effect)| {
-        let changed = Estimate { settings: &WhatIf::parse(&change).ok()?.apply(own.settings, &cluster.provider).ok()?, ..*own };
+    let before = own.dollars(own.projected()).total();
+    let saving = |(change, effect): (String, _)| {
+        let settings = &WhatIf::parse(&change)
+            .ok()?
+            .apply(own.settings, &cluster.provider)
+            .ok()?;
+        let changed = Estimate { settings, ..*own };
         let saved = before - changed.dollars(changed.projected()).total();
-        let command = format!("kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name={topic} --add-config {change}", cluster.bootstrap_server);
-        (saved > 0.0).then(|| Saving { topic: topic.clone(), dollars_per_month: saved, effect, command })
-    }).collect()
+        Saving::of(own, cluster, saved, &change, effect)
+    };
+    candidates(own.settings, &cluster.provider)
+        .into_iter()
+        .filter_map(saving)
+        .collect()
 }
 
 /// Changes that a broker accepts, each with its effect.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::config::quantity::parse_for_key;
 use strandline_metadata::config::{
-    BrokerConfig, STORAGE_CLASS_KEY, TopicConfig, parse_storage_class, storage_class, topic_def,
-    topic_value,
+    BrokerConfig, RELAY_KEY, STORAGE_CLASS_KEY, TopicConfig, is_relayed, parse_storage_class,
+    storage_class, topic_def, topic_value,
 };
 
 /// −1 is no limit. A local retention of −2 follows the total one.
@@ -67,6 +67,12 @@ impl CostSettings {
                     format!("{key}: {value:?} is not a whole number of at least {least}")
                 })
         };
+        let switch = || {
+            value
+                .to_lowercase()
+                .parse::<bool>()
+                .map_err(|_| format!("{key}: {value:?} is neither true nor false"))
+        };
         match key {
             "retention.ms" => self.retention_ms = number(-1)?,
             "retention.bytes" => self.retention_bytes = number(-1)?,
@@ -77,18 +83,14 @@ impl CostSettings {
                 topic_def(key).map_or(Ok(()), |def| def.validate(value))?;
                 self.segment_bytes = number(1)?;
             }
-            "remote.storage.enable" => {
-                self.is_tiered = value
-                    .to_lowercase()
-                    .parse()
-                    .map_err(|_| format!("{key}: {value:?} is neither true nor false"))?;
-            }
+            "remote.storage.enable" => self.is_tiered = switch()?,
+            RELAY_KEY => drop(switch()?),
             STORAGE_CLASS_KEY | "storage.class" => {
                 self.storage_class = parse_storage_class(value, provider)?.map(str::to_owned);
             }
             _ => {
                 return Err(format!(
-                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable and {STORAGE_CLASS_KEY}"
+                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, {RELAY_KEY} and {STORAGE_CLASS_KEY}"
                 ));
             }
         }
@@ -120,6 +122,10 @@ impl WhatIf {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn relays(&self) -> Option<bool> {
+        self.0.contains_key(RELAY_KEY).then(|| is_relayed(&self.0))
     }
 
     pub(super) fn apply(

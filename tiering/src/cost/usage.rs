@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::budget::CheckBudget;
 use super::prices::PriceSheet;
+use super::relay::RelayUsage;
 use super::settings::CostSettings;
 
 /// A [`ClusterUsage`], and the settings of the background work.
@@ -19,6 +20,7 @@ pub struct MeasuredUsage {
     #[serde(flatten)]
     pub usage: ClusterUsage,
     pub checks: CheckBudget,
+    pub relay: RelayUsage,
 }
 
 /// A flattened field cannot read the numbers that are the keys of a map.
@@ -29,7 +31,9 @@ impl<'de> Deserialize<'de> for MeasuredUsage {
             .get("checks")
             .map(CheckBudget::deserialize)
             .transpose();
+        let relay = value.get("relay").map(RelayUsage::deserialize).transpose();
         Ok(Self {
+            relay: relay.map_err(D::Error::custom)?.unwrap_or_default(),
             usage: ClusterUsage::deserialize(&value).map_err(D::Error::custom)?,
             checks: checks.map_err(D::Error::custom)?.unwrap_or_default(),
         })

@@ -14,6 +14,7 @@ mod pool;
 mod probe;
 mod proof;
 mod range_stream;
+mod relay_objects;
 mod responses;
 mod s3;
 mod said;

@@ -10,9 +10,15 @@ use super::aborted::{Aborted, aborted_locally};
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use super::room::Room;
+use crate::Call;
 
 /// Reads hot records in order.
-pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: &mut Room<'_>) {
+pub(super) async fn read_local(
+    call: &Call,
+    readings: &mut [Reading],
+    reader: &Reader,
+    room: &mut Room<'_>,
+) {
     for reading in readings {
         let Some(partition) = reading.partition.clone() else {
             continue;
@@ -25,7 +31,17 @@ pub(super) async fn read_local(readings: &mut [Reading], reader: &Reader, room: 
         let view = partition.view();
         let most = usize::try_from(reading.visit.request.max_bytes).unwrap_or(0);
         let offset = reading.visit.request.fetch_offset;
-        match read_one(&partition, &view, offset, most.min(left), reader, room).await {
+        match read_one(
+            call,
+            &partition,
+            &view,
+            offset,
+            most.min(left),
+            reader,
+            room,
+        )
+        .await
+        {
             Ok(None) => {}
             Ok(Some(found)) => {
                 if reader.is_read_committed() {
@@ -54,6 +70,7 @@ pub(super) struct LocalRecords {
 
 /// Reads the records of one partition, if the room has place for them.
 async fn read_one(
+    call: &Call,
     partition: &Partition,
     view: &Arc<LogView>,
     offset: i64,
@@ -81,9 +98,20 @@ async fn read_one(
     // A follower rejects corrupt bytes that this process trusts, and asks for them again.
     let is_repeated =
         matches!(reader, Reader::Follower { id, .. } if partition.note_sent(*id, offset));
-    if !is_repeated && let Some(range) = slice.checked_in_cache()? {
+    let relay = match reader {
+        Reader::Follower { id, .. } => call.services.relay.as_deref().zip(Some(*id)),
+        Reader::Consumer { .. } => None,
+    };
+    let referring = relay.filter(|(relay, id)| relay.has_references(*id, partition.id()));
+    let count =
+        |read, sent| relay.inspect(|(relay, id)| relay.count(*id, partition.id(), read, sent));
+    if !is_repeated
+        && referring.is_none()
+        && let Some(range) = slice.checked_in_cache()?
+    {
         let aborted = aborted(slice, range.length).await?;
         room.add(range.length);
+        count(range.length, range.length);
         return Ok(Some(LocalRecords {
             records: Piece::File(range),
             aborted,
@@ -97,7 +125,13 @@ async fn read_one(
         view.check_epochs(&slice, &bytes)?;
     }
     let aborted = aborted(slice, bytes.len()).await?;
-    room.add(bytes.len());
+    let read = bytes.len();
+    room.add(read);
+    let bytes = match referring {
+        Some((relay, id)) => relay.refer(id, partition.id(), &bytes),
+        None => bytes,
+    };
+    count(read, bytes.len());
     Ok(Some(LocalRecords {
         records: held.until_dropped(bytes).into(),
         aborted,

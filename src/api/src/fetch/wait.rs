@@ -118,7 +118,7 @@ pub(super) async fn collect(
             if is_remote_first {
                 read_remote(call, &mut readings, reader, &mut room, &mut remote).await;
             }
-            read_local(&mut readings, reader, &mut room).await;
+            read_local(call, &mut readings, reader, &mut room).await;
             pay_throttle(call, &readings);
             if !is_remote_first {
                 read_remote(call, &mut readings, reader, &mut room, &mut remote).await;

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_security::authorizer::Resource;
-use strandline_tiering::cost::{CostReport, MeasuredUsage, PriceSheet, WhatIf};
+use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf};
 use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
@@ -71,13 +71,13 @@ impl UserClient {
                 .map_err(RecoveryError::Unavailable)?;
             Ok(strandline_remote::usage::measure(&recovery, prices, address).await)
         });
-        let MeasuredUsage {
-            mut usage, checks, ..
-        } = measuring.await?;
-        usage.topics.retain(|topic| self.sees_topic(&topic.topic));
-        let mut report = CostReport::with_checks(
-            &usage,
-            &checks,
+        let mut measured = measuring.await?;
+        measured
+            .usage
+            .topics
+            .retain(|topic| self.sees_topic(&topic.topic));
+        let mut report = CostReport::of(
+            &measured,
             query.topic.as_deref(),
             what_if.unwrap_or_default(),
         )

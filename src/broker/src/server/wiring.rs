@@ -39,6 +39,7 @@ use strandline_api::traffic::TrafficSampler;
 use strandline_api::{RequestHandler, Services};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
+use strandline_remote::relay::Relay;
 use strandline_remote::{
     BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
     RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, RestoreProgress,
@@ -117,6 +118,9 @@ impl Components {
             partitions.clone(),
             connections.clone(),
         )?);
+        let relay = tier
+            .clone()
+            .map(|tier| Arc::new(Relay::new(node.clone(), connections.clone(), tier)));
         let fetchers = Arc::new(ReplicaFetchers::new(FetcherParts {
             node: node.clone(),
             partitions: partitions.clone(),
@@ -125,6 +129,10 @@ impl Components {
             remote: tier
                 .clone()
                 .map(|tier| Box::new(RemoteStateReader(tier)) as Box<dyn RemoteStates>),
+            relayed: relay
+                .as_ref()
+                .map(|relay| relay.received.clone())
+                .unwrap_or_default(),
             throttle: Throttle::default(),
             balance_throttle: Throttle::default(),
         }));
@@ -173,6 +181,7 @@ impl Components {
         ));
         let handler = RequestHandler::new(Services {
             links,
+            relay,
             outbox: Outbox::default(),
             traffic: Arc::default(),
             balancer,
@@ -308,6 +317,9 @@ impl Components {
             let manager = Arc::new(manager);
             tasks.spawn(RemoteLogManager::TASK, |stop| manager.clone().run(stop));
             tasks.spawn("restore-fence", |stop| recovery.clone().run(stop));
+            if let Some(relay) = &broker.relay {
+                tasks.spawn_until_stop("relay", relay.clone().run());
+            }
             tasks.schedule(node, RestorePoints::new(recovery.clone()));
             tasks.schedule(node, RestoreProgress::new(recovery.clone()));
             tasks.schedule(node, RemoteCompaction::new(manager.clone()));

@@ -34,6 +34,11 @@ export function costPanel(topic, signal) {
     ["remote.storage.enable=true", "On"],
     ["remote.storage.enable=false", "Off"],
   ]);
+  const relayed = select([
+    ["", "Unchanged"],
+    ["strandline.relay.enable=true", "On, with 300 ms more latency"],
+    ["strandline.relay.enable=false", "Off"],
+  ]);
   const others = input({ type: "search", placeholder: "strandline.remote.storage.class=STANDARD_IA" });
   let whatIf = "";
   const report = live(signal, {
@@ -41,7 +46,7 @@ export function costPanel(topic, signal) {
     render: (cost, show) => [totals(cost), topicCosts(cost), pager(cost.paging, show), savings(cost)],
   });
   const estimate = () => {
-    whatIf = [total, local, tiered, others]
+    whatIf = [total, local, tiered, relayed, others]
       .map(({ value }) => value.trim())
       .filter(Boolean)
       .join(",");
@@ -51,6 +56,7 @@ export function costPanel(topic, signal) {
     field("Retention", total),
     field("Local retention", local),
     field("Tiered storage", tiered),
+    field("Relay", relayed),
     field("Other settings", others),
   ];
   return [
@@ -69,7 +75,7 @@ function totals(cost) {
   /** @type {(amount: number, otherwise: string) => string} */
   const remark = (amount, otherwise) => (isWhatIf(cost) ? `instead of ${dollars(amount)}; nothing was changed` : otherwise);
   return [
-    warnings(report.missing),
+    warnings([...report.missing, ...report.relay_notes]),
     stats(
       ["Per month", dollars(report.dollars_per_month), remark(cost.current, "at today's size")],
       ["Projected per month", dollars(cost.projected), remark(cost.current_projected, "at full retention, or after a year")],
@@ -89,13 +95,15 @@ function topicCosts(cost) {
   if (!cost.report.topics.length) return empty("No topics", "The report has the topics that you may describe.");
   /** @type {(row: TopicCost) => Child} */
   const before = (row) => isWhatIf(cost) && h("small", {}, `instead of ${dollars(row.current_projected_dollars_per_month)}`);
+  /** @type {(row: TopicCost) => Child} */
+  const relaySaving = ({ relay_saving_dollars_per_month: saved }) => saved > 0 && h("small", {}, `the relay saves ${dollars(saved)}`);
   return table("Cost of each topic", cost.report.topics, [
     ["Topic", ({ topic }) => h("a", { href: href("topic", { name: topic, tab: "cost" }) }, topic), "name"],
     ["Local disk", (row) => dollars(row.dollars.local_disk), "number"],
     ["Remote storage", (row) => dollars(row.dollars.remote_storage), "number"],
     ["Requests", (row) => dollars(row.dollars.requests), "number"],
     ["Restore points", (row) => dollars(row.dollars.restore_points), "number"],
-    ["Cross-zone", (row) => dollars(row.dollars.cross_zone), "number"],
+    ["Cross-zone", (row) => [dollars(row.dollars.cross_zone), relaySaving(row)], "number"],
     ["Total", (row) => h("strong", {}, dollars(row.dollars_per_month)), "number"],
     ["Projected", (row) => [dollars(row.projected_dollars_per_month), before(row)], "number"],
   ]);

@@ -17,7 +17,8 @@ pub struct TierCost {
     #[arg(long)]
     topic: Option<String>,
     /// Price other settings, and change nothing: retention.ms, retention.bytes, local.retention.ms,
-    /// local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, strandline.remote.storage.class.
+    /// local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, strandline.relay.enable,
+    /// strandline.remote.storage.class.
     #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::parse)]
     what_if: Option<WhatIf>,
     /// A JSON file whose entries replace those of the broker's price sheet.
@@ -31,18 +32,13 @@ pub struct TierCost {
 }
 
 pub async fn run(arguments: TierCost) -> Result<(), String> {
-    let MeasuredUsage {
-        mut usage, checks, ..
-    } = measure(&arguments.pages).await?;
+    let mut measured = measure(&arguments.pages).await?;
     if let Some(path) = &arguments.prices {
-        usage.prices = usage
-            .prices
-            .with_file(path)
-            .map_err(|reason| format!("--prices {reason}"))?;
+        let prices = measured.usage.prices.with_file(path);
+        measured.usage.prices = prices.map_err(|reason| format!("--prices {reason}"))?;
     }
-    let report = CostReport::with_checks(
-        &usage,
-        &checks,
+    let report = CostReport::of(
+        &measured,
         arguments.topic.as_deref(),
         arguments.what_if.unwrap_or_default(),
     )?;
@@ -91,6 +87,20 @@ fn print_report(report: &CostReport) {
     if report.other_dollars_per_month > 0.0 {
         println!("(no topic) has deleted topics, and the metadata in restore points.");
     }
+    let relayed: f64 = report
+        .topics
+        .iter()
+        .map(|topic| topic.relay_saving_dollars_per_month)
+        .sum();
+    if relayed.abs() >= 0.005 {
+        println!(
+            "The relay saves ${relayed:.2} after its requests, and adds about 300 ms to each produce request."
+        );
+    }
+    report
+        .relay_notes
+        .iter()
+        .for_each(|note| println!("warning: {note}"));
     if !report.what_if.is_empty() {
         let total = |amount: fn(&TopicCost) -> f64| {
             dollars(report.other_dollars_per_month + report.topics.iter().map(amount).sum::<f64>())

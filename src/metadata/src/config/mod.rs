@@ -13,6 +13,7 @@ mod offset_reset;
 mod protection;
 pub mod quantity;
 mod ranges;
+mod relay;
 mod storage_class;
 mod topic;
 mod without_effect;
@@ -33,6 +34,7 @@ pub use layers::{
 pub use listener_key::{broker_or_listener_def, without_listener};
 pub use offset_reset::{OffsetReset, parse_duration};
 pub use protection::reason_without_protection;
+pub use relay::{RELAY_KEY, is_relayed};
 pub use storage_class::{
     STORAGE_CLASS_KEY, parse_storage_class, storage_class, storage_classes, upload_store_url,
 };

@@ -6,6 +6,7 @@ use strandline_types::BrokerId;
 
 use super::def::{ConfigType, topic_def};
 use super::layers::{BrokerConfig, topic_value};
+use super::relay::{RELAY_KEY, is_relayed};
 use super::storage_class::{STORAGE_CLASS_KEY, parse_storage_class, upload_store_url};
 
 /// Gives a topic its cold tier.
@@ -194,6 +195,11 @@ pub fn validate_topic_configs(
         if name == STORAGE_CLASS_KEY {
             parse_storage_class(value, &upload_store_url(broker))?;
         }
+    }
+    if !remote_enabled && is_relayed(overrides) && !before.is_some_and(is_relayed) {
+        return Err(format!(
+            "{RELAY_KEY} needs a bucket: the brokers have no remote.log.storage.system.enable."
+        ));
     }
     let config = TopicConfig::resolve(overrides, broker);
     let was_remote =

@@ -1,11 +1,12 @@
 //! Runs the garbage collector (`tiering::collector`) for the garbage that is this broker's to delete.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant, SystemTime};
 
 use futures::StreamExt;
 use strandline_metadata::controller::{BundleCommand, Command};
-use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_metadata::features::{LEVEL_3, LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
 use strandline_metadata::{BundleState, ClusterImage, SegmentBundle};
 use strandline_node::Node;
@@ -13,7 +14,8 @@ use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::Task;
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
-    Collector, Garbage, PurgeError, collecting_broker, delete_entries, delete_objects, purge_topic,
+    Collector, Garbage, PurgeError, collecting_broker, delete_entries, delete_objects,
+    delete_relay_objects, purge_topic,
 };
 use strandline_tiering::restore_point::ObjectError;
 use strandline_types::{BrokerId, ObjectName, TopicId};
@@ -33,12 +35,15 @@ const COMMITS: usize = 8;
 /// Bundles are released once in so many intervals, because each deletion writes a generation.
 const BUNDLE_INTERVALS: usize = 10;
 const RELEASE_COMMANDS: usize = 8;
+/// The longest `strandline.relay.timeout.ms`: no follower reads an older relay object.
+const RELAY_OBJECT_AGE: Duration = Duration::from_secs(10);
 
 /// Garbage is gathered for an interval, because each batch costs requests of its own.
 pub struct GarbageCollection {
     manager: Arc<RemoteLogManager>,
     collector: Collector,
     round: usize,
+    relay_listed: Option<Instant>,
 }
 
 #[derive(Debug, Error)]
@@ -60,6 +65,8 @@ enum CollectError {
     Purge(String, PurgeError),
     #[error("deleted topic {0}: not emptied within {PURGE_TIMEOUT:?}")]
     PurgeTimedOut(String),
+    #[error("relay objects: {0}")]
+    Relay(PurgeError),
     #[error("an earlier deletion waits for its retry")]
     Waiting,
     #[error(transparent)]
@@ -72,7 +79,48 @@ impl GarbageCollection {
             manager,
             collector: Collector::default(),
             round: 0,
+            relay_listed: None,
         }
+    }
+
+    /// Lists `relay/` while a topic has the setting, and then until it is empty. A broker that has
+    /// just started cannot know of earlier objects, so it lists once if the cluster has racks.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "compared with the times that the store gives to objects"
+    )]
+    async fn collect_relay_objects(&mut self, node: &Node) -> Result<(), CollectError> {
+        let (tier, image) = (&self.manager.tier, node.quorum.image());
+        let is_due = match self.relay_listed {
+            Some(at) => {
+                at.elapsed() >= RELAY_OBJECT_AGE
+                    && tier.relay.may_have_objects.load(Ordering::Relaxed)
+            }
+            None => {
+                image.feature_level(STRANDLINE_VERSION) >= LEVEL_4
+                    && image.brokers.values().any(|broker| broker.rack.is_some())
+            }
+        };
+        if !is_due || !node.is_first_broker() || !tier.is_owned() {
+            return Ok(());
+        }
+        self.relay_listed = Some(Instant::now());
+        let limit = SystemTime::now()
+            .checked_sub(RELAY_OBJECT_AGE)
+            .unwrap_or(SystemTime::UNIX_EPOCH);
+        let deleting = async {
+            let mut had_any = false;
+            for (_, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
+                had_any |= delete_relay_objects(store, limit).await?;
+            }
+            Ok(had_any)
+        };
+        // A large backlog continues in the next round.
+        let deleted = timeout(PURGE_TIMEOUT, deleting).await.unwrap_or(Ok(true));
+        tier.relay
+            .may_have_objects
+            .store(!matches!(deleted, Ok(false)), Ordering::Relaxed);
+        deleted.map(drop).map_err(CollectError::Relay)
     }
 }
 
@@ -85,7 +133,7 @@ impl Task for GarbageCollection {
     }
 
     async fn run(&mut self, node: &Node) -> Result<(), DeletionFailed> {
-        let mut errors = Vec::new();
+        let mut errors = Vec::from_iter(self.collect_relay_objects(node).await.err());
         let manager = &self.manager;
         let is_due = |image: Arc<ClusterImage>| {
             let pins = Pins::of(&image);

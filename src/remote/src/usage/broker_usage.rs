@@ -13,6 +13,7 @@ use strandline_tiering::meter::Account;
 use strandline_types::{BrokerId, TopicId};
 
 use crate::Tier;
+use crate::relay::far_followers;
 
 #[derive(Clone, Encode, Decode)]
 pub struct BrokerUsage {
@@ -27,6 +28,13 @@ pub struct BrokerUsage {
     /// An older release has only totals.
     #[n(4)]
     pub history: Option<RateHistory>,
+    /// The relay's PUTs and GETs.
+    #[n(5)]
+    #[cbor(default)]
+    pub relay_requests: [u64; 2],
+    #[n(6)]
+    #[cbor(default)]
+    pub relay_notes: Vec<String>,
 }
 
 #[derive(Clone, Default, Encode, Decode)]
@@ -40,6 +48,9 @@ pub struct ReplicaUsage {
     pub produced_bytes: f64,
     #[n(3)]
     pub cross_zone_bytes: f64,
+    #[n(4)]
+    #[cbor(default)]
+    pub relayed_bytes: u64,
 }
 
 impl BrokerUsage {
@@ -72,11 +83,8 @@ impl BrokerUsage {
             let Some(topic) = image.topic(name) else {
                 continue;
             };
-            let far = |state: &Arc<PartitionImage>| {
-                let replicas = state.replicas.iter();
-                let racks = replicas.filter_map(|id| rack(id).zip(rack(&state.leader?)));
-                racks.filter(|(own, leader)| own != leader).count()
-            };
+            let far =
+                |state: &Arc<PartitionImage>| far_followers(&image, state, &state.replicas).count();
             let far_followers = topic.partitions.values().map(far).sum::<usize>() as f64
                 * (topic.partitions.len().max(1) as f64).recip();
             let [produced, fetched, near, far] = [
@@ -92,7 +100,13 @@ impl BrokerUsage {
                 + far
                 + (fetched - near - far).max(0.0) * foreign_share;
         }
+        for (id, bytes) in tier.relay.topics() {
+            topics.entry(id).or_default().relayed_bytes = bytes.relayed;
+        }
         Self {
+            relay_requests: [&tier.relay.puts, &tier.relay.gets]
+                .map(|count| count.load(Ordering::Relaxed)),
+            relay_notes: tier.relay.notes(),
             seconds: tier.opened.elapsed().as_secs_f64(),
             accounts: tier.store.meter.accounts(),
             topics,
@@ -115,10 +129,15 @@ impl BrokerUsage {
             [
                 (Counter::ProducedBytes(id), usage.produced_bytes),
                 (Counter::CrossZoneBytes(id), usage.cross_zone_bytes),
+                (Counter::RelayedBytes(id), usage.relayed_bytes as f64),
             ]
         });
+        let relay = [Counter::RelayPuts, Counter::RelayGets]
+            .into_iter()
+            .zip(self.relay_requests.map(|count| count as f64));
         accounts
             .chain(topics)
+            .chain(relay)
             .filter(|(_, total)| *total > 0.0)
             .collect()
     }

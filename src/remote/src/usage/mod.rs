@@ -3,6 +3,7 @@
 
 pub(crate) mod broker_usage;
 pub(crate) mod history;
+mod relay;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -57,6 +58,7 @@ pub async fn measure(
             .and_modify(|topic| topic.log_bytes += log.readable_bytes());
     }
 
+    let mut relay = relay::layout(&image, &config);
     let mut histories = Vec::new();
     let mut counter_rates = Vec::new();
     let responses = join_all(image.brokers.keys().map(|id| recovery.usage_of(*id))).await;
@@ -64,6 +66,12 @@ pub async fn measure(
         let Ok(broker) = response.map_err(|error| cluster.missing.push(error.to_string())) else {
             continue;
         };
+        relay.notes.extend(
+            broker
+                .relay_notes
+                .iter()
+                .map(|note| format!("broker {id}: {note}")),
+        );
         cluster.failed_put_requests += broker.failed_writes;
         for traffic in broker.accounts.values() {
             cluster.put_requests += traffic.puts as u64;
@@ -97,11 +105,26 @@ pub async fn measure(
             Counter::ReadBytes(account) => Some(&mut rates.entry(account).or_default().read_bytes),
             Counter::ProducedBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.ingest),
             Counter::CrossZoneBytes(id) => topics.get_mut(&id).map(|topic| &mut topic.cross_zone),
+            Counter::RelayedBytes(id) => {
+                let topic = image
+                    .topic_by_id(id)
+                    .and_then(|topic| relay.topics.get_mut(&*topic.name));
+                topic
+                    .filter(|topic| topic.is_enabled)
+                    .map(|topic| &mut topic.saved)
+            }
+            Counter::RelayPuts => Some(&mut relay.requests.puts),
+            Counter::RelayGets => Some(&mut relay.requests.gets),
             _ => None,
         };
         if let Some(total) = total {
             *total += rate;
         }
+    }
+    if relay.topics.values().any(|topic| topic.saved > 0.0) {
+        let other = rates.entry(Account::Other).or_default();
+        other.puts = (other.puts - relay.requests.puts).max(0.0);
+        other.gets = (other.gets - relay.requests.gets).max(0.0);
     }
     attribute_bundles(&mut topics, &mut rates);
     let saved = topics
@@ -115,6 +138,7 @@ pub async fn measure(
     cluster.topics = topics.into_values().collect();
     let mut measured = MeasuredUsage::default();
     measured.usage = cluster;
+    measured.relay = relay;
     measured.checks = CheckBudget::of(&config);
     measured
 }

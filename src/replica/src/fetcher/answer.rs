@@ -52,7 +52,11 @@ impl Fetcher {
         let mut appends = Vec::new();
         let mut truncations = Vec::new();
         let mut has_new_gaps = false;
-        for (one, answer) in asked {
+        for (one, mut answer) in asked {
+            let bytes = answer.records.as_ref().map_or(0, Bytes::len);
+            answer.records = answer
+                .records
+                .map(|records| self.parts.relayed.resolve(self.leader, records));
             let code =
                 ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
             let diverging = Some(&answer.diverging_epoch).filter(|d| d.epoch >= 0);
@@ -70,7 +74,6 @@ impl Fetcher {
                     {
                         self.copy_again(&one, first_offset, &answer, open).await;
                     } else {
-                        let bytes = answer.records.as_ref().map_or(0, Bytes::len);
                         let counter = &self.parts.node.metrics.replication_bytes_in;
                         counter.fetch_add(bytes as u64, Ordering::Relaxed);
                         if bytes > 0

@@ -38,6 +38,7 @@ use super::cleaner::LogCleaner;
 use super::partition::PartitionManager;
 use super::{BrokerConnections, RemoteStates};
 use crate::partition::Partition;
+use crate::relayed::RelayedBodies;
 use refused::RefusedBatches;
 use request::FetchLimits;
 use round::Fetcher;
@@ -56,6 +57,7 @@ pub struct FetcherParts {
     pub cleaner: Arc<LogCleaner>,
     /// `None` without tiered storage.
     pub remote: Option<Box<dyn RemoteStates>>,
+    pub relayed: Arc<RelayedBodies>,
     /// `follower.replication.throttled.rate`
     pub throttle: Throttle,
     /// For the replicas that a balance or a decommission adds.

@@ -15,11 +15,20 @@ use crate::model::TopicId;
 
 impl Client<'_> {
     pub fn configure_brokers(&mut self, key: &str, value: &str) -> Result<()> {
+        self.set(BROKER_RESOURCE, "", key, value)
+    }
+
+    pub fn set_topic_setting(&mut self, topic: TopicId, key: &str, value: &str) -> Result<()> {
+        self.set(super::admin::TOPIC_RESOURCE, &topic_name(topic), key, value)
+    }
+
+    fn set(&mut self, resource_type: i8, name: &str, key: &str, value: &str) -> Result<()> {
         let config = AlterableConfig::default()
             .with_name(text(key))
             .with_value(Some(text(value)));
         let resource = AlterConfigsResource::default()
-            .with_resource_type(BROKER_RESOURCE)
+            .with_resource_type(resource_type)
+            .with_resource_name(text(name))
             .with_configs(vec![config]);
         let request = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         self.retry(key, |client| {

@@ -11,6 +11,7 @@ mod mirror;
 mod power;
 mod reads;
 mod recovery;
+mod relay;
 mod scaling;
 mod security;
 mod share;
@@ -119,6 +120,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Producer, 8, produce_plain),
     operation!(Producer, 8, produce_idempotent),
     operation!(Producer, 2, repeat_last_batch),
+    operation!(Producer, 3, reconnect),
     operation!(Producer, 2, commit_offset),
     operation!(Producer, 2, commit_as_member),
     operation!(Producer, 1, commit_as_streams_member),
@@ -138,6 +140,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Sharer, 9, consume_as_share_member),
     operation!(Sharer, 1, check_share_start),
     operation!(Admin, 6, change_settings),
+    operation!(Admin, 4, switch_relay),
     operation!(Admin, 3, delete_records),
     operation!(Admin, 5, elect_leader),
     operation!(Admin, 3, reassign),
@@ -169,6 +172,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Linker, 1, pause_link, has_link),
     operation!(Store, 3, slow_store),
     operation!(Store, 3, fail_requests),
+    operation!(Store, 2, lose_relay_objects),
     operation!(Store, 1, store_outage),
     operation!(Store, 1, rotate_store_key),
     operation!(Users, 1, rotate_password, |options| options.secured),

@@ -16,6 +16,7 @@ mod prices;
 mod process;
 mod quorum;
 mod recovery;
+mod relay;
 mod requests;
 mod security;
 mod tasks;
@@ -52,6 +53,7 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
     tasks::render(&mut page, &broker.node.metrics);
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
+        relay::render(&mut page, broker, &tier.relay);
         prices::render(&mut page, &broker.node).await;
         prefixes::render(&mut page, &tier.store, &broker.node.metrics);
     }

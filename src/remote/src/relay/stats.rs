@@ -1,0 +1,108 @@
+//! The counters of the relay, and its notes for the cost report.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use strandline_types::TopicId;
+
+use crate::lock;
+
+const MAX_NOTES: usize = 16;
+const MAX_NOTE_CHARACTERS: usize = 300;
+/// A note stays for this time after it last held, and is logged once in this time.
+const NOTE_LIFETIME: Duration = Duration::from_mins(30);
+
+/// The reason why a batch of a relayed topic is replicated directly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fallback {
+    NoOtherRack,
+    Recompressed,
+    SmallBatch,
+    LowRate,
+    SlowClient,
+    Throttled,
+    Memory,
+    Store,
+}
+
+impl Fallback {
+    pub const ALL: [(Self, &str); 8] = [
+        (Self::NoOtherRack, "no_other_rack"),
+        (Self::Recompressed, "recompressed"),
+        (Self::SmallBatch, "small_batch"),
+        (Self::LowRate, "low_rate"),
+        (Self::SlowClient, "slow_client"),
+        (Self::Throttled, "throttled"),
+        (Self::Memory, "memory"),
+        (Self::Store, "store"),
+    ];
+}
+
+/// The bytes for followers in other racks, by their path.
+#[derive(Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct TopicBytes {
+    pub(super) is_enabled: bool,
+    pub relayed: u64,
+    pub direct: u64,
+}
+
+#[derive(Default)]
+pub struct RelayStats {
+    /// The topics that have had the setting since the start.
+    pub(super) topics: Mutex<BTreeMap<TopicId, TopicBytes>>,
+    fallbacks: [AtomicU64; Fallback::ALL.len()],
+    pub(crate) puts: AtomicU64,
+    pub(crate) gets: AtomicU64,
+    /// Set while a topic has the setting. The garbage collector clears it.
+    pub(crate) may_have_objects: AtomicBool,
+    notes: Mutex<VecDeque<(String, Instant)>>,
+}
+
+impl RelayStats {
+    pub fn topics(&self) -> BTreeMap<TopicId, TopicBytes> {
+        lock(&self.topics).clone()
+    }
+
+    /// In batches.
+    pub fn fallbacks(&self, reason: Fallback) -> u64 {
+        self.fallbacks
+            .get(reason as usize)
+            .map_or(0, |count| count.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn fall_back(&self, reason: Fallback, batches: usize) {
+        if let Some(count) = self.fallbacks.get(reason as usize) {
+            count.fetch_add(batches as u64, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn is_enabled(&self, topic: TopicId) -> bool {
+        lock(&self.topics)
+            .get(&topic)
+            .is_some_and(|topic| topic.is_enabled)
+    }
+
+    /// Returns whether the note is new. A full list takes no more, so clients cannot flood the log.
+    pub(super) fn note(&self, text: &str) -> bool {
+        let text: String = text.chars().take(MAX_NOTE_CHARACTERS).collect();
+        let mut notes = lock(&self.notes);
+        notes.retain(|(_, at)| at.elapsed() < NOTE_LIFETIME);
+        if let Some((_, at)) = notes.iter_mut().find(|(known, _)| *known == text) {
+            *at = Instant::now();
+            return false;
+        }
+        let has_room = notes.len() < MAX_NOTES;
+        notes.extend(has_room.then(|| (text, Instant::now())));
+        has_room
+    }
+
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let notes = lock(&self.notes);
+        let recent = notes.iter().filter(|(_, at)| at.elapsed() < NOTE_LIFETIME);
+        recent.map(|(text, _)| text.clone()).collect()
+    }
+}

@@ -1,0 +1,284 @@
+//! Replication through the bucket, on three brokers in three racks.
+
+use std::time::Duration;
+
+use strandline_client::{ClientOptions, Cluster, Producer, ProducerOptions};
+use strandline_tests::{Fault, S3Server, TestCluster};
+
+use crate::*;
+
+const RELAYED: (&str, &str) = ("strandline.relay.enable", "true");
+
+struct Zones {
+    s3: S3Server,
+    cluster: TestCluster,
+    leader: i32,
+    written: Vec<bytes::Bytes>,
+}
+
+impl Zones {
+    async fn start(topic: &[(&str, &str)]) -> Self {
+        let s3 = S3Server::start().await;
+        let endpoint = s3.endpoint();
+        let properties = [
+            ("remote.log.storage.system.enable", "true"),
+            ("log.retention.check.interval.ms", "200"),
+            ("strandline.remote.store.url", "s3://bucket/zones"),
+            ("strandline.remote.store.endpoint", &endpoint),
+            ("strandline.remote.store.access.key.id", "id"),
+            ("strandline.remote.store.secret.access.key", "secret"),
+            ("strandline.remote.store.create.bucket", "true"),
+            ("strandline.remote.restore.point.interval.ms", "3600000"),
+            ("strandline.relay.min.bytes.per.second", "0"),
+            ("strandline.relay.interval.ms", "20"),
+            ("strandline.relay.memory.bytes", "1048576"),
+            ("strandline.relay.timeout.ms", "3000"),
+        ];
+        let cluster = TestCluster::start_in_racks(3, &properties).await;
+        let leader = cluster
+            .create_in_sync("t", &[topic, &[RELAYED]].concat())
+            .await;
+        Self {
+            s3,
+            cluster,
+            leader,
+            written: Vec::new(),
+        }
+    }
+
+    /// Several batches in flight, on a new connection.
+    async fn write(&mut self) {
+        let cluster = Cluster::new(&self.cluster.bootstrap(), ClientOptions::default());
+        let options = ProducerOptions {
+            batch_bytes: 10_000,
+            ..ProducerOptions::default()
+        };
+        let (failures, failed) = std::sync::mpsc::channel();
+        let producer = Producer::new(cluster, options, move |delivery| {
+            failures.send(delivery.result.err()).unwrap();
+        });
+        for _ in 0..10 {
+            let value =
+                bytes::Bytes::from(format!("a private record {:>4000}", self.written.len()));
+            let record = RecordToWrite {
+                value: Some(value.clone()),
+                ..RecordToWrite::default()
+            };
+            producer.send("t", Some(0), &record, 0).await.unwrap();
+            self.written.push(value);
+        }
+        producer.flush().await;
+        assert!(failed.try_iter().all(|error| error.is_none()));
+    }
+
+    /// The sum of the samples that contain `part`.
+    async fn metric(&self, id: i32, part: &str) -> u64 {
+        let page = self.cluster.http_get(id, "/metrics").await;
+        let samples = page
+            .lines()
+            .filter(|line| line.starts_with("strandline_relay_") && line.contains(part));
+        samples
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
+            .sum()
+    }
+
+    async fn write_until_more(&mut self, part: &str) {
+        let before = self.metric(self.leader, part).await;
+        strandline_tests::within(strandline_tests::PATIENCE, part, async || {
+            self.write().await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            (self.metric(self.leader, part).await > before).then_some(())
+        })
+        .await
+        .unwrap();
+    }
+
+    /// Every replica's file has the written records, once and in order.
+    async fn compare(mut self) {
+        self.cluster.wait_until_in_sync("t").await;
+        self.write().await;
+        self.cluster.stop_all().await;
+        let files = [1, 2, 3].map(|id| {
+            std::fs::read(self.cluster.path(id).join("t-0/00000000000000000000.log")).unwrap()
+        });
+        assert!(files.iter().all(|file| *file == files[0]));
+        let mut values = Vec::new();
+        for (at, header) in strandline_wire::batch::split_batches(&files[0]).map(Result::unwrap) {
+            let mut records =
+                strandline_wire::batch::Records::new(header, &files[0][at..at + header.size()])
+                    .unwrap();
+            values.extend(std::iter::from_fn(|| records.next_record().unwrap()?.value));
+        }
+        assert!(values == self.written);
+    }
+}
+
+const BY_RELAY: &str = r#"path="relay""#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_get_references_and_the_bucket_ends_empty() {
+    let mut zones = Zones::start(&[("message.timestamp.type", "LogAppendTime")]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let direct = zones.metric(zones.leader, r#"path="direct""#).await;
+    for _ in 0..5 {
+        zones.write().await;
+    }
+    assert!(zones.metric(zones.leader, BY_RELAY).await > 5 * 2 * 40_000);
+    assert!(zones.metric(zones.leader, r#"path="direct""#).await - direct < 5 * 2 * 1000);
+    let objects = || {
+        zones
+            .s3
+            .keys()
+            .into_iter()
+            .filter(|key| key.contains("/relay/"))
+    };
+    let stored: Vec<_> = objects()
+        .filter_map(|key| zones.s3.object(&key))
+        .flatten()
+        .collect();
+    assert!(stored.len() > 40_000 && !stored.windows(7).any(|bytes| bytes == b"private"));
+    let switch_off = "--alter --topic t --delete-config strandline.relay.enable";
+    assert!(run_tool(&zones.cluster.bootstrap(), "kafka-configs", switch_off).await);
+    eventually("the objects are deleted", || async {
+        objects().next().is_none().then_some(())
+    })
+    .await;
+    for id in 1..=3 {
+        assert_eq!(zones.metric(id, "memory_bytes").await, 0);
+    }
+    let puts = zones.s3.count("PUT", "/relay/");
+    zones.write().await;
+    assert_eq!(zones.s3.count("PUT", "/relay/"), puts);
+    zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_corrupt_or_late_object_costs_only_a_direct_transfer() {
+    let mut zones = Zones::start(&[]).await;
+    for (method, fault) in [
+        ("PUT", Fault::SayDone),
+        ("PUT", Fault::Forbidden),
+        ("PUT", Fault::Hang),
+        ("GET", Fault::FlipBit),
+        ("GET", Fault::Shorten),
+        ("GET", Fault::SlowFirstByte(Duration::from_secs(4))),
+    ] {
+        zones.write_until_more(BY_RELAY).await;
+        zones.s3.inject(method, "/relay/", u32::MAX, fault);
+        zones.write_until_more(r#"reason="store""#).await;
+        zones.s3.heal();
+    }
+    zones.write_until_more(BY_RELAY).await;
+    zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_the_leader_under_waiting_requests_loses_and_repeats_nothing() {
+    let mut zones = Zones::start(&[]).await;
+    for _ in 0..2 {
+        zones.write_until_more(BY_RELAY).await;
+        zones.s3.inject(
+            "GET",
+            "/relay/",
+            1,
+            Fault::SlowFirstByte(Duration::from_secs(2)),
+        );
+        let gets = zones.s3.count("GET", "/relay/");
+        let cluster = Cluster::new(&zones.cluster.bootstrap(), ClientOptions::default());
+        let options = ProducerOptions {
+            batch_bytes: 100,
+            ..ProducerOptions::default()
+        };
+        let producer = Producer::new(cluster, options, |_| {});
+        for number in 0..8 {
+            let value = bytes::Bytes::from(format!("{number:>1000}"));
+            let record = RecordToWrite {
+                value: Some(value.clone()),
+                ..RecordToWrite::default()
+            };
+            producer.send("t", Some(0), &record, 0).await.unwrap();
+            zones.written.push(value);
+        }
+        eventually("the requests wait", || async {
+            (zones.s3.count("GET", "/relay/") > gets).then_some(())
+        })
+        .await;
+        zones.cluster.stop(zones.leader).await;
+        producer.flush().await;
+        zones.cluster.resume(zones.leader).await;
+        zones.leader = zones.cluster.wait_until_in_sync("t").await;
+    }
+    zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_waits_for_each_response_is_replicated_directly_and_named() {
+    let mut zones = Zones::start(&[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let mut client = zones.cluster.client(zones.leader).await;
+    strandline_tests::within(strandline_tests::PATIENCE, "the fallback", async || {
+        produce(&mut client, "t", 200, 100).await;
+        (zones.metric(zones.leader, "slow_client").await > 0).then_some(())
+    })
+    .await
+    .unwrap();
+    assert!(
+        zones
+            .cluster
+            .http_get(1, "/tier/usage")
+            .await
+            .contains("cannot keep up with the relay")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_that_can_save_nothing_is_rejected_or_reported() {
+    let plain = TestBroker::start(&[]).await;
+    let rejected = plain.client().await.create_topic("t", 1, &[RELAYED]).await;
+    assert!(rejected.unwrap_err().to_string().contains("needs a bucket"));
+    let broker = TestBroker::start_tiered(&[]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[RELAYED]).await.unwrap();
+    strandline_tests::within(strandline_tests::PATIENCE, "the reason", async || {
+        produce(&mut client, "t", 10, 100).await;
+        (!broker
+            .http_get("/metrics")
+            .await
+            .contains("{reason=\"no_other_rack\"} 0\n"))
+        .then_some(())
+    })
+    .await
+    .unwrap();
+    let usage = serde_json::from_str(&broker.http_get("/tier/usage").await).unwrap();
+    let report = strandline_tiering::cost::CostReport::of(
+        &usage,
+        None,
+        strandline_tiering::cost::WhatIf::default(),
+    )
+    .unwrap();
+    assert_eq!(
+        report.relay_notes,
+        [
+            "strandline.relay.enable saves nothing on t: no follower has another broker.rack than its leader"
+        ]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_memory_costs_only_a_direct_transfer() {
+    let mut zones = Zones::start(&[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let value = bytes::Bytes::from(vec![7; 900_000]);
+    let record = RecordToWrite {
+        value: Some(value.clone()),
+        ..RecordToWrite::default()
+    };
+    let mut client = zones.cluster.client(zones.leader).await;
+    client
+        .produce("t", 0, Compression::None, &[record])
+        .await
+        .unwrap();
+    zones.written.push(value);
+    assert_eq!(zones.metric(zones.leader, r#"reason="memory""#).await, 1);
+    zones.compare().await;
+}

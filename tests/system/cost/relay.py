@@ -1,0 +1,164 @@
+"""Replication through the bucket: three brokers in three racks, and a store with 100 ms for a PUT and 50 ms for a GET.
+
+Usage: relay.py DIRECTORY SCENARIO
+"""
+
+import collections
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+from cluster import main, measured, metric
+from machine import sh, wait_for
+from proxy import Proxy
+from topics import cpu_seconds, peak_megabytes
+
+HERE = Path(__file__).parent
+CLIENTS = {
+    "java": ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", HERE / "Timed.java"],
+    "librdkafka": [sys.executable, HERE / "timed.py"],
+    "franz-go": [os.environ["FRANZ_TIMED"]],
+}
+DELAYS = {"put": 0.1, "get": 0.05}
+RELAYED = "strandline.relay.enable=true"
+RATE = 12000
+# A broker relays once its mean over ten seconds is high enough.
+UNMEASURED, SECONDS = 8, int(os.environ.get("MEASURED_SECONDS", "20"))
+Run = collections.namedtuple("Run", "p50 p99 longest bytes puts gets cpu")
+
+
+def start(machine, proxy, properties=""):
+    proxy.relay_delays = DELAYS
+    # Every packet between brokers: replication, notices and the quorum.
+    sh("iptables -w -A INPUT -p tcp -m multiport --ports 9101:9103,9201:9203 -j ACCEPT")
+    defaults = "remote.log.manager.task.interval.ms=30000\nlog.retention.check.interval.ms=10000"
+    return proxy.cluster(machine, 3, f"broker.rack=zoneNODE\n{defaults}\n{properties}")
+
+
+def counts(cluster, proxy):
+    between = int(sh("iptables -w -L INPUT -v -x -n").splitlines()[2].split()[1])
+    return [between, proxy.counts["relay put"] / 3, proxy.counts["relay get"] / 3, sum(map(cpu_seconds, cluster.nodes))]
+
+
+def begin(cluster, client, topic, partitions, rate=RATE, seconds=SECONDS, settings="tuned"):
+    arguments = [cluster.client["bootstrap.servers"], topic, rate, UNMEASURED, seconds, settings]
+    variables = {**os.environ, "PARTITIONS": str(partitions)}
+    return subprocess.Popen([*CLIENTS[client], *map(str, arguments)], stdout=subprocess.PIPE, text=True, env=variables)
+
+
+def latencies(producer):
+    output, _ = producer.communicate(timeout=300)
+    assert producer.returncode == 0, "a produce has failed"
+    return list(map(float, output.split()))
+
+
+def run(cluster, proxy, client, topic, partitions, rate=RATE, seconds=SECONDS, settings="tuned"):
+    """The counts are per second. The requests are those of one broker."""
+    written = sum(cluster.offsets(topic, "latest"))
+    producer = begin(cluster, client, topic, partitions, rate, seconds, settings)
+    wait_for("the first record", lambda: sum(cluster.offsets(topic, "latest")) > written)
+    time.sleep(UNMEASURED)
+    before, began = counts(cluster, proxy), time.monotonic()
+    time.sleep(seconds - 2)
+    rates = [(after - first) / (time.monotonic() - began) for after, first in zip(counts(cluster, proxy), before, strict=True)]
+    result = Run(*latencies(producer), *rates)
+    assert sum(cluster.offsets(topic, "latest")) == written + rate * (UNMEASURED + seconds)
+    measured(
+        f"{topic}, {client}, {rate / 1000} MB/s: p50 {result.p50:.0f} ms, p99 {result.p99:.0f}, at most {result.longest:.0f}; "
+        f"{result.bytes / 1e6:.2f} MB/s between brokers, {result.puts:.2f} PUTs and {result.gets:.2f} GETs a second, {result.cpu:.2f} cores"
+    )
+    return result
+
+
+def fallbacks(cluster, reason):
+    return sum(metric(node, f'strandline_relay_fallbacks_total{{reason="{reason}"}}') for node in cluster.nodes)
+
+
+def example_bill(share, result):
+    """Of the example in COST.md, whose six brokers each have four followers in other zones instead of two."""
+    page = (HERE.parents[2] / "docs/COST.md").read_text()
+    total, cross_zone = (int(re.search(rf"\| \**{row}.*?\| \**([\d ]+)\** \|\n", page)[1].replace(" ", "")) for row in ("total", "cross-zone traffic"))
+    prices = json.loads((HERE.parents[2] / "terraform/prices.json").read_text())
+    requests = 6 * 730 * 3.6 * (result.puts * prices["put_per_1000"] + 2 * result.gets * prices["get_per_1000"])
+    return (total - cross_zone * 3 / 4 * (1 - share) + requests) / total
+
+
+def saving(machine, proxy):
+    cluster = start(machine, proxy)
+    cluster.create("direct", 12)
+    direct = run(cluster, proxy, "java", "direct", 12)
+    cluster.tool("kafka-topics", "--delete --topic direct")
+    cluster.create("relayed", 12, RELAYED)
+    for client in CLIENTS:
+        result = run(cluster, proxy, client, "relayed", 12)
+        share = result.bytes / direct.bytes
+        measured(f"{share:.3f} of the bytes of direct replication, and {example_bill(share, result):.3f} of the example's bill")
+        assert share <= 0.05 and result.puts <= 4.4 and example_bill(share, result) <= 0.66
+    topic = cluster.tier("cost --topic relayed")["topics"][0]
+    measured(f"tier cost: the relay saves ${topic['relay_saving_dollars_per_month']:.0f}; {max(map(peak_megabytes, cluster.nodes)):.0f} MB")
+    assert topic["relay_saving_dollars_per_month"] > 0
+    wait_for("the garbage collection", lambda: time.sleep(1) or not proxy.objects("relay"))
+
+
+def requests(machine, proxy):
+    cluster = start(machine, proxy)
+    cluster.create("trickle", 12, RELAYED)
+    run(cluster, proxy, "librdkafka", "trickle", 12, rate=100, seconds=5)
+    assert proxy.counts["relay put"] == 0 and fallbacks(cluster, "low_rate") > 0
+    cluster.create("wide", 1200, RELAYED)
+    wait_for("the leaders", lambda: "Leader: none" not in cluster.tool("kafka-topics", "--describe --topic wide"))
+    assert 0 < run(cluster, proxy, "java", "wide", 1200).puts <= 4.4
+
+
+def neighbour(machine, proxy):
+    """A direct topic with its own producer, beside a busy topic that is switched."""
+    cluster, p99 = start(machine, proxy), collections.defaultdict(list)
+    cluster.create("busy", 12, "retention.bytes=50000000 segment.bytes=50000000")
+    cluster.create("urgent", 3)
+    for is_relayed in [False, True] * 3:
+        cluster.alter("busy", f"strandline.relay.enable={is_relayed}")
+        busy, urgent = begin(cluster, "franz-go", "busy", 12), begin(cluster, "librdkafka", "urgent", 3, 200, settings="default")
+        p99[is_relayed].append(round(latencies(urgent)[1]))
+        latencies(busy)
+    measured(f"p99 of a direct topic: {sorted(p99[True])[1] / sorted(p99[False])[1]:.2f} beside the relay; {dict(p99)} ms")
+
+
+def fallback(machine, proxy):
+    limit = 24 << 20
+    cluster = start(machine, proxy, f"strandline.relay.memory.bytes={limit}")
+    cluster.create("untuned", 1, RELAYED)
+    result = run(cluster, proxy, "java", "untuned", 1, rate=5000, settings="default")
+    assert fallbacks(cluster, "slow_client") > 0 and result.p50 < 1000
+    assert "cannot keep up" in " ".join(cluster.tier("cost")["relay_notes"])
+
+    cluster.create("hung", 12, RELAYED)
+    memory, resumed = [], []
+
+    def relayed_bytes():
+        return sum(metric(node, 'strandline_relay_bytes_total{topic="hung",path="relay"}') for node in cluster.nodes)
+
+    def hang():
+        wait_for("the relay", lambda: time.sleep(0.5) or relayed_bytes() > 0)
+        time.sleep(UNMEASURED)
+        proxy.relay_delays, ends = {"put": 60, "get": 60}, time.monotonic() + 60
+        while time.monotonic() < ends:
+            memory.extend(metric(node, "strandline_relay_memory_bytes") for node in cluster.nodes)
+            time.sleep(0.25)
+        proxy.relay_delays, before = DELAYS, relayed_bytes()
+        resumed.append(wait_for("the relay", lambda: time.sleep(0.5) or relayed_bytes() > before, 30))
+
+    hanging = threading.Thread(target=hang)
+    hanging.start()
+    run(cluster, proxy, "java", "hung", 12, seconds=85)
+    hanging.join()
+    measured(f"a store that hangs for 60 s: at most {max(memory) / 1e6:.0f} MB in the relay, which resumes after {resumed[0]:.0f} s")
+    assert max(memory) <= limit and fallbacks(cluster, "store") > 0
+
+
+SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, neighbour, fallback)}
+main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))
