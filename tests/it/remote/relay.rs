@@ -36,7 +36,7 @@ impl Zones {
         ];
         let cluster = TestCluster::start_in_racks(3, &properties).await;
         let leader = cluster
-            .create_in_sync("t", &[topic, &[RELAYED]].concat())
+            .create_in_sync("t", &[topic, &[RELAYED, ("retention.ms", "-1")]].concat())
             .await;
         Self {
             s3,
@@ -99,7 +99,12 @@ impl Zones {
         self.write().await;
         self.cluster.stop_all().await;
         let files = [1, 2, 3].map(|id| {
-            std::fs::read(self.cluster.path(id).join("t-0/00000000000000000000.log")).unwrap()
+            std::fs::read(
+                self.cluster
+                    .path(id)
+                    .join("log/t-0/00000000000000000000.log"),
+            )
+            .unwrap()
         });
         assert!(files.iter().all(|file| *file == files[0]));
         let mut values = Vec::new();
@@ -280,5 +285,33 @@ async fn a_full_memory_costs_only_a_direct_transfer() {
         .unwrap();
     zones.written.push(value);
     assert_eq!(zones.metric(zones.leader, r#"reason="memory""#).await, 1);
+    zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_change_at_run_time() {
+    let mut zones = Zones::start(&[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    zones.s3.inject(
+        "GET",
+        "/relay/",
+        u32::MAX,
+        Fault::SlowFirstByte(Duration::from_millis(300)),
+    );
+    for (settings, reason) in [
+        (
+            "strandline.relay.interval.ms=10,strandline.relay.timeout.ms=20",
+            r#"reason="store""#,
+        ),
+        (
+            "strandline.relay.min.bytes.per.second=1000000000",
+            "low_rate",
+        ),
+    ] {
+        let change =
+            format!("--alter --entity-type brokers --entity-default --add-config {settings}");
+        assert!(run_tool(&zones.cluster.bootstrap(), "kafka-configs", &change).await);
+        zones.write_until_more(reason).await;
+    }
     zones.compare().await;
 }

@@ -156,7 +156,7 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon`, `remote::eviction`, `remote::disk_cache` and `remote::cost` change their settings at run time.
+    // `cluster::cordon`, `remote::eviction`, `remote::disk_cache`, `remote::relay` and `remote::cost` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
@@ -167,6 +167,9 @@ async fn a_setting_without_a_row_is_reported() {
             ("strandline.log.dir.eviction.percent", "0"),
             ("strandline.remote.cache.retention.ms", "3000"),
             ("strandline.remote.scrub.budget.percent", "50"),
+            ("strandline.relay.interval.ms", "10"),
+            ("strandline.relay.timeout.ms", "20"),
+            ("strandline.relay.min.bytes.per.second", "1000000000"),
         ],
     ]
     .concat();

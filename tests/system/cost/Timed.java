@@ -12,17 +12,19 @@ public final class Timed {
     private Timed() {}
 
     public static void main(String[] arguments) {
+        int partitions = Integer.parseInt(System.getenv("PARTITIONS"));
         int rate = Integer.parseInt(arguments[2]);
         int unmeasured = rate * Integer.parseInt(arguments[3]);
         double[] latencies = new double[rate * Integer.parseInt(arguments[4])];
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", arguments[0]));
         if (arguments[5].equals("tuned")) {
-            settings.putAll(Map.of("batch.size", 262144, "linger.ms", 80, "max.request.size", 4194304));
+            // Each open batch takes its whole size from buffer.memory.
+            settings.putAll(Map.of("batch.size", Math.min(262144, (16 << 20) / partitions), "linger.ms", 60, "max.request.size", 4194304));
         }
         byte[] value = new byte[1000];
         new Random(1).nextBytes(value);
         try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
-            int partitions = producer.partitionsFor(arguments[1]).size();
+            producer.partitionsFor(arguments[1]);
             long began = System.nanoTime();
             for (int number = 0; number < unmeasured + latencies.length; number++) {
                 long due = began + number * 1_000_000_000L / rate;

@@ -82,7 +82,8 @@ def fallbacks(cluster, reason):
 def example_bill(share, result):
     """Of the example in COST.md, whose six brokers each have four followers in other zones instead of two."""
     page = (HERE.parents[2] / "docs/COST.md").read_text()
-    total, cross_zone = (int(re.search(rf"\| \**{row}.*?\| \**([\d ]+)\** \|\n", page)[1].replace(" ", "")) for row in ("total", "cross-zone traffic"))
+    rows = (re.search(rf"\| \**{row}.*?\| \**([\d ]+)\** \|\n", page) for row in ("total", "cross-zone traffic"))
+    total, cross_zone = (int(row[1].replace(" ", "")) for row in rows)
     prices = json.loads((HERE.parents[2] / "terraform/prices.json").read_text())
     requests = 6 * 730 * 3.6 * (result.puts * prices["put_per_1000"] + 2 * result.gets * prices["get_per_1000"])
     return (total - cross_zone * 3 / 4 * (1 - share) + requests) / total
@@ -110,9 +111,12 @@ def requests(machine, proxy):
     cluster.create("trickle", 12, RELAYED)
     run(cluster, proxy, "librdkafka", "trickle", 12, rate=100, seconds=5)
     assert proxy.counts["relay put"] == 0 and fallbacks(cluster, "low_rate") > 0
+    proxy.store.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
     cluster.create("wide", 1200, RELAYED)
     wait_for("the leaders", lambda: "Leader: none" not in cluster.tool("kafka-topics", "--describe --topic wide"))
-    assert 0 < run(cluster, proxy, "java", "wide", 1200).puts <= 4.4
+    wide = run(cluster, proxy, "java", "wide", 1200)
+    assert 0 < wide.puts <= 4.4 and wide.p50 < 2000, "the producer must keep its rate"
+    assert "keeps versions" in " ".join(cluster.tier("cost")["relay_notes"])
 
 
 def neighbour(machine, proxy):
@@ -124,7 +128,7 @@ def neighbour(machine, proxy):
         cluster.alter("busy", f"strandline.relay.enable={is_relayed}")
         busy, urgent = begin(cluster, "franz-go", "busy", 12), begin(cluster, "librdkafka", "urgent", 3, 200, settings="default")
         p99[is_relayed].append(round(latencies(urgent)[1]))
-        latencies(busy)
+        assert (latencies(busy)[0] > 150) == is_relayed
     measured(f"p99 of a direct topic: {sorted(p99[True])[1] / sorted(p99[False])[1]:.2f} beside the relay; {dict(p99)} ms")
 
 

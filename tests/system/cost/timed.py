@@ -2,7 +2,7 @@
 
 Prints the median, the 99th percentile and the maximum of the milliseconds from each record's due time to its acknowledgement.
 
-Usage: timed.py BOOTSTRAP TOPIC RECORDS_PER_SECOND UNMEASURED_SECONDS SECONDS tuned|default
+Usage: PARTITIONS=N timed.py BOOTSTRAP TOPIC RECORDS_PER_SECOND UNMEASURED_SECONDS SECONDS tuned|default
 """
 
 import os
@@ -13,9 +13,10 @@ from confluent_kafka import Producer
 
 bootstrap, topic = sys.argv[1:3]
 rate, unmeasured, seconds = map(int, sys.argv[3:6])
-tuned = {"linger.ms": 50, "enable.idempotence": False} if sys.argv[6] == "tuned" else {}
-producer = Producer({"bootstrap.servers": bootstrap, **tuned})
-partitions = len(producer.list_topics(topic, 30).topics[topic].partitions)
+tuned = {"linger.ms": 30} if sys.argv[6] == "tuned" else {}
+producer = Producer({"bootstrap.servers": bootstrap, "log_level": 3, **tuned})
+partitions = int(os.environ["PARTITIONS"])
+producer.list_topics(topic, 30)
 value, latencies, began = os.urandom(1000), [], time.monotonic()
 
 

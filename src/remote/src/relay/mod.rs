@@ -1,7 +1,7 @@
 //! Replication through the bucket (ADR 83). A leader carries each batch into the memory of its
 //! followers in other racks *before* it appends the batch. Their fetches then get a reference.
 //!
-//! Nothing here decides about a log. Whatever fails, the request proceeds, and a fetch gets the
+//! Nothing here decides about a log. After any failure the request proceeds, and a fetch gets the
 //! whole batch. Shards and fetchers never wait for the store.
 //!
 //! | module | job |
@@ -93,7 +93,7 @@ impl Settings {
     }
 }
 
-/// Those of `replicas` that are known to be in another rack than the partition's leader.
+/// The `replicas` that are known to be in another rack than the partition's leader.
 pub(crate) fn far_followers<'a>(
     image: &'a ClusterImage,
     state: &PartitionImage,

@@ -29,11 +29,9 @@ pub struct BrokerUsage {
     #[n(4)]
     pub history: Option<RateHistory>,
     /// The relay's PUTs and GETs.
-    #[n(5)]
-    #[cbor(default)]
+    #[cbor(n(5), default)]
     pub relay_requests: [u64; 2],
-    #[n(6)]
-    #[cbor(default)]
+    #[cbor(n(6), default)]
     pub relay_notes: Vec<String>,
 }
 
@@ -48,8 +46,7 @@ pub struct ReplicaUsage {
     pub produced_bytes: f64,
     #[n(3)]
     pub cross_zone_bytes: f64,
-    #[n(4)]
-    #[cbor(default)]
+    #[cbor(n(4), default)]
     pub relayed_bytes: u64,
 }
 

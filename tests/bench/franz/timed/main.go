@@ -1,4 +1,4 @@
-// Command timed is tests/system/cost/timed.py with franz-go. PARTITIONS has the topic's count.
+// Command timed is tests/system/cost/timed.py with franz-go.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,9 +27,11 @@ func main() {
 	unmeasured := rate * must(strconv.Atoi(os.Args[4]))
 	latencies := make([]float64, rate*must(strconv.Atoi(os.Args[5])))
 	partitions := must(strconv.Atoi(os.Getenv("PARTITIONS")))
-	options := []kgo.Opt{kgo.SeedBrokers(os.Args[1]), kgo.DefaultProduceTopic(os.Args[2]), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(os.Args[1], ",")...), kgo.DefaultProduceTopic(os.Args[2]), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+	// All records are equal, and would shrink to nothing.
+	options = append(options, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if os.Args[6] == "tuned" {
-		options = append(options, kgo.ProducerLinger(80*time.Millisecond), kgo.MaxBufferedRecords(100000))
+		options = append(options, kgo.ProducerLinger(60*time.Millisecond), kgo.MaxBufferedRecords(100000))
 	}
 	client := must(kgo.NewClient(options...))
 	defer client.Close()

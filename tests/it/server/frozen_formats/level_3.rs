@@ -88,6 +88,18 @@ async fn a_killed_broker_of_level_3_opens_whole() {
     post(&broker, "/tier/undelete?topic=deleted").await;
     assert!(values_of(&broker, "deleted").await == values(30));
     check_compaction_continues(&broker).await;
+    let relayed = [("strandline.relay.enable", "true")];
+    let created = broker
+        .client()
+        .await
+        .create_topic("relayed", 1, &relayed)
+        .await;
+    assert!(
+        created
+            .unwrap_err()
+            .to_string()
+            .contains("strandline.version")
+    );
     broker.stop().await;
 }
 
