@@ -115,7 +115,13 @@ impl<'a> Worker<'a> {
     /// Every replica has the source's records, and the groups have their offsets.
     pub fn audit_mirror(&mut self) -> Result<()> {
         let mut source = self.source()?;
-        let end = source.await_stable_end(MIRRORED)?;
+        // The last marker follows the response to its EndTxn.
+        let end = source.client.retry("the source's last marker", |client| {
+            let (end, _) = client.list_offset(MIRRORED, LATEST, ReadUncommitted)?;
+            let (stable, _) = client.list_offset(MIRRORED, LATEST, ReadCommitted)?;
+            ensure!(stable == end, Unavailable(format!("{stable} of {end}")));
+            Ok(end)
+        })?;
         let mut nodes = self.run.cluster.nodes();
         for _ in 0..nodes.len() {
             self.make_leader(MIRRORED, &nodes)?;
