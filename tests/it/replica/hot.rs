@@ -39,14 +39,15 @@ async fn retention_removes_whole_segments() {
     client.create_topic("t", 1, &configs).await.unwrap();
     let values = produce(&mut client, "t", 1000, 200).await;
     let client = tokio::sync::Mutex::new(client);
-    let start = eventually("the log start moves up", || async {
+    // A segment has 90 records. Retention runs during the writes too, so earlier starts do not last.
+    let start = eventually("the log start reaches its final place", || async {
         let start = client
             .lock()
             .await
             .list_offset("t", 0, EARLIEST)
             .await
             .unwrap();
-        (start > 600).then_some(start)
+        (start == 720).then_some(start)
     })
     .await;
     let mut client = client.into_inner();
