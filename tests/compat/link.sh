@@ -32,6 +32,12 @@ write_orders() {
     "$CACHE/python-newest/bin/python" "$COMPAT/ecosystem/aborted.py" "$SOURCE" payments
 }
 
+# Writes on while Kafka is down.
+write_steadily() {
+    exec kcat -b "$SOURCE" -P -E -t orders-steady -X enable.idempotence=true -X reconnect.backoff.max.ms=200 \
+        < <(while seq -f %0100g 20; do sleep 0.05; done)
+}
+
 # consumed_by CLIENT BOOTSTRAP COUNT: the group with the client's name reads on.
 consumed_by() {
     if [ "$1" = java ]; then
@@ -87,6 +93,7 @@ suite_link() {
     local topics=("$tools/kafka-topics.sh" --bootstrap-server "$SOURCE")
     check "link: Kafka starts" wait_for "${topics[@]}" --create --topic orders --partitions 100
     check "link: a topic for transactions" "${topics[@]}" --create --topic payments --partitions 1
+    check "link: a topic for writes during the kills" "${topics[@]}" --create --topic orders-steady --partitions 3
     check "link: a compacted topic" "${topics[@]}" --create --topic orders-by-key --partitions 1 --config cleanup.policy=compact \
         --config segment.bytes=1048576 --config min.cleanable.dirty.ratio=0.01
     seq 1 12000 | awk '{printf "%d:%01000d\n", $1 % 1000 ? $1 % 50 : $1, $1}' >"$WORK/keyed"
@@ -97,7 +104,8 @@ suite_link() {
     check "link: Kafka compacts" wait_for is_compacted
 
     check "link: the dry run" expect '^orders +100 +10000 +[0-9.]+ KiB +-' printed 'create.* --dry-run'
-    check "link: create" expect '^3 topic' printed "create.*'\$"
+    check "link: create" expect '^4 topic' printed "create.*'\$"
+    launch steady write_steadily
     for round in $(seq "$kills"); do
         launch "writer-$round" write_orders "$round"
         check "link: kill -9 of Strandline" killed
@@ -109,10 +117,11 @@ suite_link() {
         check "link: Kafka starts again" wait_for expect '^payments:0:' "$tools/kafka-get-offsets.sh" --bootstrap-server "$SOURCE" --topic payments
     done
     check "link: more is written" write_orders last
+    check "link: the steady writer has lasted" finish steady KILL
     for client in java librdkafka; do
         check "link: a group of $client reads a part" consumed_by $client "$SOURCE" 7000
     done
-    for round in orders payments orders-by-key; do
+    for round in orders payments orders-by-key orders-steady; do
         check "link: $round has the same records at the same offsets" wait_for is_mirrored $round
     done
     check "link: status" wait_for expect 'group java: exact' printed status
@@ -128,7 +137,7 @@ suite_link() {
         check "link: it has skipped and repeated nothing" same_lines "$WORK/all" "$WORK/read.$client"
     done
     check "link: transactional producers continue here" "$CACHE/python-newest/bin/python" "$COMPAT/ecosystem/aborted.py" "$BOOTSTRAP" payments
-    check "link: nothing was written to Kafka" expect '^__consumer_offsets __transaction_state orders orders-by-key payments $' \
+    check "link: nothing was written to Kafka" expect '^__consumer_offsets __transaction_state orders orders-by-key orders-steady payments $' \
         bash -c "${topics[*]} --list | tr '\n' ' '"
     check "link: a topic comes too late" "${topics[@]}" --create --topic orders-late
     check "link: promote then fails" wait_for not printed promote

@@ -21,6 +21,7 @@ const MAX_TRAILING_PLACEHOLDERS: usize = 4096;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the history, a shorter `delete.retention.ms` counts as this, or no such copy could begin.
 pub(crate) const MIN_LAG_LIMIT_MS: i64 = 600_000;
+const DEFAULT_DELETE_RETENTION_MS: i64 = 86_400_000;
 
 #[derive(Clone, Default)]
 pub(crate) struct CopyProgress {
@@ -50,6 +51,13 @@ pub(crate) fn lag_limit_ms(mirror: &Mirror) -> Option<i64> {
         .get("cleanup.policy")
         .filter(|policy| policy.contains("compact"))?;
     settings.get("delete.retention.ms")?.parse().ok()
+}
+
+/// The longest time between two commits that say that a mirror is caught up. Any source may switch
+/// to compaction while its mirror is paused, and the lag then counts from the last of them.
+pub(crate) fn note_interval_ms(mirror: &Mirror) -> i64 {
+    let limit_ms = lag_limit_ms(mirror).unwrap_or(DEFAULT_DELETE_RETENTION_MS);
+    limit_ms.max(MIN_LAG_LIMIT_MS) / 8
 }
 
 /// The first offset that was written after the mirror's creation.
@@ -185,5 +193,28 @@ impl Links {
             }
         }
         Ok(Copier::new(view.log_end_offset, Tail::Removed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::link::Link;
+    use strandline_types::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn a_caught_up_mirror_is_within_the_lag_limit_when_its_source_switches_to_compaction() {
+        let id = TopicId(uuid::Uuid::nil());
+        let mut mirror = Mirror::new(id, &Link::default(), id);
+        let age_ms = note_interval_ms(&mirror);
+        let compacted = [
+            ("cleanup.policy", "compact"),
+            ("delete.retention.ms", "86400000"),
+        ];
+        mirror.source_settings = compacted
+            .map(|(key, value)| (key.into(), value.into()))
+            .into();
+        assert!(age_ms < lag_limit_ms(&mirror).unwrap() / 4);
     }
 }

@@ -13,7 +13,7 @@ use strandline_wire::special_timestamp::LATEST;
 use crate::groups::GroupCopier;
 use crate::operations::{add_mirror, matching_topics};
 use crate::promotion::Promotion;
-use crate::slot::{MIN_LAG_LIMIT_MS, lag_limit_ms};
+use crate::slot::note_interval_ms;
 use crate::source::{Source, SourceMetadata};
 use crate::status::{Progress, SyncReport};
 use crate::{Links, lock};
@@ -305,9 +305,7 @@ impl Synchroniser {
         let times =
             partitions_of(topic).map(|name| progress.get(&name).map_or(0, |at| at.caught_up_ms));
         let time_ms = times.min().unwrap_or(0);
-        if lag_limit_ms(mirror).is_some_and(|limit| {
-            time_ms.saturating_sub(mirror.caught_up_ms) > limit.max(MIN_LAG_LIMIT_MS) / 8
-        }) {
+        if time_ms.saturating_sub(mirror.caught_up_ms) > note_interval_ms(mirror) {
             drop(
                 self.links
                     .commit(LinkCommand::NoteCaughtUp(topic.id, time_ms))
