@@ -89,18 +89,29 @@ pub async fn purge_topic(
 }
 
 /// Deletes the relay objects that were written before `limit`. Returns whether the store had any.
-pub async fn delete_relay_objects(
+/// `confirm` is awaited before the first deletion, and its failure prevents all of them.
+pub async fn delete_relay_objects<E: From<PurgeError>>(
     store: &RemoteStore,
     limit: SystemTime,
-) -> Result<bool, PurgeError> {
+    confirm: impl Future<Output = Result<(), E>>,
+) -> Result<bool, E> {
     let mut pages = store.relay_objects().try_chunks(LISTED_AT_ONCE);
-    let mut had_any = false;
-    while let Some(page) = pages.try_next().await.map_err(|failed| failed.1)? {
+    let (mut had_any, mut confirm) = (false, Some(confirm));
+    while let Some(page) = pages
+        .try_next()
+        .await
+        .map_err(|failed| PurgeError::from(failed.1))?
+    {
         had_any = true;
-        let old = page
+        let old: Vec<_> = page
             .into_iter()
-            .filter(|object| SystemTime::from(object.last_modified) < limit);
-        delete_all(store, old.map(|object| object.location).collect()).await?;
+            .filter(|object| SystemTime::from(object.last_modified) < limit)
+            .map(|object| object.location)
+            .collect();
+        if let Some(confirm) = confirm.take_if(|_| !old.is_empty()) {
+            confirm.await?;
+        }
+        delete_all(store, old).await.map_err(PurgeError::from)?;
     }
     Ok(had_any)
 }

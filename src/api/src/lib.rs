@@ -52,11 +52,11 @@ use std::time::Instant;
 
 use futures::FutureExt;
 use strandline_node::security::peer::Peer;
-use strandline_wire::ApiKey;
 use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
 use strandline_wire::schema::check_request;
 use strandline_wire::text;
+use strandline_wire::{ApiId, ApiKey};
 use tracing::Instrument;
 
 use self::access::Rights;
@@ -99,6 +99,20 @@ impl RequestHandler {
         self.0.share.connection_closed(peer.connection_id());
     }
 
+    /// `None` without an authorizer.
+    fn rights(&self, peer: &Peer, api: ApiId, version: i16) -> Option<Rights> {
+        let services = &self.0;
+        Some(Rights {
+            authorizer: services.authorization.current()?,
+            peer: peer.clone(),
+            api,
+            version,
+            image: services.node.quorum.image(),
+            audit: services.audit.clone(),
+            auto_creates_topics: services.node.hot().auto_creates_topics,
+        })
+    }
+
     /// Begins a request: checks it and returns the future of its answer. Appends, which must happen in order of arrival,
     /// are done when this function returns. `Err` closes the connection.
     pub async fn begin(
@@ -109,16 +123,7 @@ impl RequestHandler {
         let services = &self.0;
         let started = Instant::now();
         let api = table::find(frame.api_key).ok_or(DecodeError::Unsupported)?;
-        let authorizer = services.authorization.current();
-        let rights = authorizer.map(|authorizer| Rights {
-            authorizer,
-            peer: peer.clone(),
-            api: api.key,
-            version: frame.api_version,
-            image: services.node.quorum.image(),
-            audit: services.audit.clone(),
-            auto_creates_topics: services.node.hot().auto_creates_topics,
-        });
+        let rights = self.rights(peer, api.key, frame.api_version);
         let mut call = Call {
             services: services.clone(),
             peer: peer.clone(),

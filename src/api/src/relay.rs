@@ -5,7 +5,7 @@ use bytes::Bytes;
 use strandline_node::limits::quotas::{QuotaKind, Spender};
 use strandline_node::security::peer::Peer;
 use strandline_remote::relay::{Offer, RelayClient, Ticket};
-use strandline_security::authorizer::{Requester, Resource};
+use strandline_security::authorizer::Resource;
 use strandline_types::TopicId;
 use strandline_types::acl::AclOperation;
 use strandline_wire::ApiKey;
@@ -24,27 +24,16 @@ impl RequestHandler {
     ) -> Option<Ticket> {
         let services = self.services();
         let relay = services.relay.as_ref().filter(|relay| relay.is_on())?;
-        if frame.api_key != ApiKey::Produce as i16
-            || !table::find(frame.api_key)?
-                .versions
-                .contains(&frame.api_version)
-        {
+        let api = table::find(frame.api_key)?;
+        if frame.api_key != ApiKey::Produce as i16 || !api.versions.contains(&frame.api_version) {
             return None;
         }
         let request = ProduceRequest::decode(frame.api_version, frame.body.clone()).ok()?;
-        let (image, authorizer) = (
-            services.node.quorum.image(),
-            services.authorization.current(),
-        );
+        let image = services.node.quorum.image();
+        let rights = self.rights(peer, api.key, frame.api_version);
         let may_write = |name: &str| {
-            let requester = Requester {
-                principal: &peer.principal,
-                host: peer.host.trim_start_matches('/'),
-            };
-            authorizer.as_ref().is_none_or(|acls| {
-                acls.authorize(requester, AclOperation::Write, Resource::topic(name))
-                    .is_allowed
-            })
+            let rights = rights.as_ref();
+            rights.is_none_or(|rights| rights.sees(AclOperation::Write, Resource::topic(name)))
         };
         let mut batches = Vec::new();
         for wanted in request.topics {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use strandline_client::{ClientOptions, Cluster, Producer, ProducerOptions};
 use strandline_tests::{Fault, S3Server, TestCluster};
 
+use crate::admin::monitoring::sample;
 use crate::*;
 
 const RELAYED: (&str, &str) = ("strandline.relay.enable", "true");
@@ -18,6 +19,10 @@ struct Zones {
 
 impl Zones {
     async fn start(topic: &[(&str, &str)]) -> Self {
+        Self::start_with(&[], topic).await
+    }
+
+    async fn start_with(more: &[(&str, &str)], topic: &[(&str, &str)]) -> Self {
         let s3 = S3Server::start().await;
         let endpoint = s3.endpoint();
         let properties = [
@@ -34,7 +39,7 @@ impl Zones {
             ("strandline.relay.memory.bytes", "1048576"),
             ("strandline.relay.timeout.ms", "3000"),
         ];
-        let cluster = TestCluster::start_in_racks(3, &properties).await;
+        let cluster = TestCluster::start_in_racks(3, &[&properties, more].concat()).await;
         let leader = cluster
             .create_in_sync("t", &[topic, &[RELAYED, ("retention.ms", "-1")]].concat())
             .await;
@@ -178,9 +183,9 @@ async fn a_missing_corrupt_or_late_object_costs_only_a_direct_transfer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_the_leader_under_waiting_requests_loses_and_repeats_nothing() {
+async fn a_restart_of_the_leader_or_a_follower_under_waiting_requests_loses_and_repeats_nothing() {
     let mut zones = Zones::start(&[]).await;
-    for _ in 0..2 {
+    for stops_leader in [true, false, true] {
         zones.write_until_more(BY_RELAY).await;
         zones.s3.inject(
             "GET",
@@ -208,9 +213,13 @@ async fn a_change_of_the_leader_under_waiting_requests_loses_and_repeats_nothing
             (zones.s3.count("GET", "/relay/") > gets).then_some(())
         })
         .await;
-        zones.cluster.stop(zones.leader).await;
-        producer.flush().await;
-        zones.cluster.resume(zones.leader).await;
+        let stopped = if stops_leader {
+            zones.leader
+        } else {
+            zones.leader % 3 + 1
+        };
+        zones.cluster.stop(stopped).await;
+        tokio::join!(producer.flush(), zones.cluster.resume(stopped));
         zones.leader = zones.cluster.wait_until_in_sync("t").await;
     }
     zones.compare().await;
@@ -314,4 +323,71 @@ async fn the_limits_change_at_run_time() {
         zones.write_until_more(reason).await;
     }
     zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_may_not_write_causes_no_put() {
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let open = [
+        ("authorizer.class.name", authorizer),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let mut zones = Zones::start_with(&open, &[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let leader = zones.cluster.address(zones.leader);
+    let only_reads = "--add --topic t --allow-principal User:ANONYMOUS --operation Read";
+    assert!(run_tool(&leader, "kafka-acls", only_reads).await);
+    let records = [RecordToWrite {
+        value: Some(vec![7; 30_000].into()),
+        ..RecordToWrite::default()
+    }];
+    let is_denied = async || {
+        let mut client = zones.cluster.client(zones.leader).await;
+        let result = client.produce("t", 0, Compression::None, &records).await;
+        result.is_err_and(|error| format!("{error:?}").contains("TopicAuthorizationFailed"))
+    };
+    eventually("the ACL applies", || async {
+        is_denied().await.then_some(())
+    })
+    .await;
+    let puts = zones.s3.count("PUT", "/relay/");
+    assert!(is_denied().await);
+    assert_eq!(zones.s3.count("PUT", "/relay/"), puts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_relay_object_is_deleted_from_a_prefix_that_another_quorum_has_taken() {
+    let settings = [
+        ("broker.rack", "a"),
+        ("log.retention.check.interval.ms", "200"),
+    ];
+    let broker = TestBroker::start_tiered(&settings).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[RELAYED]).await.unwrap();
+    let generation = broker.path().join("remote/strandline-generation.json");
+    let own = std::fs::read(&generation).unwrap();
+    let id = uuid::Uuid::from_u128(1);
+    std::fs::write(
+        &generation,
+        format!(r#"{{"format":1,"number":1000,"id":"{id}"}}"#),
+    )
+    .unwrap();
+    let object = broker
+        .path()
+        .join("remote/relay")
+        .join(id.simple().to_string());
+    std::fs::create_dir_all(object.parent().unwrap()).unwrap();
+    let file = std::fs::File::create(&object).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    eventually("the loss is noticed", || async {
+        let page = broker.http_get("/metrics").await;
+        (sample(&page, "strandline_remote_prefix_owned") == 0).then_some(())
+    })
+    .await;
+    assert!(object.exists());
+    std::fs::write(&generation, own).unwrap();
+    eventually("the object is deleted", || async {
+        (!object.exists()).then_some(())
+    })
+    .await;
 }

@@ -17,9 +17,10 @@ public final class Timed {
         int unmeasured = rate * Integer.parseInt(arguments[3]);
         double[] latencies = new double[rate * Integer.parseInt(arguments[4])];
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", arguments[0]));
-        if (arguments[5].equals("tuned")) {
-            // Each open batch takes its whole size from buffer.memory.
-            settings.putAll(Map.of("batch.size", Math.min(262144, (16 << 20) / partitions), "linger.ms", 60, "max.request.size", 4194304));
+        if (!arguments[5].equals("default")) {
+            // Each open batch takes its whole size from buffer.memory, so "cramped" blocks in send().
+            int batchBytes = arguments[5].equals("cramped") ? 262144 : Math.min(262144, (16 << 20) / partitions);
+            settings.putAll(Map.of("batch.size", batchBytes, "linger.ms", 60, "max.request.size", 4194304));
         }
         byte[] value = new byte[1000];
         new Random(1).nextBytes(value);

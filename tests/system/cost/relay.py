@@ -22,13 +22,15 @@ HERE = Path(__file__).parent
 CLIENTS = {
     "java": ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", HERE / "Timed.java"],
     "librdkafka": [sys.executable, HERE / "timed.py"],
-    "franz-go": [os.environ["FRANZ_TIMED"]],
+    "franz-go": [os.environ.get("FRANZ_TIMED")],
 }
 DELAYS = {"put": 0.1, "get": 0.05}
 RELAYED = "strandline.relay.enable=true"
 RATE = 12000
 # A broker relays once its mean over ten seconds is high enough.
 UNMEASURED, SECONDS = 8, int(os.environ.get("MEASURED_SECONDS", "20"))
+# Long enough for one of the trials of direct replication, which come every two minutes.
+WHOLE_PERIOD = 122
 Run = collections.namedtuple("Run", "p50 p99 longest bytes puts gets cpu")
 
 
@@ -94,9 +96,9 @@ def saving(machine, proxy):
     cluster.create("direct", 12)
     direct = run(cluster, proxy, "java", "direct", 12)
     cluster.tool("kafka-topics", "--delete --topic direct")
-    cluster.create("relayed", 12, RELAYED)
+    cluster.create("relayed", 12, f"{RELAYED} retention.bytes=50000000 segment.bytes=50000000")
     for client in CLIENTS:
-        result = run(cluster, proxy, client, "relayed", 12)
+        result = run(cluster, proxy, client, "relayed", 12, seconds=WHOLE_PERIOD)
         share = result.bytes / direct.bytes
         measured(f"{share:.3f} of the bytes of direct replication, and {example_bill(share, result):.3f} of the example's bill")
         assert share <= 0.05 and result.puts <= 4.4 and example_bill(share, result) <= 0.66
@@ -119,6 +121,18 @@ def requests(machine, proxy):
     assert "keeps versions" in " ".join(cluster.tier("cost")["relay_notes"])
 
 
+def scale(machine, proxy):
+    """A rate that a debug build sustains."""
+    cluster = start(machine, proxy, "strandline.relay.min.bytes.per.second=100000")
+    for partitions in (30, 300):
+        topic = f"t{partitions}"
+        cluster.create(topic, partitions, RELAYED)
+        wait_for("the leaders", lambda topic=topic: "Leader: none" not in cluster.tool("kafka-topics", f"--describe --topic {topic}"))
+        result = run(cluster, proxy, "java", topic, partitions, rate=2000)
+        assert 0 < result.puts <= 4.4 and result.gets <= 2 * 4.4
+        assert result.bytes < 0.25 * 2 * 2_000_000, "a quarter of the bytes of direct replication"
+
+
 def neighbour(machine, proxy):
     """A direct topic with its own producer, beside a busy topic that is switched."""
     cluster, p99 = start(machine, proxy), collections.defaultdict(list)
@@ -139,6 +153,13 @@ def fallback(machine, proxy):
     result = run(cluster, proxy, "java", "untuned", 1, rate=5000, settings="default")
     assert fallbacks(cluster, "slow_client") > 0 and result.p50 < 1000
     assert "cannot keep up" in " ".join(cluster.tier("cost")["relay_notes"])
+
+    cluster.create("cramped", 1200, RELAYED)
+    wait_for("the leaders", lambda: "Leader: none" not in cluster.tool("kafka-topics", "--describe --topic cramped"))
+    before = fallbacks(cluster, "slow_client")
+    result = run(cluster, proxy, "java", "cramped", 1200, rate=10000, seconds=60, settings="cramped")
+    assert fallbacks(cluster, "slow_client") > before and result.p50 < 1000
+    cluster.tool("kafka-topics", "--delete --topic cramped")
 
     cluster.create("hung", 12, RELAYED)
     memory, resumed = [], []
@@ -164,5 +185,5 @@ def fallback(machine, proxy):
     assert max(memory) <= limit and fallbacks(cluster, "store") > 0
 
 
-SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, neighbour, fallback)}
+SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, scale, neighbour, fallback)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))

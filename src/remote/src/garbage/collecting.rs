@@ -17,12 +17,13 @@ use strandline_tiering::collector::{
     Collector, Garbage, PurgeError, collecting_broker, delete_entries, delete_objects,
     delete_relay_objects, purge_topic,
 };
+use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore_point::ObjectError;
 use strandline_types::{BrokerId, ObjectName, TopicId};
 use thiserror::Error;
 use tokio::time::timeout;
 
-use crate::ownership::confirmed_image;
+use crate::ownership::{confirmed_image, recheck};
 use crate::{OwnershipError, RemoteLogError, RemoteLogManager};
 
 /// Entries and topics that are deleted after one confirmation of the prefix.
@@ -66,7 +67,7 @@ enum CollectError {
     #[error("deleted topic {0}: not emptied within {PURGE_TIMEOUT:?}")]
     PurgeTimedOut(String),
     #[error("relay objects: {0}")]
-    Relay(PurgeError),
+    Relay(#[from] PurgeError),
     #[error("an earlier deletion waits for its retry")]
     Waiting,
     #[error(transparent)]
@@ -110,8 +111,15 @@ impl GarbageCollection {
             .unwrap_or(SystemTime::UNIX_EPOCH);
         let deleting = async {
             let mut had_any = false;
-            for (_, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
-                had_any |= delete_relay_objects(store, limit).await?;
+            for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
+                // No snapshot of the quorum names these objects, so no new generation is needed.
+                let confirm = async move {
+                    let checked = recheck(store, id, &node.quorum, Purpose::Verify).await;
+                    checked
+                        .map(drop)
+                        .map_err(|error| CollectError::Ownership(error.into()))
+                };
+                had_any |= delete_relay_objects(store, limit, confirm).await?;
             }
             Ok(had_any)
         };
@@ -120,7 +128,7 @@ impl GarbageCollection {
         tier.relay
             .may_have_objects
             .store(!matches!(deleted, Ok(false)), Ordering::Relaxed);
-        deleted.map(drop).map_err(CollectError::Relay)
+        deleted.map(drop)
     }
 }
 

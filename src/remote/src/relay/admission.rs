@@ -13,7 +13,7 @@ use strandline_types::{BrokerId, TopicId, TopicIdPartition};
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, crc32c};
 use tokio_util::sync::CancellationToken;
 
-use super::pace::{Arrival, ClientPace};
+use super::pace::{Arrival, ClientPace, Verdict};
 use super::{Fallback, Relay, far_followers};
 use crate::lock;
 
@@ -194,16 +194,22 @@ impl Relay {
         self.own_store().ok_or(Fallback::Store)?;
         let newest = candidates.iter().map(|one| one.timestamp_ms).max();
         let released = client.last.as_ref().and_then(|last| last.0.at.get());
+        let wall_ms = now_ms();
         let arrival = Arrival {
             at: now,
+            wall_ms,
             bytes,
-            age_ms: now_ms().saturating_sub(newest.unwrap_or(0)),
+            age_ms: wall_ms.saturating_sub(newest.unwrap_or(0)),
             gap: released.map(|at| now.duration_since(*at)),
         };
-        if client.pace.observe(&arrival) {
-            let name: String = offer.client_id.chars().take(100).collect();
-            self.warn(&format!("client {name:?} cannot keep up with the relay, so its batches are replicated directly"));
-            return Err(Fallback::SlowClient);
+        match client.pace.observe(&arrival) {
+            Verdict::Relay => {}
+            Verdict::Trial => return Err(Fallback::Trial),
+            Verdict::Slow => {
+                let name: String = offer.client_id.chars().take(100).collect();
+                self.warn(&format!("client {name:?} cannot keep up with the relay, so its batches are replicated directly"));
+                return Err(Fallback::SlowClient);
+            }
         }
         // Half of the memory stays free for the sections, without which nothing would be released early.
         let needed = offer.request.len() + candidates.len() * BATCH_OVERHEAD_BYTES;

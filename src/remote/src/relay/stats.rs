@@ -26,10 +26,11 @@ pub enum Fallback {
     Throttled,
     Memory,
     Store,
+    Trial,
 }
 
 impl Fallback {
-    pub const ALL: [(Self, &str); 8] = [
+    pub const ALL: [(Self, &str); 9] = [
         (Self::NoOtherRack, "no_other_rack"),
         (Self::Recompressed, "recompressed"),
         (Self::SmallBatch, "small_batch"),
@@ -38,6 +39,7 @@ impl Fallback {
         (Self::Throttled, "throttled"),
         (Self::Memory, "memory"),
         (Self::Store, "store"),
+        (Self::Trial, "trial"),
     ];
 }
 
