@@ -52,7 +52,9 @@ impl RequestHandler {
                     && partition
                         .mirror()
                         .is_none_or(|mirror| !mirror.is_read_only());
-                is_writable.then_some((partition, one.records))
+                let fits =
+                    one.records.len() <= partition.config().max_message_bytes.max(0) as usize;
+                (is_writable && fits).then_some((partition, one.records))
             }));
         }
         if batches.is_empty() {

@@ -47,7 +47,7 @@ pub enum OpenTierError {
     TieredTopics(String),
     #[error(
         "strandline.remote.store.{0}.url: must be set, because segments may lie in that store; where none does, delete the \
-         brokers' dynamic value {key}",
+         brokers' dynamic value {key}, and again if a running broker that still has the store sets it anew",
         key = remote_store_key(Some(.0))
     )]
     Forgotten(String),

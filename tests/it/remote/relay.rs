@@ -163,22 +163,27 @@ async fn followers_get_references_and_the_bucket_ends_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_corrupt_or_late_object_costs_only_a_direct_transfer() {
+async fn a_missing_or_unwritten_object_costs_only_a_direct_transfer() {
+    outlast("PUT", [Fault::SayDone, Fault::Forbidden, Fault::Hang]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_or_late_object_costs_only_a_direct_transfer() {
+    let late = Fault::SlowFirstByte(Duration::from_secs(4));
+    outlast("GET", [Fault::FlipBit, Fault::Shorten, late]).await;
+}
+
+async fn outlast(method: &str, faults: [Fault; 3]) {
     let mut zones = Zones::start(&[]).await;
-    for (method, fault) in [
-        ("PUT", Fault::SayDone),
-        ("PUT", Fault::Forbidden),
-        ("PUT", Fault::Hang),
-        ("GET", Fault::FlipBit),
-        ("GET", Fault::Shorten),
-        ("GET", Fault::SlowFirstByte(Duration::from_secs(4))),
-    ] {
+    for fault in faults {
         zones.write_until_more(BY_RELAY).await;
         zones.s3.inject(method, "/relay/", u32::MAX, fault);
         zones.write_until_more(r#"reason="store""#).await;
         zones.s3.heal();
     }
     zones.write_until_more(BY_RELAY).await;
+    let usage = zones.cluster.http_get(1, "/tier/usage").await;
+    assert!(usage.contains("a relay object has not reached broker"));
     zones.compare().await;
 }
 
@@ -326,33 +331,71 @@ async fn the_limits_change_at_run_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_may_not_write_causes_no_put() {
+async fn a_batch_that_is_too_large_or_that_its_client_may_not_write_causes_no_put() {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let open = [
         ("authorizer.class.name", authorizer),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
-    let mut zones = Zones::start_with(&open, &[]).await;
+    let mut zones = Zones::start_with(&open, &[("max.message.bytes", "40000")]).await;
     zones.write_until_more(BY_RELAY).await;
-    let leader = zones.cluster.address(zones.leader);
-    let only_reads = "--add --topic t --allow-principal User:ANONYMOUS --operation Read";
-    assert!(run_tool(&leader, "kafka-acls", only_reads).await);
-    let records = [RecordToWrite {
-        value: Some(vec![7; 30_000].into()),
-        ..RecordToWrite::default()
-    }];
-    let is_denied = async || {
+    let is_rejected = async |bytes, code| {
+        let records = [RecordToWrite {
+            value: Some(vec![7; bytes].into()),
+            ..RecordToWrite::default()
+        }];
         let mut client = zones.cluster.client(zones.leader).await;
         let result = client.produce("t", 0, Compression::None, &records).await;
-        result.is_err_and(|error| format!("{error:?}").contains("TopicAuthorizationFailed"))
+        result.is_err_and(|error| format!("{error:?}").contains(code))
     };
+    let puts = || zones.s3.count("PUT", "/relay/");
+    let before = puts();
+    assert!(is_rejected(50_000, "MessageTooLarge").await);
+    assert_eq!(puts(), before);
+    let only_reads = "--add --topic t --allow-principal User:ANONYMOUS --operation Read";
+    assert!(
+        run_tool(
+            &zones.cluster.address(zones.leader),
+            "kafka-acls",
+            only_reads
+        )
+        .await
+    );
+    let is_denied = || is_rejected(30_000, "TopicAuthorizationFailed");
     eventually("the ACL applies", || async {
         is_denied().await.then_some(())
     })
     .await;
-    let puts = zones.s3.count("PUT", "/relay/");
+    let before = puts();
     assert!(is_denied().await);
-    assert_eq!(zones.s3.count("PUT", "/relay/"), puts);
+    assert_eq!(puts(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_for_relay_objects_can_be_removed_as_the_manual_says() {
+    let (key, url) = ("strandline.relay.store", "strandline.remote.store.fast.url");
+    let directory = tempfile::TempDir::new().unwrap();
+    let place = format!("file://{}", directory.path().display());
+    let mut zones = Zones::start_with(&[(key, "fast"), (url, &place)], &[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    assert_eq!(zones.s3.count("PUT", "/relay/"), 0);
+    for unset in [&[(key, "")][..], &[(key, ""), (url, "")]] {
+        for id in 1..=3 {
+            zones.cluster.stop(id).await;
+            if unset.len() == 2 {
+                let forget = "--alter --entity-type brokers --entity-default --delete-config strandline.remote.store.fast.id";
+                assert!(
+                    run_tool(&zones.cluster.address(id % 3 + 1), "kafka-configs", forget).await
+                );
+            }
+            zones.cluster.set_properties(id, unset);
+            zones.cluster.resume(id).await;
+            zones.leader = zones.cluster.wait_until_in_sync("t").await;
+        }
+    }
+    zones.write_until_more(BY_RELAY).await;
+    assert!(zones.s3.count("PUT", "/relay/") > 0);
+    zones.compare().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

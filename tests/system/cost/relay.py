@@ -4,6 +4,7 @@ Usage: relay.py DIRECTORY SCENARIO
 """
 
 import collections
+import itertools
 import json
 import os
 import re
@@ -14,6 +15,7 @@ import time
 from pathlib import Path
 
 from cluster import main, measured, metric
+from confluent_kafka import Producer
 from machine import sh, wait_for
 from proxy import Proxy
 from topics import cpu_seconds, peak_megabytes
@@ -153,6 +155,22 @@ def fallback(machine, proxy):
     result = run(cluster, proxy, "java", "untuned", 1, rate=5000, settings="default")
     assert fallbacks(cluster, "slow_client") > 0 and result.p50 < 1000
     assert "cannot keep up" in " ".join(cluster.tier("cost")["relay_notes"])
+
+    cluster.create("each", 3, RELAYED)
+    cluster.create("busy", 12, f"{RELAYED} retention.bytes=50000000 segment.bytes=50000000")
+    busy, producer = begin(cluster, "franz-go", "busy", 12, seconds=300), Producer({**cluster.client, "client.id": "in-turn"})
+    partitions = itertools.cycle(range(3))
+
+    def is_named():
+        """Each connection of this client is idle while it waits for another broker."""
+        ends = time.monotonic() + 5
+        while time.monotonic() < ends:
+            producer.produce("each", bytes(1000), partition=next(partitions))
+            assert producer.flush(30) == 0
+        return "in-turn" in " ".join(cluster.tier("cost")["relay_notes"])
+
+    measured(f"a synchronous producer to three brokers is replicated directly after {wait_for('its fallback', is_named, 280):.0f} s")
+    busy.kill()
 
     cluster.create("cramped", 1200, RELAYED)
     wait_for("the leaders", lambda: "Leader: none" not in cluster.tool("kafka-topics", "--describe --topic cramped"))

@@ -128,7 +128,7 @@ impl<'a> RelayLoad<'a> {
         let is_slow = self.predicted(topic).saved + self.measured(topic).saved <= 0.0;
         known.or_else(|| {
             is_slow
-                .then(|| "its leaders get less than strandline.relay.min.bytes.per.second".into())
+                .then(|| "if its partitions are equally busy, its leaders get less than strandline.relay.min.bytes.per.second".into())
         })
     }
 }
@@ -236,6 +236,13 @@ mod tests {
         let slow = report(&example(5e6), "true");
         assert_eq!(slow.topics[0].relay_saving_dollars_per_month, 0.0);
         assert!(slow.relay_notes[0].contains("min.bytes.per.second"));
+        let mut one_follower = example(6.1e6);
+        let leaders = &mut one_follower.relay.topics.get_mut("t").unwrap().leaders;
+        leaders.values_mut().for_each(|leader| leader.replicas = 10);
+        assert!(
+            report(&one_follower, "true").relay_notes[0]
+                .ends_with("cost more than the traffic that they replace")
+        );
         assert!(
             slow.savings
                 .iter()

@@ -15,6 +15,7 @@ use super::usage::{ClusterUsage, MeasuredUsage, TopicUsage};
 const SAVINGS: usize = 3;
 const MAX_OBSTACLES: usize = 100;
 const RELAY_EFFECT: &str = "followers in other zones read from the bucket, and each produce request takes about 300 ms longer";
+const RELAY_LOSS: &str = "its requests cost more than the traffic that they replace";
 /// The checks of a store at the start fail on purpose.
 const EXPECTED_FAILURES: u64 = 10;
 /// A saving is worth a line from so many dollars on, or from this share of a smaller bill.
@@ -164,15 +165,15 @@ impl CostReport {
             }
         });
         let changed = estimates(cluster, checks, changed_settings.iter(), effect);
-        let relayed = cluster
-            .topics
+        let relayed = changed
             .iter()
-            .filter(|usage| is_reported(&usage.topic) && is_relayed(usage));
-        let obstacles = relayed.filter_map(|usage| {
+            .filter(|one| is_reported(&one.usage.topic) && is_relayed(one.usage));
+        let obstacles = relayed.filter_map(|one| {
+            let loss = || (one.relay_saving() < 0.0).then(|| RELAY_LOSS.into());
+            let reason = load.obstacle(one.usage).or_else(loss)?;
             Some(format!(
-                "{RELAY_KEY} saves nothing on {}: {}",
-                usage.topic,
-                load.obstacle(usage)?
+                "{RELAY_KEY} saves nothing on {}: {reason}",
+                one.usage.topic
             ))
         });
         let relay_notes = relay

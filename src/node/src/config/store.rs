@@ -59,13 +59,15 @@ pub(super) fn other_stores(
             stores.insert(id.to_owned(), store);
         }
     }
-    match config.get(COPY_STORE).filter(|id| !id.is_empty()) {
-        Some(id) if !stores.contains_key(&id) => {
-            let reason = format!("{id}: there is no {PREFIX}{id}.url");
-            Err(invalid(COPY_STORE, reason))
+    for key in [COPY_STORE, "strandline.relay.store"] {
+        if let Some(id) = config
+            .get(key)
+            .filter(|id| !id.is_empty() && !stores.contains_key(id))
+        {
+            return Err(invalid(key, format!("{id}: there is no {PREFIX}{id}.url")));
         }
-        _ => Ok(stores),
     }
+    Ok(stores)
 }
 
 /// Builds the clients of all stores, if tiered storage is on. Keys behind references are read again

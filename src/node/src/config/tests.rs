@@ -474,3 +474,16 @@ fn the_shipped_controller_admits_tiered_topics_without_a_store() {
         assert_eq!(controller.file().get(key), broker.file().get(key), "{key}");
     }
 }
+
+#[test]
+fn a_setting_that_names_a_missing_store_is_rejected() {
+    let tiered =
+        "remote.log.storage.system.enable=true\nstrandline.remote.store.url=file:///remote";
+    for key in ["strandline.remote.copy.store", "strandline.relay.store"] {
+        let error = error(&format!("{tiered}\n{key}=typo"));
+        assert!(
+            error.contains(key) && error.contains("store.typo.url"),
+            "{error}"
+        );
+    }
+}

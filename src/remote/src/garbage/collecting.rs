@@ -119,7 +119,7 @@ impl GarbageCollection {
                         .map(drop)
                         .map_err(|error| CollectError::Ownership(error.into()))
                 };
-                had_any |= delete_relay_objects(store, limit, confirm).await?;
+                had_any |= delete_relay_objects(store, limit, Box::pin(confirm)).await?;
             }
             Ok(had_any)
         };

@@ -14,6 +14,7 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, crc32c};
 use tokio_util::sync::CancellationToken;
 
 use super::pace::{Arrival, ClientPace, Verdict};
+use super::stats::Subject;
 use super::{Fallback, Relay, far_followers};
 use crate::lock;
 
@@ -207,7 +208,10 @@ impl Relay {
             Verdict::Trial => return Err(Fallback::Trial),
             Verdict::Slow => {
                 let name: String = offer.client_id.chars().take(100).collect();
-                self.warn(&format!("client {name:?} cannot keep up with the relay, so its batches are replicated directly"));
+                let problem = format!(
+                    "client {name:?} cannot keep up with the relay, so its batches are replicated directly"
+                );
+                self.warn(Subject::Client(name), &problem);
                 return Err(Fallback::SlowClient);
             }
         }
@@ -260,16 +264,11 @@ impl Relay {
     /// `None` until the prefix is known to be this cluster's.
     pub(super) fn own_store(&self) -> Option<&RemoteStore> {
         let store = self.tier.store.named(self.store_id.as_deref());
-        if store.is_none() {
-            self.warn(
-                "strandline.relay.store names no store of this broker, so nothing is relayed",
-            );
-        }
         store.filter(|store| store.is_owned())
     }
 
-    pub(super) fn warn(&self, problem: &str) {
-        if self.tier.relay.note(problem) {
+    pub(super) fn warn(&self, subject: Subject, problem: &str) {
+        if self.tier.relay.note(subject, problem) {
             tracing::warn!(problem, "the relay saves less than it could");
         }
     }

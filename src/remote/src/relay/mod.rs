@@ -7,7 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | `admission` | decides whether a request waits, and adds its batches to the open object |
-//! | `pace` | the rate that pays for the requests, clients that fall behind, probes after a failure; pure |
+//! | `pace` | the rate that pays for the requests, trials that find slow clients, probes after a failure; pure |
 //! | `shipment` | writes an object, and has each follower read its section |
 //! | `section` | the format; pure |
 //! | `references` | replaces batches in a follower's fetch |
@@ -71,6 +71,7 @@ struct State {
     has_traffic: bool,
     /// The followers whose last section did not arrive.
     failing: BTreeMap<BrokerId, Probes>,
+    recovered: BTreeMap<BrokerId, Probes>,
 }
 
 #[derive(Clone, Copy)]
@@ -159,6 +160,7 @@ impl Relay {
                 rate: RateGate::default(),
                 has_traffic: false,
                 failing: BTreeMap::new(),
+                recovered: BTreeMap::new(),
             }),
             is_full: Notify::new(),
             delivered: Mutex::default(),
@@ -235,8 +237,9 @@ impl Relay {
             Ordering::Relaxed,
         );
         drop(topics);
-        lock(&self.state)
-            .failing
-            .retain(|id, _| image.live_brokers().any(|broker| broker.id == *id));
+        let state = &mut *lock(&self.state);
+        for followers in [&mut state.failing, &mut state.recovered] {
+            followers.retain(|id, _| image.live_brokers().any(|broker| broker.id == *id));
+        }
     }
 }

@@ -1,12 +1,11 @@
 //! Decides when direct replication is the better way. Pure.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const SECOND: Duration = Duration::from_secs(1);
 const RATE_SECONDS: u32 = 10;
-/// A client has a backlog when its batches arrive so much older than they once did.
+/// A client may have a backlog when its batches arrive so much older than they once did.
 const BACKLOG_MS: i64 = 2_000;
 /// A client waits for each response if so many small requests in a row follow one at once.
 const LOCKSTEP_REQUESTS: u32 = 8;
@@ -16,15 +15,22 @@ const LOCKSTEP_BYTES: usize = 64 << 10;
 /// its buffer, so they must be direct together, on all brokers.
 const FIRST_TRIAL_PERIOD_MS: i64 = 10_000;
 const TRIAL_PERIOD_MS: i64 = 120_000;
+const BACKLOG_TRIAL_PERIOD_MS: i64 = 2_000;
 /// The least time with the relay before a trial.
 const BASELINE_MS: i64 = 3_000;
-/// The second of a trial that counts. Before it, waiting requests end and the client's buffer drains.
-const MEASURED_MS: Range<i64> = 500..1_500;
-/// Fewer requests in that second are chance.
+const TRIAL_MS: i64 = 1_500;
+/// The bytes of a trial that show a slow client, in tenths of its busiest second with the relay.
+/// Any client sends 15, and up to 5 that it has buffered during the last wait.
+const SLOW_TENTHS: usize = 22;
+/// Fewer requests in a trial are chance.
 const TRIAL_REQUESTS: u32 = 8;
 const FIRST_REST: Duration = Duration::from_mins(1);
 const LONGEST_REST: Duration = Duration::from_mins(16);
 const LONGEST_PROBE_PAUSE: Duration = Duration::from_secs(8);
+/// A store may take a small probe and fail under load. A failure so soon after a probe doubles the
+/// pause before the next one.
+const RELAPSE: Duration = Duration::from_secs(15);
+const LONGEST_FIRST_PAUSE: Duration = Duration::from_mins(2);
 
 /// Tells whether the bytes of the last ten seconds pay for the requests.
 #[derive(Default)]
@@ -72,39 +78,55 @@ pub(super) enum Verdict {
     Slow,
 }
 
-/// A short time of direct replication, which shows whether the relay limits a client. Nothing else
-/// reveals one that blocks on its own buffer, or that replays old timestamps.
+/// A short time of direct replication, which shows whether the relay limits a client. Timestamps
+/// cannot: a client may block on its own buffer, replay old records or forward late events.
 #[derive(Default)]
 struct Trial {
     begins_ms: i64,
+    /// A backlog may bring the trial forward to this time, unless it did so with the one before.
+    earliest_ms: Option<i64>,
+    is_early: bool,
     /// Of the busiest second with the relay, since the trial before.
     relayed_bytes: usize,
     direct_bytes: usize,
     direct_requests: u32,
 }
 
+fn next_multiple(wall_ms: i64, period_ms: i64) -> i64 {
+    (wall_ms.div_euclid(period_ms) + 1) * period_ms
+}
+
 impl Trial {
     fn after(wall_ms: i64, period_ms: i64) -> Self {
         Self {
-            begins_ms: ((wall_ms + BASELINE_MS).div_euclid(period_ms) + 1) * period_ms,
+            begins_ms: next_multiple(wall_ms + BASELINE_MS, period_ms),
+            earliest_ms: Some(wall_ms + BASELINE_MS),
             ..Self::default()
+        }
+    }
+
+    fn bring_forward(&mut self, wall_ms: i64) {
+        let early_ms = self
+            .earliest_ms
+            .map(|ms| next_multiple(ms.max(wall_ms), BACKLOG_TRIAL_PERIOD_MS));
+        if let Some(early_ms) = early_ms.filter(|ms| *ms < self.begins_ms) {
+            (self.begins_ms, self.is_early) = (early_ms, true);
         }
     }
 
     fn observe(&mut self, arrival: &Arrival) -> Verdict {
         let since_ms = arrival.wall_ms - self.begins_ms;
-        if MEASURED_MS.contains(&since_ms) {
+        if (0..TRIAL_MS).contains(&since_ms) {
             self.direct_bytes += arrival.bytes;
             self.direct_requests += 1;
-        }
-        if (0..MEASURED_MS.end).contains(&since_ms) {
             return Verdict::Trial;
         } else if (-TRIAL_PERIOD_MS - BASELINE_MS..0).contains(&since_ms) {
             return Verdict::Relay;
         }
         // The trial is over, or the clock was set back.
         let ended = std::mem::replace(self, Self::after(arrival.wall_ms, TRIAL_PERIOD_MS));
-        let is_faster = ended.direct_bytes > ended.relayed_bytes / 2 * 3;
+        self.earliest_ms.take_if(|_| ended.is_early);
+        let is_faster = ended.direct_bytes > ended.relayed_bytes / 10 * SLOW_TENTHS;
         if is_faster && ended.direct_requests >= TRIAL_REQUESTS {
             Verdict::Slow
         } else {
@@ -141,9 +163,12 @@ impl ClientPace {
     pub fn observe(&mut self, arrival: &Arrival) -> Verdict {
         let first = || Trial::after(arrival.wall_ms, FIRST_TRIAL_PERIOD_MS);
         let verdict = match self.trial.get_or_insert_with(first).observe(arrival) {
-            Verdict::Relay if self.falls_behind(arrival) => Verdict::Slow,
+            Verdict::Relay if self.is_in_lockstep(arrival) => Verdict::Slow,
             other => other,
         };
+        if verdict == Verdict::Relay {
+            self.measure(arrival);
+        }
         if verdict == Verdict::Slow {
             let recent = self
                 .rest
@@ -157,8 +182,15 @@ impl ClientPace {
         verdict
     }
 
-    /// Whether the client has a backlog, or waits for each response.
-    fn falls_behind(&mut self, arrival: &Arrival) -> bool {
+    fn is_in_lockstep(&mut self, arrival: &Arrival) -> bool {
+        let follows =
+            arrival.bytes < LOCKSTEP_BYTES && arrival.gap.is_some_and(|gap| gap < LOCKSTEP_GAP);
+        self.lockstep = if follows { self.lockstep + 1 } else { 0 };
+        self.lockstep >= LOCKSTEP_REQUESTS
+    }
+
+    /// Tells the next trial of the rate with the relay, and of a backlog.
+    fn measure(&mut self, arrival: &Arrival) {
         let least = self.least_age_ms.get_or_insert(arrival.age_ms);
         *least = arrival.age_ms.min(*least);
         let is_late = arrival.age_ms.saturating_sub(*least) > BACKLOG_MS;
@@ -169,17 +201,14 @@ impl ClientPace {
         });
         window.bytes += arrival.bytes;
         window.late_bytes += if is_late { arrival.bytes } else { 0 };
+        let is_over = arrival.at.duration_since(window.began) >= SECOND;
         if let Some(trial) = &mut self.trial {
             trial.relayed_bytes = trial.relayed_bytes.max(window.bytes);
+            if is_over && window.late_bytes > window.bytes / 2 {
+                trial.bring_forward(arrival.wall_ms);
+            }
         }
-        let ended = self
-            .window
-            .take_if(|window| arrival.at.duration_since(window.began) >= SECOND);
-        let follows =
-            arrival.bytes < LOCKSTEP_BYTES && arrival.gap.is_some_and(|gap| gap < LOCKSTEP_GAP);
-        self.lockstep = if follows { self.lockstep + 1 } else { 0 };
-        ended.is_some_and(|window| window.late_bytes > window.bytes / 2)
-            || self.lockstep >= LOCKSTEP_REQUESTS
+        self.window.take_if(|_| is_over);
     }
 }
 
@@ -187,13 +216,20 @@ impl ClientPace {
 pub(super) struct Probes {
     last: Instant,
     pause: Duration,
+    first_pause: Duration,
 }
 
 impl Probes {
-    pub fn after_failure(now: Instant) -> Self {
+    /// `before` ended with a probe that arrived.
+    pub fn after_failure(now: Instant, before: Option<Self>) -> Self {
+        let relapsed = before.filter(|before| now.duration_since(before.last) < RELAPSE);
+        let pause = relapsed.map_or(SECOND, |before| {
+            LONGEST_FIRST_PAUSE.min(before.first_pause * 2)
+        });
         Self {
             last: now,
-            pause: SECOND,
+            pause,
+            first_pause: pause,
         }
     }
 
@@ -201,10 +237,7 @@ impl Probes {
     pub fn take_due(&mut self, now: Instant) -> bool {
         let is_due = now.duration_since(self.last) >= self.pause;
         if is_due {
-            *self = Self {
-                last: now,
-                pause: LONGEST_PROBE_PAUSE.min(self.pause * 2),
-            };
+            (self.last, self.pause) = (now, LONGEST_PROBE_PAUSE.min(self.pause * 2));
         }
         is_due
     }
@@ -234,27 +267,29 @@ mod tests {
     }
 
     #[test]
-    fn only_a_backlog_or_a_wait_for_each_response_ends_the_relay_for_a_client() {
+    fn a_wait_for_each_response_ends_the_relay_for_a_client_and_no_timestamp_does() {
         let rest =
             |request: fn(i64) -> _| first_rest(&mut ClientPace::default(), Instant::now(), request);
-        assert_eq!(rest(|_| (86_400_000, None)), None, "a wrong clock");
-        assert_eq!(
-            rest(|tenth| (if tenth % 5 == 4 { 60_000 } else { 0 }, None)),
-            None,
-            "some late events"
-        );
+        assert_eq!(rest(|_| (0, Some(2))), Some(7));
         assert_eq!(rest(|_| (0, Some(500))), None, "a slow and steady client");
         assert_eq!(
-            rest(|tenth| (if tenth == 0 { i64::MIN } else { i64::MAX }, None)),
-            Some(10)
+            rest(|tenth| (tenth / 40 % 2 * 3000, None)),
+            None,
+            "late events"
         );
-        assert_eq!(rest(|tenth| (tenth * 90, None)), Some(32));
-        assert_eq!(rest(|_| (0, Some(2))), Some(7));
+        assert_eq!(
+            rest(|tenth| (if tenth == 0 { i64::MIN } else { i64::MAX }, None)),
+            None
+        );
     }
 
     /// The milliseconds of a connection's requests that are not relayed, up to its first rest.
     /// `pause_ms` gets the time, and whether the last request was direct.
-    fn direct_times(first_ms: i64, pause_ms: impl Fn(i64, bool) -> i64) -> Vec<(i64, Verdict)> {
+    fn direct_times(
+        first_ms: i64,
+        age_ms: fn(i64) -> i64,
+        pause_ms: impl Fn(i64, bool) -> i64,
+    ) -> Vec<(i64, Verdict)> {
         let (mut pace, began) = (ClientPace::default(), Instant::now());
         let (mut wall_ms, mut direct) = (first_ms, Vec::new());
         while wall_ms < 1_210_000 && !matches!(direct.last(), Some((_, Verdict::Slow))) {
@@ -262,7 +297,7 @@ mod tests {
                 at: began + Duration::from_millis(wall_ms as u64),
                 wall_ms,
                 bytes: 100_000,
-                age_ms: 0,
+                age_ms: age_ms(wall_ms),
                 gap: None,
             });
             let is_direct = verdict != Verdict::Relay;
@@ -277,17 +312,21 @@ mod tests {
         let limited =
             |from_ms| move |ms, is_direct| if is_direct || ms < from_ms { 20 } else { 60 };
         for first_ms in [0, 4020, 6960] {
-            let last = direct_times(first_ms, limited(0)).pop();
+            let last = direct_times(first_ms, |_| 0, limited(0)).pop();
             assert!(matches!(last, Some((11_500..11_520, Verdict::Slow))));
         }
-        let late = direct_times(0, limited(200_000)).pop();
+        let late = direct_times(0, |_| 0, limited(200_000)).pop();
         assert!(matches!(late, Some((361_500..361_520, Verdict::Slow))));
+        let backlog = direct_times(0, |ms| (ms - 250_000).max(0), limited(200_000)).pop();
+        assert!(matches!(backlog, Some((255_500..255_520, Verdict::Slow))));
 
-        let steady = direct_times(0, |_, _| 50);
+        let late_events = direct_times(0, |ms| ms / 4000 % 2 * 3000, |_, _| 50);
+        assert!(late_events.len() <= 22 * 30, "at most twice the trials");
+        let steady = direct_times(0, |_| 0, |_, _| 50);
         assert_eq!(steady.len(), 11 * 30, "1.5 s in two minutes, and at first");
-        let bursts = direct_times(0, |ms, _| if ms % 5000 < 1400 { 20 } else { 400 });
-        let rare = direct_times(0, |_, is_direct| if is_direct { 200 } else { 5000 });
-        for direct in [steady, bursts, rare] {
+        let bursts = direct_times(0, |_| 0, |ms, _| if ms % 5000 < 1400 { 20 } else { 400 });
+        let rare = direct_times(0, |_| 0, |_, is_direct| if is_direct { 250 } else { 5000 });
+        for direct in [steady, late_events, bursts, rare] {
             assert_eq!(direct.last().unwrap().1, Verdict::Trial);
         }
     }
@@ -316,6 +355,21 @@ mod tests {
             assert!(pace.rests(now) && !pace.rests(now + SECOND));
             now += SECOND;
         }
+    }
+
+    #[test]
+    fn a_store_that_takes_only_the_probes_is_tried_ever_more_rarely() {
+        let (mut now, mut before) = (Instant::now(), None);
+        let pauses = [1, 1, 1, 1, 1, 1, 1, 1, 1, 60].map(|relayed_seconds| {
+            now += SECOND * relayed_seconds;
+            let probes = Probes::after_failure(now, before.take());
+            let probes = before.insert(probes);
+            (1..1000).find(|_| {
+                now += SECOND;
+                probes.take_due(now)
+            })
+        });
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 120, 120, 1].map(Some));
     }
 
     #[test]

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::admission::{BATCH_OVERHEAD_BYTES, Batch, OpenObject};
 use super::pace::Probes;
 use super::section::{self, PREFIX_BYTES, SectionKey, TAG_BYTES};
+use super::stats::Subject;
 use super::{Fallback, Relay};
 use crate::lock;
 
@@ -97,7 +98,7 @@ impl Relay {
                 ),
             };
         if written == Ok(true) {
-            self.warn("the bucket keeps versions, so deleted relay objects are billed until a lifecycle rule expires them; strandline.relay.store can name another bucket");
+            self.warn(Subject::Versions, "the bucket keeps versions, so deleted relay objects are billed until a lifecycle rule expires them; strandline.relay.store can name another bucket");
         }
         let mut deliveries = Vec::new();
         for section in &sections {
@@ -199,21 +200,26 @@ impl Relay {
             response.map_err(|error| error.to_string())
         };
         let (stats, read) = (&self.tier.relay, read.await);
-        let failing = &mut lock(&self.state).failing;
+        let state = &mut *lock(&self.state);
         match read {
             Ok(true) => {
                 let expiry = Instant::now() + LIFETIME;
                 lock(&self.delivered).add(follower, &section.batches, expiry);
-                if object.probed.contains(&follower) && failing.remove(&follower).is_some() {
+                if object.probed.contains(&follower)
+                    && let Some(probes) = state.failing.remove(&follower)
+                {
+                    state.recovered.insert(follower, probes);
                     tracing::info!(%follower, "batches are relayed again");
                 }
             }
             Ok(false) => stats.fall_back(Fallback::Memory, section.batches.len()),
             Err(reason) => {
                 stats.fall_back(Fallback::Store, section.batches.len());
-                failing.entry(follower).or_insert_with(|| {
+                let problem = format!("a relay object has not reached broker {follower}: {reason}");
+                stats.note(Subject::Follower(follower), &problem);
+                state.failing.entry(follower).or_insert_with(|| {
                     tracing::warn!(%follower, reason, "a relay object has not arrived; batches are replicated directly");
-                    Probes::after_failure(Instant::now())
+                    Probes::after_failure(Instant::now(), state.recovered.remove(&follower))
                 });
             }
         }

@@ -1,15 +1,15 @@
 //! The counters of the relay, and its notes for the cost report.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strandline_types::TopicId;
+use strandline_types::{BrokerId, TopicId};
 
 use crate::lock;
 
-const MAX_NOTES: usize = 16;
+const MAX_CLIENT_NOTES: usize = 16;
 const MAX_NOTE_CHARACTERS: usize = 300;
 /// A note stays for this time after it last held, and is logged once in this time.
 const NOTE_LIFETIME: Duration = Duration::from_mins(30);
@@ -52,6 +52,14 @@ pub struct TopicBytes {
     pub direct: u64,
 }
 
+/// Each has one note, the latest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Versions,
+    Follower(BrokerId),
+    Client(String),
+}
+
 #[derive(Default)]
 pub struct RelayStats {
     /// The topics that have had the setting since the start.
@@ -61,7 +69,7 @@ pub struct RelayStats {
     pub(crate) gets: AtomicU64,
     /// Set while a topic has the setting. The garbage collector clears it.
     pub(crate) may_have_objects: AtomicBool,
-    notes: Mutex<VecDeque<(String, Instant)>>,
+    notes: Mutex<BTreeMap<Subject, (String, Instant)>>,
 }
 
 impl RelayStats {
@@ -88,23 +96,38 @@ impl RelayStats {
             .is_some_and(|topic| topic.is_enabled)
     }
 
-    /// Returns whether the note is new. A full list takes no more, so clients cannot flood the log.
-    pub(super) fn note(&self, text: &str) -> bool {
+    /// Returns whether the subject is new. Only a few clients get a note, so they cannot flood the log.
+    pub(super) fn note(&self, subject: Subject, text: &str) -> bool {
         let text: String = text.chars().take(MAX_NOTE_CHARACTERS).collect();
         let mut notes = lock(&self.notes);
-        notes.retain(|(_, at)| at.elapsed() < NOTE_LIFETIME);
-        if let Some((_, at)) = notes.iter_mut().find(|(known, _)| *known == text) {
-            *at = Instant::now();
-            return false;
-        }
-        let has_room = notes.len() < MAX_NOTES;
-        notes.extend(has_room.then(|| (text, Instant::now())));
-        has_room
+        notes.retain(|_, (_, at)| at.elapsed() < NOTE_LIFETIME);
+        let is_client = |subject: &Subject| matches!(subject, Subject::Client(_));
+        let is_full = notes.keys().filter(|known| is_client(known)).count() >= MAX_CLIENT_NOTES;
+        let has_room = !is_full || !is_client(&subject) || notes.contains_key(&subject);
+        has_room && notes.insert(subject, (text, Instant::now())).is_none()
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
         let notes = lock(&self.notes);
-        let recent = notes.iter().filter(|(_, at)| at.elapsed() < NOTE_LIFETIME);
+        let recent = notes
+            .values()
+            .filter(|(_, at)| at.elapsed() < NOTE_LIFETIME);
         recent.map(|(text, _)| text.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_clients_displace_no_other_note() {
+        let stats = RelayStats::default();
+        let logged =
+            (0..100).filter(|number| stats.note(Subject::Client(number.to_string()), "slow"));
+        assert_eq!(logged.count(), MAX_CLIENT_NOTES);
+        let logged =
+            ["late", "denied"].map(|text| stats.note(Subject::Follower(BrokerId(2)), text));
+        assert_eq!((logged, &*stats.notes()[0]), ([true, false], "denied"));
     }
 }

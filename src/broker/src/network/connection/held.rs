@@ -13,11 +13,12 @@ use tokio_util::sync::CancellationToken;
 /// Requests that wait, and again those that have begun. librdkafka sends one for each partition.
 const MAX_HELD: usize = 1024;
 
-/// Begins each step once its wait is over, and sends the results to `queue`.
+/// Begins each step once its wait is over, and sends the results to `queue`. `closed` ends the reading.
 pub(super) async fn begin_in_order<S, W, B, T, E>(
     steps: impl Stream<Item = Result<(S, Option<W>), E>>,
     mut begin: impl FnMut(S) -> B,
     queue: mpsc::Sender<T>,
+    closed: &CancellationToken,
 ) -> Result<(), E>
 where
     W: Future<Output = ()>,
@@ -25,7 +26,7 @@ where
 {
     let (hold, mut held) = mpsc::channel(MAX_HELD);
     let (answer, mut begun) = mpsc::channel(MAX_HELD);
-    let ended = &CancellationToken::new();
+    let ended = &closed.child_token();
     let reading = async move {
         let _end = ended.drop_guard_ref();
         let mut steps = pin!(steps);
@@ -41,8 +42,9 @@ where
             if let Some(wait) = wait {
                 ended.run_until_cancelled(wait).await;
             }
+            // A client with `acks=0` repeats nothing, so a request begins even if it gets no answer.
             if answer.send(begin(step).await?).await.is_err() {
-                break;
+                ended.cancel();
             }
         }
         Ok(())
@@ -121,7 +123,8 @@ mod tests {
             }
             written
         };
-        let (result, written) = tokio::join!(begin_in_order(steps, begin, queue), writing);
+        let open = CancellationToken::new();
+        let (result, written) = tokio::join!(begin_in_order(steps, begin, queue, &open), writing);
         let appended = appended.into_inner().unwrap();
         let mut due = 0;
         let is_timely = appended
@@ -154,6 +157,26 @@ mod tests {
         ]
         .into_iter()
         .try_for_each(|(holds, rule)| holds.then_some(()).ok_or(rule))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_requests_begin_when_the_writer_closes_the_connection() {
+        let steps =
+            futures::stream::iter(0..100).map(|number| Ok((number, Some(std::future::pending()))));
+        let (mut appended, closed) = (Vec::new(), CancellationToken::new());
+        let begin = |number| {
+            appended.push(number);
+            std::future::ready(Ok::<_, ()>(()))
+        };
+        let (queue, answers) = mpsc::channel(1);
+        let writing = async {
+            sleep(Duration::from_millis(30)).await;
+            drop(answers);
+            closed.cancel();
+        };
+        let steps = steps.chain(futures::stream::pending());
+        let (result, ()) = tokio::join!(begin_in_order(steps, begin, queue, &closed), writing);
+        assert_eq!((result, appended), (Ok(()), (0..100).collect()));
     }
 
     #[tokio::test(start_paused = true)]

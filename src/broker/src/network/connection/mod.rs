@@ -88,10 +88,14 @@ pub async fn serve(
     });
     let login = Login::new(listener.clone(), accepted.certificate);
     let reading = Box::pin(async {
-        let reading = read_requests(&handler, peer.clone(), login, &mut reader, queue);
+        let reading = read_requests(&handler, peer.clone(), login, &mut reader, queue, &closed);
         let result = tokio::select! {
             result = reading => result,
-            () = closed.cancelled() => Ok(()),
+            () = closed.cancelled() => Ok(None),
+        };
+        let result = match result {
+            Ok(Some(held)) => held.await,
+            other => other.map(drop),
         };
         peer.ended().cancel();
         if let Err(end) = result {

@@ -8,6 +8,7 @@ use futures::{FutureExt, StreamExt};
 use strandline_api::RequestHandler;
 use strandline_api::response::{Answer, PendingResponse};
 use strandline_node::limits::memory::Allowance;
+use strandline_node::runtime::stop;
 use strandline_node::security::peer::Peer;
 use strandline_node::telemetry::disconnects::{Cause, RequestedApi};
 use strandline_remote::relay::{RelayClient, Ticket};
@@ -16,6 +17,7 @@ use strandline_wire::frame::RequestFrame;
 use strandline_wire::primitive::DecodeError;
 use strandline_wire::{ApiId, ApiKey};
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::end::{End, close};
 use super::held;
@@ -106,13 +108,18 @@ async fn begin(handler: &RequestHandler, step: Step) -> Result<Queued, End> {
     })
 }
 
-pub(super) async fn read_requests(
-    handler: &RequestHandler,
+/// The rest of a connection whose requests wait for the relay. Ends by itself after the connection is closed.
+type HeldRequests<'a> = BoxFuture<'a, Result<(), End>>;
+
+/// Returns at the end, or at the first request that waits for the relay.
+pub(super) async fn read_requests<'a>(
+    handler: &'a RequestHandler,
     peer: Peer,
     login: Login,
-    reader: &mut ReadHalf,
+    reader: &'a mut ReadHalf,
     queue: mpsc::Sender<Queued>,
-) -> Result<(), End> {
+    closed: &'a CancellationToken,
+) -> Result<Option<HeldRequests<'a>>, End> {
     let shared = handler.services();
     let mut requests = Requests {
         handler,
@@ -130,7 +137,12 @@ pub(super) async fn read_requests(
     };
     while let Some((step, ticket)) = requests.next().await? {
         if ticket.is_some() {
-            return read_held_requests(requests, (step, ticket), queue).await;
+            return Ok(Some(read_held_requests(
+                requests,
+                (step, ticket),
+                queue,
+                closed,
+            )));
         }
         // Boxed: a connection that waits for a request would otherwise hold these kilobytes.
         if queue
@@ -141,14 +153,15 @@ pub(super) async fn read_requests(
             break;
         }
     }
-    Ok(())
+    Ok(None)
 }
 
-fn read_held_requests(
-    requests: Requests<'_>,
+fn read_held_requests<'a>(
+    requests: Requests<'a>,
     first: (Step, Option<Ticket>),
     queue: mpsc::Sender<Queued>,
-) -> BoxFuture<'_, Result<(), End>> {
+    closed: &'a CancellationToken,
+) -> HeldRequests<'a> {
     let handler = requests.handler;
     let steps = futures::stream::try_unfold(
         (requests, Some(first)),
@@ -160,11 +173,14 @@ fn read_held_requests(
             Ok(next.map(|(step, ticket)| ((step, ticket.map(Ticket::released)), (requests, None))))
         },
     );
-    held::begin_in_order(
-        steps.boxed(),
-        move |step| begin(handler, step).boxed(),
-        queue,
-    )
+    let begin = move |step| begin(handler, step).boxed();
+    let held = held::begin_in_order(steps.boxed(), begin, queue, closed).boxed();
+    async move {
+        tokio::select! {
+            result = held => result,
+            () = stop::after(closed, stop::ANSWERS) => Ok(()),
+        }
+    }
     .boxed()
 }
 
