@@ -76,7 +76,7 @@ def scale(machine):
         began = time.monotonic()
         link("promote old")
         measured(
-            f"{count} partitions: copied in {seconds:.1f} s with {cpu:.1f} CPU s, {moved:.2f} bytes moved per byte, {memory:.0f} MB more, "
+            f"{count} partitions: copied in {seconds:.1f} s with {cpu:.2f} CPU s, {moved:.2f} bytes moved per byte, {memory:.0f} MB more, "
             f"{idle / 1000:.0f} kB/s when idle, promoted in {time.monotonic() - began:.1f} s"
         )
         assert moved <= 1.2 and memory <= 256
