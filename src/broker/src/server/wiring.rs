@@ -121,7 +121,7 @@ impl Components {
         let relay = tier
             .clone()
             .map(|tier| Arc::new(Relay::new(node.clone(), connections.clone(), tier)));
-        let fetchers = Arc::new(ReplicaFetchers::new(FetcherParts {
+        let parts = FetcherParts {
             node: node.clone(),
             partitions: partitions.clone(),
             connections: connections.clone(),
@@ -129,13 +129,14 @@ impl Components {
             remote: tier
                 .clone()
                 .map(|tier| Box::new(RemoteStateReader(tier)) as Box<dyn RemoteStates>),
-            relayed: relay
-                .as_ref()
-                .map(|relay| relay.received.clone())
-                .unwrap_or_default(),
             throttle: Throttle::default(),
             balance_throttle: Throttle::default(),
-        }));
+        };
+        let relayed = relay.as_ref().map(|relay| relay.received.clone());
+        let fetchers = Arc::new(ReplicaFetchers::with_relay(
+            parts,
+            relayed.unwrap_or_default(),
+        ));
 
         let topics = Arc::new(TopicCreator::new(node.clone(), partitions.clone()));
         let groups = Arc::<Groups>::default();

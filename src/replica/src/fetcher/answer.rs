@@ -56,7 +56,7 @@ impl Fetcher {
             let bytes = answer.records.as_ref().map_or(0, Bytes::len);
             answer.records = answer
                 .records
-                .map(|records| self.parts.relayed.resolve(self.leader, records));
+                .map(|records| self.relayed.resolve(self.leader, records));
             let code =
                 ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
             let diverging = Some(&answer.diverging_epoch).filter(|d| d.epoch >= 0);

@@ -57,7 +57,6 @@ pub struct FetcherParts {
     pub cleaner: Arc<LogCleaner>,
     /// `None` without tiered storage.
     pub remote: Option<Box<dyn RemoteStates>>,
-    pub relayed: Arc<RelayedBodies>,
     /// `follower.replication.throttled.rate`
     pub throttle: Throttle,
     /// For the replicas that a balance or a decommission adds.
@@ -67,6 +66,7 @@ pub struct FetcherParts {
 /// All fetchers of this broker, by leader.
 pub struct ReplicaFetchers {
     parts: Arc<FetcherParts>,
+    relayed: Arc<RelayedBodies>,
     running: Mutex<HashMap<BrokerId, Running>>,
 }
 
@@ -78,8 +78,14 @@ struct Running {
 
 impl ReplicaFetchers {
     pub fn new(parts: FetcherParts) -> Self {
+        Self::with_relay(parts, Arc::default())
+    }
+
+    /// `relayed` resolves the references in fetch responses.
+    pub fn with_relay(parts: FetcherParts, relayed: Arc<RelayedBodies>) -> Self {
         Self {
             parts: Arc::new(parts),
+            relayed,
             running: Mutex::default(),
         }
     }
@@ -120,6 +126,7 @@ impl ReplicaFetchers {
                 let stop = CancellationToken::new();
                 let fetcher = Fetcher {
                     parts: parts.clone(),
+                    relayed: self.relayed.clone(),
                     leader,
                     limits: FetchLimits::of(&parts.node.config()),
                     receiver,

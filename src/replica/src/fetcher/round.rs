@@ -11,12 +11,12 @@ use strandline_wire::{ApiKey, ErrorCode};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::FetcherParts;
 use super::Followed;
 use super::refused::RefusedBatches;
 use super::request::FetchLimits;
 use super::session::Session;
 use super::suspicion::{LATE, Suspicion};
+use super::{FetcherParts, RelayedBodies};
 use crate::partition::Partition;
 
 const FETCH_VERSION: i16 = 17;
@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_millis(10);
 
 pub(super) struct Fetcher {
     pub parts: Arc<FetcherParts>,
+    pub relayed: Arc<RelayedBodies>,
     pub leader: BrokerId,
     pub limits: FetchLimits,
     pub receiver: watch::Receiver<Followed>,
