@@ -138,7 +138,8 @@ def scale(machine, proxy):
 def neighbour(machine, proxy):
     """A direct topic with its own producer, beside a busy topic that is switched."""
     cluster, p99 = start(machine, proxy), collections.defaultdict(list)
-    cluster.create("busy", 12, "retention.bytes=50000000 segment.bytes=50000000")
+    # No retention: on a disk that discards, deleted segments stall the flushes of whichever round they fall into.
+    cluster.create("busy", 12)
     cluster.create("urgent", 3)
     for is_relayed in [False, True] * 3:
         cluster.alter("busy", f"strandline.relay.enable={is_relayed}")
