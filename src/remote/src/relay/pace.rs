@@ -124,6 +124,14 @@ impl Trial {
             return Verdict::Relay;
         }
         // The trial is over, or the clock was set back.
+        if self.direct_requests == 0 {
+            // A client's bursts may always fall between two periods.
+            *self = Self {
+                relayed_bytes: self.relayed_bytes,
+                ..Self::after(arrival.wall_ms, FIRST_TRIAL_PERIOD_MS)
+            };
+            return Verdict::Relay;
+        }
         let ended = std::mem::replace(self, Self::after(arrival.wall_ms, TRIAL_PERIOD_MS));
         self.earliest_ms.take_if(|_| ended.is_early);
         let is_faster = ended.direct_bytes > ended.relayed_bytes / 10 * SLOW_TENTHS;
@@ -332,9 +340,29 @@ mod tests {
     }
 
     #[test]
+    fn a_trial_without_a_request_is_repeated_in_the_next_burst() {
+        // After a first, short burst, 15 s in the middle of each period.
+        let bursts = |relayed_ms: i64| {
+            direct_times(
+                55_000,
+                |_| 0,
+                move |ms, is_direct| match ms % 120_000 {
+                    at @ 56_000.. if ms < 120_000 => 170_000 - at,
+                    at @ 65_000.. => 170_000 - at,
+                    _ if is_direct => 20,
+                    _ => relayed_ms,
+                },
+            )
+        };
+        let last = bursts(60).pop();
+        assert!(matches!(last, Some((181_500..181_520, Verdict::Slow))));
+        assert_eq!(bursts(20).len(), 9 * 75, "one trial in each period");
+    }
+
+    #[test]
     fn trials_go_on_after_the_clock_is_set_back() {
         let mut trial = Trial::after(86_400_000, TRIAL_PERIOD_MS);
-        let verdicts = [0, 120_000].map(|wall_ms| {
+        let verdicts = [0, 10_000].map(|wall_ms| {
             trial.observe(&Arrival {
                 at: Instant::now(),
                 wall_ms,
