@@ -6,6 +6,7 @@ Usage: tests/deploy/run helm    # which passes HELM and STRANDLINE
 import json
 import os
 import pathlib
+import re
 import subprocess
 import unittest
 
@@ -87,6 +88,12 @@ class Manifests(unittest.TestCase):
             self.assertEqual(templates(values), templates(values | {"broker": {"replicas": 5}}))
         for before, after in zip(templates(FULL), templates(FULL | {"config": {"num.partitions": 2}}), strict=True):
             self.assertNotEqual(before, after)
+
+    def test_the_manual_forwards_the_http_port_of_a_broker(self):
+        name, port = re.search(r"kubectl port-forward (\S+)-0 (\d+)", (ROOT / "docs/CONSOLE.md").read_text()).groups()
+        (brokers,) = (m for m in render(SECURED) if m["kind"] == "StatefulSet" and m["metadata"]["name"] == name)
+        ports = brokers["spec"]["template"]["spec"]["containers"][0]["ports"]
+        self.assertEqual([one["containerPort"] for one in ports if one["name"] == "http"], [int(port)])
 
     def test_a_value_cannot_add_a_property(self):
         self.assertIn("a=1\\nnode.id=7", broker_properties(OPEN | {"config": {"a": "1\nnode.id=7"}}))
