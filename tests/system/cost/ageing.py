@@ -32,8 +32,12 @@ def add_segments(cluster, topics, numbers, value=b"x" * 100):
             for partition in range(partitions):
                 producer.produce(topic, value, partition=partition, timestamp=first + number * 8 * DAY_MS)
         assert producer.flush(120) == 0
-    for topic in topics:
-        wait_for("the uploads", lambda topic=topic: min(cluster.offsets(topic, "latest-tiered")) >= numbers[-1] - 1, 300)
+
+    def is_uploaded(topic):
+        """The tool omits a partition without a remote segment."""
+        return sum(offset >= numbers[-1] - 1 for offset in cluster.offsets(topic, "latest-tiered")) == topics[topic]
+
+    wait_for("the uploads", lambda: all(map(is_uploaded, topics)), 300)
 
 
 def settle(proxy):
