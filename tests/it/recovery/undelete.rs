@@ -230,3 +230,41 @@ async fn an_earlier_topic_of_the_name_does_not_stand_in_for_one_whose_bundle_is_
     );
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reads_of_an_undelete_do_not_grow_with_earlier_deletions() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let old = filled(&broker, "old", &[], 7).await;
+    let replaced = filled(&broker, "replaced", &[], 5).await;
+    take_point(&broker.http_address()).await;
+    delete_topic(&broker.address(), "replaced").await;
+    for _ in 0..20 {
+        filled(&broker, "other", &[], 0).await;
+        delete_topic(&broker.address(), "other").await;
+        take_point(&broker.http_address()).await;
+    }
+    let young = filled(&broker, "replaced", &[], 3).await;
+    let mut warnings = Vec::new();
+    for (topic, values, points) in [("old", old, 2), ("replaced", young, 6)] {
+        delete_topic(&broker.address(), topic).await;
+        take_point(&broker.http_address()).await;
+        let before = s3.count("GET", ".complete");
+        warnings
+            .push(post(&broker, &format!("/tier/undelete?topic={topic}")).await["warnings"].take());
+        // The leader reads the source's restore point too.
+        assert_eq!(s3.count("GET", ".complete") - before, points + 1, "{topic}");
+        assert!(values_of(&broker, topic).await == values);
+    }
+    assert_eq!(warnings[0], serde_json::json!([]));
+    let [skipped, earlier] = [0, 1].map(|index| warnings[1][index].as_str().unwrap());
+    assert!(skipped.contains("not all searched"), "{skipped}");
+    let (_, id) = earlier.split_once("--topic-id=").unwrap();
+    post(
+        &broker,
+        &format!("/tier/undelete?topic=replaced&to=u&topic_id={id}"),
+    )
+    .await;
+    assert!(values_of(&broker, "u").await == replaced);
+    broker.stop().await;
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::controller::{NewTopic, RecoveryCommand};
-use strandline_metadata::recovery::{POINT_RETENTION, POINT_TOPIC_KEY, PointRequest};
+use strandline_metadata::recovery::{POINT_TOPIC_KEY, PointRequest};
 use strandline_metadata::{ClusterImage, METADATA_TOPIC};
 use strandline_tiering::restore_point::{PointKey, Tail, clone_of};
 use strandline_types::{
@@ -77,12 +77,12 @@ pub struct CloneRequest {
     /// Takes the topic that had the name at this restore point.
     point: Option<u64>,
     /// As Kafka's tools print it. Chooses among the topics that have had the name.
-    topic_id: Option<String>,
+    pub(super) topic_id: Option<String>,
     retention_ms: Option<i64>,
 }
 
 impl CloneRequest {
-    fn admits(&self, id: TopicId) -> bool {
+    pub(super) fn admits(&self, id: TopicId) -> bool {
         self.topic_id
             .as_ref()
             .is_none_or(|wanted| *wanted == base64_id(id.0))
@@ -166,88 +166,6 @@ impl Recovery {
         Err(RecoveryError::Unavailable(reason))
     }
 
-    async fn clone_deleted(
-        &self,
-        image: &Arc<ClusterImage>,
-        request: &CloneRequest,
-    ) -> Result<CloneReport, RecoveryError> {
-        let topic = &request.topic;
-        let mut warnings = Vec::new();
-        let mut image = image.clone();
-        if image
-            .unsaved_topics()
-            .any(|unsaved| unsaved.name == *topic && request.admits(unsaved.id))
-        {
-            let saved = self.fresh_point(PointRequest::Incremental).await;
-            saved.map_err(|error| {
-                RecoveryError::Unavailable(format!(
-                    "only the replicas have the last records of {topic}: {error}. Try again, or accept an older state with --point"
-                ))
-            })?;
-            image = self.image();
-        }
-        let is_deleted = |id| image.topic_by_id(id).is_none() && request.admits(id);
-        let mut is_needed = false;
-        let mut newest = None;
-        let mut found = None;
-        let mut seen = Vec::new();
-        let points = image.recovery().points().rev();
-        for point in points.filter(|point| point.is_finished()) {
-            if !std::mem::take(&mut is_needed) && !point.precedes_deletion {
-                continue;
-            }
-            let source = match Source::read(
-                &self.tier.store,
-                PointKey::of(point),
-                topic,
-                is_deleted,
-            )
-            .await
-            {
-                Ok(Some(source)) => source,
-                Ok(None) => continue,
-                Err(RecoveryError::Object(error)) if error.is_loss() => {
-                    warnings.push(error.to_string());
-                    is_needed = true;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            for id in source.namesakes().into_iter().filter(|id| is_deleted(*id)) {
-                seen.extend((!seen.contains(&id)).then_some(id));
-            }
-            // An earlier topic of the name never stands in for the last one.
-            if found.is_some() || *newest.get_or_insert(source.topic.id) != source.topic.id {
-                continue;
-            }
-            if let Some(defect) = source.defect(&self.tier.store).await? {
-                warnings.push(defect.to_string());
-                is_needed = true;
-            } else {
-                found = Some(source);
-            }
-        }
-        seen.retain(|id| Some(*id) != newest);
-        warnings.extend(seen.iter().zip(1..).map(|(id, back)| {
-            let id = base64_id(id.0);
-            format!("{back} deletion(s) earlier, another topic had this name; undelete it with --topic-id={id}")
-        }));
-        let Some(source) = found else {
-            warnings.insert(0, format!("no restore point has a deleted topic {topic}; they are kept for {POINT_RETENTION}"));
-            return Err(RecoveryError::NotFound(warnings.join("; ")));
-        };
-        let id = source.topic.id;
-        if image.unsaved_topic(id).is_some() && !source.incomplete_partitions().is_empty() {
-            return Err(RecoveryError::Unavailable(format!(
-                "no replica has supplied any records in {} yet. Try again when the brokers are up, or accept the loss with --point {} --topic-id={}",
-                source.incomplete_ranges(),
-                source.point.key.id,
-                base64_id(id.0)
-            )));
-        }
-        self.create_clone(&source, request, warnings).await
-    }
-
     async fn clone_at(
         &self,
         image: &ClusterImage,
@@ -298,7 +216,7 @@ impl Recovery {
         Ok(image)
     }
 
-    async fn create_clone(
+    pub(super) async fn create_clone(
         &self,
         source: &Source,
         request: &CloneRequest,
