@@ -268,3 +268,33 @@ async fn the_reads_of_an_undelete_do_not_grow_with_earlier_deletions() {
     assert!(values_of(&broker, "u").await == replaced);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retention_of_stray_directories_spares_the_log_of_a_deleted_topic() {
+    let mut broker = TestBroker::start_tiered(&[
+        ON_REQUEST,
+        ("strandline.stray.retention.ms", "0"),
+        ("log.retention.check.interval.ms", "1"),
+    ])
+    .await;
+    filled(&broker, "other", &[], 1).await;
+    take_point(&broker.http_address()).await;
+    let values = filled(&broker, "t", &[], 50).await;
+    delete_topic(&broker.address(), "t").await;
+    eventually("the log is set aside", || async {
+        (kept_logs(broker.path()) == 1).then_some(())
+    })
+    .await;
+    let expired = broker.path().join("log/unknown-0.1-stray");
+    fs::create_dir(&expired).unwrap();
+    eventually("retention has run", || async {
+        (!expired.exists()).then_some(())
+    })
+    .await;
+    assert_eq!(kept_logs(broker.path()), 1);
+    broker.kill().await;
+    serve(&mut broker, "other").await;
+    post(&broker, "/tier/undelete?topic=t").await;
+    assert!(values_of(&broker, "t").await == values);
+    broker.stop().await;
+}
