@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
+use strandline_tests::{PATIENCE, within};
 use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::sync::Mutex;
 
@@ -101,6 +102,35 @@ async fn a_second_login_must_be_that_of_the_same_user() {
         assert_eq!(is_answered(&mut connection).await, name == "alice");
     }
     expect_disconnect("re-authentication as User:admin on a connection of User:alice").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_precedes_the_handshake_response_when_java_reauthenticates_over_tls() {
+    let files = Certificates::new();
+    let broker = start_with_users(&[
+        ("listeners", "SASL_SSL://127.0.0.1:0"),
+        ("ssl.keystore.location", &files.issue("broker")),
+        ("ssl.truststore.location", &files.trusted()),
+        ("connections.max.reauth.ms", "600000"),
+    ])
+    .await;
+    let mut connection = Connection::open_secured(&broker.address(), &files.client(""))
+        .await
+        .unwrap();
+    let java = m::ApiVersionsRequest::default()
+        .with_client_software_name(text("apache-kafka-java"))
+        .with_client_software_version(text("4.3.1"));
+    let versions = connection.call::<m::ApiVersionsResponse>(ApiKey::ApiVersions, 3, &java);
+    assert_eq!(versions.await.unwrap().error_code, 0);
+    assert_eq!(handshake(&mut connection, "PLAIN").await, 0);
+    assert_eq!(authenticate(&mut connection, 2, "bob").await.error_code, 0);
+    let pause = within(PATIENCE, "the re-authentication", async || {
+        let sent = Instant::now();
+        (handshake(&mut connection, "PLAIN").await == 0).then(|| sent.elapsed())
+    });
+    assert!(pause.await.unwrap() >= Duration::from_millis(100));
+    assert_eq!(authenticate(&mut connection, 2, "bob").await.error_code, 0);
+    assert!(is_answered(&mut connection).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -28,6 +28,11 @@ use strandline_api::response::{Answer, PendingResponse};
 
 /// Logins of one connection are at least this far apart.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(1);
+/// While Java's client re-authenticates, it takes one response each time its socket is readable.
+/// If the handshake's response reaches its TLS buffer together with earlier ones, the client
+/// sleeps until `request.timeout.ms`. After this pause, the response wakes it.
+const JAVA_HANDSHAKE_PAUSE: Duration = Duration::from_millis(100);
+const JAVA_SOFTWARE_NAME: &str = "apache-kafka-java";
 
 /// How far a connection is.
 enum State {
@@ -110,7 +115,7 @@ impl Login {
                 Ok(Passage::Handler)
             }
             (Some(ApiKey::SaslHandshake), State::LoggedIn | State::Begins) => {
-                self.handshake(frame, api)
+                self.handshake(peer, frame, api)
             }
             (Some(ApiKey::SaslAuthenticate), State::Exchange { .. }) => {
                 self.authenticate(shared, peer, frame, api)
@@ -136,7 +141,12 @@ impl Login {
         last.is_some_and(|last| last.lifetime.is_some() && last.at.elapsed() >= LOGIN_INTERVAL)
     }
 
-    fn handshake(&mut self, frame: &Bytes, api: Option<RequestedApi>) -> Result<Passage, End> {
+    fn handshake(
+        &mut self,
+        peer: &Peer,
+        frame: &Bytes,
+        api: Option<RequestedApi>,
+    ) -> Result<Passage, End> {
         let (head, request): (_, m::SaslHandshakeRequest) = decode(frame, api)?;
         let enabled = &self.listener.sasl().mechanisms;
         let names = enabled.iter().map(|mechanism| text(mechanism.name()));
@@ -163,7 +173,15 @@ impl Login {
             exchange: Exchange::new(mechanism, nonce),
             is_bare: head.version == 0,
         };
-        Ok(answer(head.answer(&response)))
+        let response = head.answer(&response);
+        let may_stall = self.last.is_some()
+            && self.listener.protocol.has_tls()
+            && peer.software().0 == JAVA_SOFTWARE_NAME;
+        Ok(if may_stall {
+            Passage::Answer(delayed(response, JAVA_HANDSHAKE_PAUSE))
+        } else {
+            answer(response)
+        })
     }
 
     fn authenticate(
@@ -337,20 +355,24 @@ fn answer(answer: Answer) -> Passage {
     Passage::Answer(std::future::ready(answer).boxed())
 }
 
+/// The delay begins once the earlier responses are written.
+fn delayed(answer: Answer, delay: Duration) -> PendingResponse {
+    Box::pin(async move {
+        tokio::time::sleep(delay).await;
+        answer
+    })
+}
+
 fn last(
     answer: Answer,
     delay: Duration,
     api: Option<RequestedApi>,
     reason: impl Into<String>,
 ) -> Passage {
-    let late = async move {
-        tokio::time::sleep(delay).await;
-        answer
-    };
     let disconnect = Disconnect {
         cause: Cause::Authentication,
         api,
         reason: reason.into(),
     };
-    Passage::Last(late.boxed(), disconnect)
+    Passage::Last(delayed(answer, delay), disconnect)
 }
