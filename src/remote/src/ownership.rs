@@ -171,9 +171,10 @@ pub(crate) async fn check(
                 return Ok(image);
             }
             Effect::Refuse(refusal) => {
+                let setting = id.map(|id| format!(" (set by strandline.remote.store.{id}.url)"));
                 return Err(OwnershipError::Refused {
                     place: place.to_owned(),
-                    reason: refusal.to_string(),
+                    reason: format!("{refusal}{}", setting.unwrap_or_default()),
                 });
             }
         };

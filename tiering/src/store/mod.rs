@@ -84,7 +84,7 @@ pub enum StoreError {
         transient: bool,
     },
     /// Of a store that is not the one without an id.
-    #[error("store {id}: {source}")]
+    #[error("store {id}: {}", said::with_store_id(source.to_string(), id))]
     Other { id: String, source: Box<StoreError> },
 }
 

@@ -184,6 +184,22 @@ pub(super) fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     Some(inner)
 }
 
+/// Makes the settings in an error those of the store `id`.
+pub(super) fn with_store_id(error: String, id: &str) -> String {
+    let names = [
+        "url",
+        "endpoint",
+        "region",
+        "access.key.id",
+        "secret.access.key",
+        "create.bucket",
+    ];
+    names.iter().fold(error, |error, name| {
+        let own = format!("strandline.remote.store.{id}.{name}");
+        error.replace(&format!("strandline.remote.store.{name}"), &own)
+    })
+}
+
 /// Where to look, by the error codes of S3, Cloud Storage and Azure.
 fn hint(code: &str) -> Option<&'static str> {
     Some(match code {
@@ -416,5 +432,15 @@ mod tests {
         );
         assert!(said.contains("is a web page"), "{said}");
         assert!(!said.contains("do not have"), "{said}");
+    }
+
+    #[test]
+    fn the_error_of_a_further_store_names_that_stores_settings() {
+        let reason = "strandline.remote.store.secret.access.key, strandline.remote.store.adopt";
+        let error = crate::store::StoreError::Url(reason.into()).of_store("fast");
+        assert_eq!(
+            error.to_string(),
+            "store fast: strandline.remote.store.fast.url: strandline.remote.store.fast.secret.access.key, strandline.remote.store.adopt"
+        );
     }
 }

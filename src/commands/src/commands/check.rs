@@ -43,11 +43,12 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
         }
         None => println!("tiered storage: off (remote.log.storage.system.enable)"),
         Some(store) => {
-            for (_, store) in store.all() {
+            for (id, store) in store.all() {
                 let cluster_id = cluster_of(&settings);
                 let checked = store.check_endpoint_variable(cluster_id.as_deref());
-                checked.await.map_err(|e| e.to_string())?;
-                store.prepare().await.map_err(|e| e.to_string())?;
+                checked.await.map_err(|e| e.of_any_store(id).to_string())?;
+                let prepared = store.prepare().await;
+                prepared.map_err(|e| e.of_any_store(id).to_string())?;
                 let place = store.place();
                 if store.deletes.are_denied() {
                     println!("tiered storage: {place} supports put, get, ranged get and list");
@@ -59,7 +60,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
                         "tiered storage: {place} supports put, get, ranged get, list and delete"
                     );
                 }
-                check_owner(store, &settings).await?;
+                check_owner(id, store, &settings).await?;
             }
         }
     }
@@ -83,20 +84,25 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
 }
 
 /// Reports the owner of the prefix, and whether the log directories belong to the same cluster.
-async fn check_owner(store: &RemoteStore, settings: &Settings) -> Result<(), String> {
+async fn check_owner(
+    id: Option<&str>,
+    store: &RemoteStore,
+    settings: &Settings,
+) -> Result<(), String> {
     let marker = read_marker(store).await.map_err(|e| e.to_string())?;
     let Some(marker) = marker else {
         println!("tiered storage: no cluster has marked the prefix as its own yet");
         return Ok(());
     };
+    let infix = id.map(|id| format!("{id}.")).unwrap_or_default();
     match cluster_of(settings) {
         Some(own) if own != marker.cluster_id => Err(format!(
-            "strandline.remote.store.url: {}: it belongs to cluster {}, not to {own}",
+            "strandline.remote.store.{infix}url: {}: it belongs to cluster {}, not to {own}",
             store.place(),
             marker.cluster_id
         )),
         None if founds_alone(settings) => Err(format!(
-            "strandline.remote.store.url: {}: it belongs to cluster {}, and this node would found a new one",
+            "strandline.remote.store.{infix}url: {}: it belongs to cluster {}, and this node would found a new one",
             store.place(),
             marker.cluster_id
         )),
