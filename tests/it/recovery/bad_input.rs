@@ -213,3 +213,29 @@ async fn a_partition_without_a_leader_keeps_its_earlier_state_in_a_partial_resto
         assert!(point.id >= complete);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_needs_every_store_and_an_empty_one_replaces_that_of_the_relay() {
+    const URL: &str = "strandline.remote.store.fast.url";
+    let stores = tempfile::TempDir::new().unwrap();
+    let place = |name| format!("file://{}/{name}", stores.path().display());
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST, (URL, &place("old"))]).await;
+    let values = filled(&broker, "t", &[], 30).await;
+    take_point(&broker.http_address()).await;
+    lose(&mut broker).await;
+    broker.set_property(URL, "");
+    for flags in [(false, false), (true, false), (false, true)] {
+        let settings = broker.settings();
+        let restored = run(&settings, |options| {
+            (options.is_dry_run, options.is_forced) = flags
+        });
+        let error = restored.await.unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{URL}: must be set")), "{error}");
+    }
+    assert!(listed(&broker, "restores").is_empty());
+    broker.set_property(URL, &place("new"));
+    let report = run(&broker.settings(), |_| {}).await.unwrap();
+    assert!(report.warnings.iter().any(|text| text.starts_with(URL)));
+    serve(&mut broker, "t").await;
+    assert_eq!(values_of(&broker, "t").await, values);
+}

@@ -51,6 +51,10 @@ pub enum RestoreError {
         "the interrupted restore cannot resume: it was undone, or the stores, their owner or strandline.cluster.id have changed. Empty this node's directories to begin anew"
     )]
     CannotResume,
+    #[error(
+        "strandline.remote.store.{0}.url: must be set, because the restore point has that store, and no broker starts without it. An empty bucket can replace a store without segments, such as the relay's"
+    )]
+    MissingStore(String),
     #[error("the prefix has used up all leader epochs")]
     NoLeaderEpochs,
     #[error(

@@ -2,6 +2,8 @@
 //! time of a restore does not grow with the history.
 
 use futures::StreamExt;
+use strandline_metadata::controller::other_remote_stores;
+use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{BundleCheck, PointKey, lost_runs, newest_objects, probe};
 
 use super::Restore;
@@ -21,6 +23,7 @@ impl Restore<'_> {
         chosen: &mut Chosen,
         listed: &[PointKey],
     ) -> Result<(), RestoreError> {
+        self.verify_stores(chosen).await?;
         let bundles = chosen.point.runs_by_bundle();
         let mut objects = newest_objects(&chosen.image, None, MAX_PROBES + 1);
         let mut entries = chosen
@@ -80,5 +83,23 @@ impl Restore<'_> {
             }
         }
         self.overrule(objections, &mut chosen.warnings)
+    }
+
+    /// The brokers need every store of the old cluster, also one that no probed object lies in.
+    async fn verify_stores(&self, chosen: &mut Chosen) -> Result<(), RestoreError> {
+        // Such a node takes no prefix, and opens no store later.
+        let needs_none = self.options.is_read_only && !self.settings.roles.broker;
+        for id in other_remote_stores(&chosen.image) {
+            match self.stores.named(Some(&id)) {
+                None if needs_none => {}
+                None => return Err(RestoreError::MissingStore(id)),
+                Some(store) if read_marker(store).await?.is_some() => {}
+                Some(store) => chosen.warnings.push(format!(
+                    "strandline.remote.store.{id}.url: {} has no marker. The bucket must exist, and have that store's segments, if there were any",
+                    store.place()
+                )),
+            }
+        }
+        Ok(())
     }
 }
