@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
-use strandline_replica::peer::PeerRequest;
+use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_tiering::store::describe;
 use strandline_types::BrokerId;
 use tokio::time::timeout_at;
@@ -197,13 +197,20 @@ impl Relay {
                 .connections
                 .request(follower, &section.notice, left)
                 .await;
-            response.map_err(|error| error.to_string())
+            response.map_err(|error| match error {
+                PeerError::TimedOut(_) => format!(
+                    "no response in the {} ms of strandline.relay.timeout.ms that were left after the PUT",
+                    left.as_millis()
+                ),
+                other => other.to_string(),
+            })
         };
         let (stats, read) = (&self.tier.relay, read.await);
         let state = &mut *lock(&self.state);
         match read {
             Ok(true) => {
-                let expiry = Instant::now() + LIFETIME;
+                // Another follower may hold the requests until the deadline.
+                let expiry = object.deadline() + LIFETIME;
                 lock(&self.delivered).add(follower, &section.batches, expiry);
                 if object.probed.contains(&follower)
                     && let Some(probes) = state.failing.remove(&follower)
