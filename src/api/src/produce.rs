@@ -52,11 +52,12 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     let is_affordable = wait_for_quota(&call, &request).await;
     let deadline = Instant::now() + commit_timeout(request.timeout_ms);
     let used = if is_affordable { used } else { 0 };
-    let wait = call
-        .services
-        .quotas
-        .spend(QuotaKind::Produce, call.spender(), used);
-    call.peer.mute(wait);
+    let wait = call.peer.prepaid_throttle.unwrap_or_else(|| {
+        let quotas = &call.services.quotas;
+        let wait = quotas.spend(QuotaKind::Produce, call.spender(), used);
+        call.peer.mute(wait);
+        wait
+    });
     if let Some(tier) = &call.services.tier {
         tier.governor.note_hot();
     }

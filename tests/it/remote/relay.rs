@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use strandline_client::{ClientOptions, Cluster, Producer, ProducerOptions};
-use strandline_tests::{Fault, S3Server, TestCluster};
+use strandline_tests::{Fault, S3Server, TestCluster, frame, produce_of};
+use strandline_wire::ApiKey;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::admin::monitoring::sample;
 use crate::*;
@@ -74,6 +76,25 @@ impl Zones {
         }
         producer.flush().await;
         assert!(failed.try_iter().all(|error| error.is_none()));
+    }
+
+    async fn send_without_waiting(&mut self, batches: usize, bytes: usize) -> Producer {
+        let cluster = Cluster::new(&self.cluster.bootstrap(), ClientOptions::default());
+        let options = ProducerOptions {
+            batch_bytes: 100,
+            ..ProducerOptions::default()
+        };
+        let producer = Producer::new(cluster, options, |_| {});
+        for _ in 0..batches {
+            let value = bytes::Bytes::from(format!("{:>bytes$}", self.written.len()));
+            let record = RecordToWrite {
+                value: Some(value.clone()),
+                ..RecordToWrite::default()
+            };
+            producer.send("t", Some(0), &record, 0).await.unwrap();
+            self.written.push(value);
+        }
+        producer
     }
 
     /// The sum of the samples that contain `part`.
@@ -199,21 +220,7 @@ async fn a_restart_of_the_leader_or_a_follower_under_waiting_requests_loses_and_
             Fault::SlowFirstByte(Duration::from_secs(2)),
         );
         let gets = zones.s3.count("GET", "/relay/");
-        let cluster = Cluster::new(&zones.cluster.bootstrap(), ClientOptions::default());
-        let options = ProducerOptions {
-            batch_bytes: 100,
-            ..ProducerOptions::default()
-        };
-        let producer = Producer::new(cluster, options, |_| {});
-        for number in 0..8 {
-            let value = bytes::Bytes::from(format!("{number:>1000}"));
-            let record = RecordToWrite {
-                value: Some(value.clone()),
-                ..RecordToWrite::default()
-            };
-            producer.send("t", Some(0), &record, 0).await.unwrap();
-            zones.written.push(value);
-        }
+        let producer = zones.send_without_waiting(8, 1000).await;
         eventually("the requests wait", || async {
             (zones.s3.count("GET", "/relay/") > gets).then_some(())
         })
@@ -227,6 +234,44 @@ async fn a_restart_of_the_leader_or_a_follower_under_waiting_requests_loses_and_
         tokio::join!(producer.flush(), zones.cluster.resume(stopped));
         zones.leader = zones.cluster.wait_until_in_sync("t").await;
     }
+    zones.compare().await;
+}
+
+/// The other follower's GET hangs, and holds the request until the timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_restarts_between_its_section_and_its_fetch_gets_the_whole_batch() {
+    const BYTES: u64 = 60_000;
+    let mut zones = Zones::start_with(&[("strandline.relay.timeout.ms", "10000")], &[]).await;
+    let downloaded = async |zones: &Zones| {
+        let pages = [1, 2, 3].map(|id| zones.cluster.http_get(id, "/metrics"));
+        let pages = futures::future::join_all(pages).await;
+        let bytes = |page: &String| sample(page, r#"strandline_remote_bytes_total{op="get"}"#);
+        pages.iter().map(bytes).collect::<Vec<_>>()
+    };
+    // A restart that comes before the confirmation, or outlasts the timeout, gets no reference.
+    strandline_tests::within(strandline_tests::PATIENCE * 2, "a miss", async || {
+        let relayed = zones.metric(zones.leader, BY_RELAY).await;
+        zones.write().await;
+        let reaches_both = zones.metric(zones.leader, BY_RELAY).await - relayed > 2 * 40_000;
+        reaches_both.then_some(())?;
+        let before = downloaded(&zones).await;
+        zones.s3.inject("GET", "/relay/", 1, Fault::Hang);
+        let producer = zones.send_without_waiting(1, BYTES as usize).await;
+        let reader = eventually("one follower has its section", || async {
+            let mut nodes = (1..).zip(downloaded(&zones).await.into_iter().zip(&before));
+            nodes.find_map(|(id, (now, before))| (now - before >= BYTES).then_some(id))
+        })
+        .await;
+        zones.s3.inject("GET", "/relay/", u32::MAX, Fault::Hang);
+        zones.cluster.stop(reader).await;
+        zones.cluster.resume(reader).await;
+        producer.flush().await;
+        zones.s3.heal();
+        zones.leader = zones.cluster.wait_until_in_sync("t").await;
+        (zones.metric(reader, r#"reason="missing""#).await > 0).then_some(())
+    })
+    .await
+    .unwrap();
     zones.compare().await;
 }
 
@@ -300,6 +345,33 @@ async fn a_full_memory_costs_only_a_direct_transfer() {
     zones.written.push(value);
     assert_eq!(zones.metric(zones.leader, r#"reason="memory""#).await, 1);
     zones.compare().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_request_counts_once_and_at_once_against_its_quota() {
+    let mut zones = Zones::start_with(&[("strandline.relay.interval.ms", "250")], &[]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let leader = zones.cluster.address(zones.leader);
+    let quota = "--alter --entity-type users --entity-default --add-config producer_byte_rate=100";
+    assert!(run_tool(&leader, "kafka-configs", quota).await);
+    let puts = zones.s3.count("PUT", "/relay/");
+    let request = frame(ApiKey::Produce, 8, &produce_of("t", 10_000).with_acks(-1));
+    let mut stream = tokio::net::TcpStream::connect(&leader).await.unwrap();
+    stream.write_all(&request.repeat(4)).await.unwrap();
+    let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut response).await.unwrap();
+    // The account held ten seconds.
+    let throttle_ms = i32::from_be_bytes(*response.last_chunk().unwrap());
+    assert!((90_000..93_000).contains(&throttle_ms), "{throttle_ms}");
+    assert!(zones.s3.count("PUT", "/relay/") > puts);
+    let page = zones.cluster.http_get(zones.leader, "/metrics").await;
+    assert_eq!(
+        sample(&page, "strandline_quota_throttled_requests_total"),
+        1
+    );
+    let mut client = zones.cluster.client(zones.leader).await;
+    let end_offset = client.list_offset("t", 0, LATEST).await.unwrap();
+    assert_eq!(end_offset, zones.written.len() as i64 + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,8 @@ pub struct Peer {
     pub listener: Arc<str>,
     /// The client's port; 0 if it is not known.
     pub port: u16,
+    /// The throttle time of a produce request that was charged to its quota when it was read.
+    pub prepaid_throttle: Option<Duration>,
     connection: Arc<Connection>,
     muted_until: Arc<Mutex<Option<Instant>>>,
     requests: Arc<Requests>,
@@ -51,6 +53,7 @@ impl Peer {
         };
         Self {
             port: 0,
+            prepaid_throttle: None,
             connection: Arc::new(connection),
             host,
             principal: Principal::anonymous(),

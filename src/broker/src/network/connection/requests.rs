@@ -39,6 +39,8 @@ struct Requests<'a> {
     frames: FrameReader<'a>,
     idle: Duration,
     relay_client: Option<Box<RelayClient>>,
+    /// Set from the first request that waits for the relay.
+    is_held: bool,
     /// After a failed authentication: the steps that are left, instead of further frames.
     last: Option<Vec<Step>>,
 }
@@ -81,7 +83,12 @@ impl Requests<'_> {
         let ticket = self
             .handler
             .offer_to_relay(peer, &mut self.relay_client, &mut request);
-        Ok(Some((Step::Request(peer.clone(), request, api), ticket)))
+        self.is_held |= ticket.is_some();
+        let mut peer = peer.clone();
+        if self.is_held {
+            self.handler.prepay(&mut peer, &request);
+        }
+        Ok(Some((Step::Request(peer, request, api), ticket)))
     }
 }
 
@@ -133,6 +140,7 @@ pub(super) async fn read_requests<'a>(
         },
         idle: shared.node.connections_max_idle(),
         relay_client: None,
+        is_held: false,
         last: None,
     };
     while let Some((step, ticket)) = requests.next().await? {
