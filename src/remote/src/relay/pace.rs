@@ -86,6 +86,8 @@ struct Trial {
     /// A backlog may bring the trial forward to this time, unless it did so with the one before.
     earliest_ms: Option<i64>,
     is_early: bool,
+    /// The trial before had requests, but too few to decide.
+    is_repeat: bool,
     /// Of the busiest second with the relay, since the trial before.
     relayed_bytes: usize,
     direct_bytes: usize,
@@ -124,10 +126,14 @@ impl Trial {
             return Verdict::Relay;
         }
         // The trial is over, or the clock was set back.
-        if self.direct_requests == 0 {
-            // A client's bursts may always fall between two periods.
+        let is_sparse =
+            self.direct_requests < TRIAL_REQUESTS && self.direct_bytes < self.relayed_bytes / 2;
+        // A client's bursts may always fall between two periods, or just touch the trial. A sparse
+        // trial is repeated only once, because the client may have slowed down for good.
+        if self.direct_requests == 0 || is_sparse && !self.is_repeat {
             *self = Self {
                 relayed_bytes: self.relayed_bytes,
+                is_repeat: self.is_repeat || self.direct_requests > 0,
                 ..Self::after(arrival.wall_ms, FIRST_TRIAL_PERIOD_MS)
             };
             return Verdict::Relay;
@@ -357,6 +363,23 @@ mod tests {
         let last = bursts(60).pop();
         assert!(matches!(last, Some((181_500..181_520, Verdict::Slow))));
         assert_eq!(bursts(20).len(), 9 * 75, "one trial in each period");
+    }
+
+    #[test]
+    fn a_trial_at_the_edge_of_a_burst_is_repeated_once() {
+        // After a fast start, bursts of 15 s whose first requests end each trial.
+        for requests in 1..i64::from(TRIAL_REQUESTS) {
+            let next_burst_ms = 121_500 - 20 * requests;
+            let pause_ms = |ms, is_direct| match ms % 120_000 {
+                at @ 16_500.. => next_burst_ms - at,
+                _ if is_direct || ms < 120_000 => 20,
+                _ => 60,
+            };
+            let last = direct_times(0, |_| 0, pause_ms).pop();
+            assert!(matches!(last, Some((251_500..251_520, Verdict::Slow))));
+        }
+        let slowed = direct_times(0, |_| 0, |ms, _| if ms < 5000 { 20 } else { 500 });
+        assert_eq!(slowed.len(), 12 * 3, "one trial more than a steady client");
     }
 
     #[test]
