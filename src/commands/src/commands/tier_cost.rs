@@ -93,9 +93,12 @@ fn print_report(report: &CostReport) {
         .map(|topic| topic.relay_saving_dollars_per_month)
         .sum();
     if relayed.abs() >= 0.005 {
-        println!(
-            "The relay saves ${relayed:.2} after its requests, and adds about 300 ms to each produce request."
-        );
+        let effect = if relayed > 0.0 {
+            format!("saves ${relayed:.2} after its requests")
+        } else {
+            format!("costs ${:.2} more than it saves", -relayed)
+        };
+        println!("The relay {effect}, and adds about 300 ms to each produce request.");
     }
     report
         .relay_notes
