@@ -7,10 +7,18 @@ install_minio || exit 1
 GIVEN_STRANDLINE=${STRANDLINE:-} GIVEN_LOAD=${LOAD:-}
 export MINIO=$CACHE/bin/minio STRANDLINE=${STRANDLINE:-$ROOT/target/debug/strandline} LOAD=${LOAD:-$ROOT/target/debug/load}
 
+# without_panic COMMAND…: cases restart their nodes, so a panic may leave no trace but in a log.
+without_panic() {
+    local status=0
+    "$@" || status=$?
+    grep -asH -m 1 -A 1 'panicked at' "$WORK"/case/node*/log && return 1
+    return $status
+}
+
 # run_case FILE [ARGUMENT]…
 run_case() {
     # The end of a PID namespace ends all its processes.
-    check "$*" timeout "${CASE_SECONDS:-3000}" unshare --net --mount --uts --pid --fork --kill-child --mount-proc \
+    check "$*" without_panic timeout "${CASE_SECONDS:-3000}" unshare --net --mount --uts --pid --fork --kill-child --mount-proc \
         "$PYTHON" "$ROOT/tests/system/$1.py" "$WORK/case" "${@:2}"
     grep '^measured: ' "$WORK/out" | sed 's/^/        /'
     rm -rf "$WORK/case"

@@ -120,6 +120,7 @@ class Node:
         self.number, self.directory, self.address = number, directory, f"127.0.0.1:{9090 + number}"
         self.config, self.process = directory / "server.properties", None
         self.config.write_text(properties)
+        self.log_start = 0
         self.binary, self.variables = STRANDLINE, {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"}
         # Runs before the binary, in a mount namespace of its own.
         self.setup = ":"
@@ -131,8 +132,9 @@ class Node:
         return subprocess.run(self.command("check"), env=self.variables, check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def launch(self, wrapper=()):
-        (self.directory / "log").write_text("")
-        self.process = launch([*wrapper, *self.command("server")], self.directory / "log", self.variables)
+        log = self.directory / "log"
+        self.log_start = log.stat().st_size if log.exists() else 0
+        self.process = launch([*wrapper, *self.command("server")], log, self.variables)
 
     def start(self):
         self.launch()
@@ -148,7 +150,8 @@ class Node:
         return page(f"http://127.0.0.1:{9640 + self.number}/readyz")
 
     def log(self):
-        return (self.directory / "log").read_text()
+        """The output since the last launch."""
+        return (self.directory / "log").read_bytes()[self.log_start :].decode()
 
     def threads(self):
         return [path.read_text().strip() for path in Path(f"/proc/{self.process.pid}/task").glob("*/comm")]

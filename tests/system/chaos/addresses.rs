@@ -274,9 +274,8 @@ impl Neighbour {
     }
 
     pub async fn end(mut self) -> Result<(), String> {
-        self.write_and_compare().await?;
-        self.cluster.passed = true;
-        Ok(())
+        let result = self.write_and_compare().await;
+        self.cluster.conclude(result)
     }
 }
 

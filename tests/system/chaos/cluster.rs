@@ -68,7 +68,7 @@ pub struct Cluster {
     nodes: BTreeMap<i32, Option<BrokerProcess>>,
     disks: BTreeMap<i32, Disk>,
     /// Whether the history passed; its directories are then not kept.
-    pub passed: bool,
+    passed: bool,
 }
 
 pub fn run(command: &str) -> Result<(), String> {
@@ -174,6 +174,14 @@ impl Cluster {
 
     pub fn node_directory(&self, id: i32) -> PathBuf {
         self.directory.join(format!("node{id}"))
+    }
+
+    /// The result of the run, with the nodes' panics. After a failure their data is kept.
+    pub fn conclude<T>(&mut self, result: Result<T, String>) -> Result<T, String> {
+        let nodes = self.nodes.keys().map(|id| self.node_directory(*id));
+        let result = crate::panics::check(result, nodes);
+        self.passed = result.is_ok();
+        result
     }
 
     pub fn data_directory(&self, id: i32) -> PathBuf {

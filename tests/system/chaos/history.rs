@@ -253,6 +253,11 @@ impl History {
 
     /// Heals everything, stops the clients and compares.
     pub async fn end(mut self) -> Result<Summary, String> {
+        let result = self.heal_and_compare().await;
+        self.cluster.conclude(result)
+    }
+
+    async fn heal_and_compare(&mut self) -> Result<Summary, String> {
         self.network.heal()?;
         self.store.heal();
         for id in self.cluster.all_ids() {
@@ -271,13 +276,12 @@ impl History {
             let done = done.map_err(|_| "certificates and users can no more be replaced")?;
             replaced = done.map_err(|e| e.to_string())??;
         }
-        self.wait_for_progress().await?;
+        // After a loss of records a client may fail, or retry for ever. The comparison then names the loss.
+        let mut stuck = Vec::from_iter(self.wait_for_progress().await.err());
         let recovery = self.cluster.wait_until_in_sync(RECOVERY).await?;
         self.notes.stop.store(true, Ordering::Release);
         let deadline = tokio::time::Instant::now() + RECOVERY * 2;
-        let mut stuck = Vec::new();
         for (number, client) in self.clients.iter_mut().enumerate() {
-            // After a loss of records a client may retry for ever. The comparison then names the loss.
             match tokio::time::timeout_at(deadline, client).await {
                 Ok(ended) => ended.map_err(|e| e.to_string())?,
                 Err(_) => stuck.push(format!("client {number} did not end")),
@@ -285,7 +289,7 @@ impl History {
         }
         if let Some(reader) = self.reader.take() {
             let read = reader.join().map_err(|_| "the reader panicked")?;
-            read.map_err(|e| format!("the reader was told: {e}"))?;
+            stuck.extend(read.err().map(|e| format!("the reader was told: {e}")));
         }
         if let Some(committer) = self.committer.take() {
             committer.join().map_err(|_| "the committer panicked")?;
@@ -345,7 +349,6 @@ impl History {
         if let Some(neighbour) = self.neighbour.take() {
             neighbour.end().await?;
         }
-        self.cluster.passed = true;
         let purges = self.purges.lock().expect("no holder panics");
         Ok(Summary {
             replaced,
@@ -421,9 +424,12 @@ pub async fn run(options: &Options, faults: &[Nemesis], number: u64) -> Result<S
         }
         Ok::<_, String>(())
     };
-    tokio::select! {
-        struck = striking => struck?,
-        () = crate::relay::disturb(options, &bootstrap, &history.store, number) => {}
+    let struck = tokio::select! {
+        struck = striking => struck,
+        () = crate::relay::disturb(options, &bootstrap, &history.store, number) => Ok(()),
+    };
+    if let Err(error) = struck {
+        return history.cluster.conclude(Err(error));
     }
     if options.relay {
         crate::relay::check(&history.store)?;

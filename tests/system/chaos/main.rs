@@ -20,6 +20,7 @@ mod measures;
 mod moves;
 mod nemesis;
 mod network;
+mod panics;
 mod purged;
 mod reborn;
 mod relay;

@@ -105,6 +105,7 @@ async fn run_case(
             "the acknowledged record {lost:?} is not in {read:?}"
         ));
     }
+    crate::panics::check(Ok(()), NODES.map(|id| cluster.node(id)))?;
     let directory = cluster.directory.clone();
     drop(cluster);
     fs::remove_dir_all(directory).map_err(|e| e.to_string())?;
