@@ -227,7 +227,7 @@ async fn a_restore_needs_every_store_and_an_empty_one_replaces_that_of_the_relay
     for flags in [(false, false), (true, false), (false, true)] {
         let settings = broker.settings();
         let restored = run(&settings, |options| {
-            (options.is_dry_run, options.is_forced) = flags
+            (options.is_dry_run, options.is_forced) = flags;
         });
         let error = restored.await.unwrap_err().to_string();
         assert!(error.starts_with(&format!("{URL}: must be set")), "{error}");

@@ -33,6 +33,11 @@ const REGISTRY: Setting = (
     "strandline.console.schema.registry.url",
     "https://127.0.0.1:1",
 );
+/// The machine may have no public CAs.
+const REGISTRY_CA: Setting = (
+    "strandline.console.schema.registry.ssl.truststore.location",
+    "@ca.pem",
+);
 const DELEGATES: Setting = ("delegation.token.secret.key", "secret");
 const SASL_CONTROLLER: Setting = (
     "listener.security.protocol.map",
@@ -96,8 +101,8 @@ const EFFECTS: &[Row] = &[
     (("delegation.token.max.lifetime.ms", "5000"), &[DELEGATES], Delegation, ["ends 604800000", "ends 5000"]),
     (("delegation.token.expiry.check.interval.ms", "1"), &[DELEGATES, ("delegation.token.expiry.time.ms", "1")], ExpiredToken, ["kept", "removed"]),
 
-    (("strandline.console.schema.registry.ssl.keystore.location", "@3des.pem"), &[REGISTRY], Start, ["started", "encrypted"]),
-    (("strandline.console.schema.registry.ssl.keystore.password", "wrong"), &[REGISTRY, ("strandline.console.schema.registry.ssl.keystore.location", "@empty-password.p12")], Start, ["started", "password is wrong"]),
+    (("strandline.console.schema.registry.ssl.keystore.location", "@3des.pem"), &[REGISTRY, REGISTRY_CA], Start, ["started", "encrypted"]),
+    (("strandline.console.schema.registry.ssl.keystore.password", "wrong"), &[REGISTRY, REGISTRY_CA, ("strandline.console.schema.registry.ssl.keystore.location", "@empty-password.p12")], Start, ["started", "password is wrong"]),
     (("strandline.console.schema.registry.ssl.truststore.location", "/nowhere.pem"), &[REGISTRY], Start, ["started", "nowhere.pem"]),
     (("strandline.console.schema.registry.ssl.truststore.password", "wrong"), &[REGISTRY, ("strandline.console.schema.registry.ssl.truststore.location", "@trusted.jks"), ("strandline.console.schema.registry.ssl.truststore.password", "")], Start, ["started", "password is wrong"]),
 
