@@ -197,6 +197,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_region_has_the_endpoint_of_its_partition() {
+        // The machine may have no public CAs.
+        let bundle = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/tls/ca.pem");
+        let environment = Environment::of(&[(CaBundle::VARIABLE, bundle)]);
         for (region, endpoint, expected) in [
             ("eu-west-1", None, "s3.eu-west-1.amazonaws.com"),
             ("us-gov-west-1", None, "s3.us-gov-west-1.amazonaws.com"),
@@ -213,7 +216,7 @@ mod tests {
                 secret_access_key: Some(strandline_types::Secret::new("secret")),
                 create_bucket: false,
             };
-            let clients = connect(&config, "bucket", &Environment::of(&[]), None).await;
+            let clients = connect(&config, "bucket", &environment, None).await;
             let BucketApi::S3(bucket) = clients.unwrap().api else {
                 panic!("not S3");
             };
