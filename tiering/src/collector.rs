@@ -18,8 +18,10 @@ pub use crate::orphans::{
 };
 use crate::store::{RemoteStore, describe};
 pub(crate) use delete::delete_all;
-pub use delete::{delete_bundle, delete_entries, delete_objects};
+pub use delete::{delete_entries, delete_objects};
 pub use schedule::{Collector, Garbage, LINGER_MS, collecting_broker};
+
+pub use crate::released::delete_bundle;
 
 /// The keys of a deleted topic that are in memory at a time.
 const LISTED_AT_ONCE: usize = 10_000;

@@ -27,6 +27,7 @@ pub mod ownership;
 pub mod planner;
 pub mod reader;
 pub mod reconciliation;
+mod released;
 pub mod restore;
 pub mod restore_point;
 mod scheduler;

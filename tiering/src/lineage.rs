@@ -12,6 +12,8 @@
 
 use strandline_types::{EpochStart, Offset, RemoteLogSegmentMetadata};
 
+pub use crate::released::first_held_offset;
+
 /// A replica's log, as the replica describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalLog<'a> {
@@ -70,32 +72,6 @@ pub fn compare<'a>(
         },
         None => Comparison::Agrees,
     }
-}
-
-/// The first offset of a log that agrees with its tier: where the last run of remote segments without a hole begins, or the
-/// local start where the tier holds nothing above the log start. `readable` are sorted by base offset.
-///
-/// An earlier leader did not have the records below: its own log began there, or retention had deleted them. A replica
-/// that has not learnt so may still hold some of these records. This leader drops them, too: otherwise the tier would have
-/// a hole, which readers would meet as soon as local retention deletes the replica's records.
-pub fn first_held_offset<'a>(
-    readable: impl IntoIterator<Item = &'a RemoteLogSegmentMetadata>,
-    local: &LocalLog<'_>,
-) -> Offset {
-    let mut run = None::<(Offset, Offset)>;
-    for segment in readable {
-        if segment.end_offset <= local.log_start_offset {
-            continue;
-        }
-        run = match run {
-            Some((first, end)) if segment.base_offset <= end => {
-                Some((first, end.max(segment.end_offset)))
-            }
-            _ => Some((segment.base_offset, segment.end_offset)),
-        };
-    }
-    run.map_or(local.local_start_offset, |(first, _)| first)
-        .max(local.log_start_offset)
 }
 
 /// The first offset at which the records of a segment and of the log differ, if there is one below the log's end.

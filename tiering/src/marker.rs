@@ -23,6 +23,8 @@ use crate::restore_point::list_points;
 use crate::store::{RemoteStore, describe, is_transient, one_line};
 use futures::TryStreamExt;
 
+pub use crate::released::look_around;
+
 pub(crate) const MARKER_NAME: &str = "strandline-store.json";
 pub(crate) const GENERATION_NAME: &str = "strandline-generation.json";
 const FORMAT: u32 = 1;
@@ -246,14 +248,6 @@ pub async fn list_prefix(
     }
     listing.newest_upload = newest.into_values().max().unwrap_or(0);
     Ok(listing)
-}
-
-/// Looks at the segments of a prefix without a marker.
-pub async fn look_around(
-    store: &RemoteStore,
-    is_known: impl Fn(&ObjectKey) -> bool,
-) -> Result<Unmarked, MarkerError> {
-    Ok(list_prefix(store, is_known).await?.contents)
 }
 
 pub(crate) async fn read_json<T: DeserializeOwned>(

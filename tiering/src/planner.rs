@@ -2,13 +2,14 @@
 //!
 //! "Unknown" is a value of its own: where the state of the cold tier is not known, no plan deletes anything.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use strandline_types::{
-    Offset, OldestSegment, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
-    TimestampMs, is_expired, newest_record_ms,
+    Offset, OldestSegment, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, is_expired,
+    newest_record_ms,
 };
+
+pub use crate::released::abandoned_copies;
 
 /// A sealed local segment, as far as plans look at it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -220,20 +221,6 @@ pub fn plan_total_retention(
     plan
 }
 
-/// Unfinished copies that no process continues: started by this broker's earlier life or by an earlier leader, and not
-/// in `running`.
-pub fn abandoned_copies<'a>(
-    segments: impl Iterator<Item = &'a RemoteLogSegmentMetadata>,
-    running: &BTreeMap<RemoteLogSegmentId, Offset>,
-) -> Vec<RemoteLogSegmentId> {
-    segments
-        .filter(|s| {
-            s.state == RemoteLogSegmentState::CopySegmentStarted && !running.contains_key(&s.id)
-        })
-        .map(|s| s.id)
-        .collect()
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use strandline_types::{
@@ -263,7 +250,7 @@ pub(crate) mod tests {
                 epoch: LeaderEpoch(0),
                 start_offset: 0,
             }],
-            state: RemoteLogSegmentState::CopySegmentFinished,
+            state: strandline_types::RemoteLogSegmentState::CopySegmentFinished,
             contents: Contents::own((100, 0), (0, 0)),
         }
     }

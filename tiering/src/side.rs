@@ -204,16 +204,6 @@ impl SideObject {
             + 200
     }
 
-    /// Position at or before the batch that holds `offset` (Kafka's `.index`: pairs of relative offset and position).
-    pub fn position_for(&self, base_offset: i64, offset: i64) -> u64 {
-        let index = self.section(SectionKind::OffsetIndex).unwrap_or_default();
-        let relative = offset.saturating_sub(base_offset).max(0);
-        let relative = u32::try_from(relative).unwrap_or(u32::MAX);
-        let after = partition_point(index.len() / 8, |i| u32_at(&index, i * 8) <= relative);
-        let found = after.checked_sub(1);
-        found.map_or(0, |i| u64::from(u32_at(&index, i * 8 + 4)))
-    }
-
     /// Offset from which a scan for `timestamp_ms` must begin (Kafka's `.timeindex`).
     pub fn offset_for_timestamp(&self, base_offset: i64, timestamp_ms: i64) -> i64 {
         let index = self.section(SectionKind::TimeIndex).unwrap_or_default();
@@ -251,13 +241,13 @@ fn section_table(object: &[u8]) -> Option<Vec<SectionEntry>> {
 }
 
 /// Big endian; 0 behind the end.
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let found = bytes.get(at..).and_then(<[u8]>::first_chunk);
     found.copied().map_or(0, u32::from_be_bytes)
 }
 
 /// Number of leading indexes in `0..len` for which `before` holds.
-fn partition_point(len: usize, before: impl Fn(usize) -> bool) -> usize {
+pub(crate) fn partition_point(len: usize, before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, len);
     while low < high {
         let middle = low + (high - low) / 2;

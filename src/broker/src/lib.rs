@@ -12,10 +12,8 @@
 mod admin;
 mod console;
 mod network;
+mod released;
 mod server;
-
-/// Empty. The request handlers are internal.
-pub mod api {}
 
 /// Properties and the typed settings of a process.
 pub mod settings {
@@ -55,7 +53,8 @@ pub mod links {
 }
 
 pub use admin::{MemberRelease, UpgradeStatus};
-pub use server::{Server, StartError, check_founding, check_start};
+pub use released::{api, check_founding};
+pub use server::{Server, StartError, check_start};
 pub use strandline_node::security::{SecurityWarning, check_security, security_warnings};
 pub use strandline_node::telemetry::log_levels;
 pub use strandline_remote::status::PartitionTierStatus;

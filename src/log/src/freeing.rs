@@ -9,9 +9,7 @@
 //! Crash consistency: only files without a name are shortened. A start finds none of them.
 
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
@@ -23,12 +21,6 @@ const WAITING: usize = 64;
 
 /// The way to the thread that shortens files; `None` where none could be started.
 static QUEUE: OnceLock<Option<SyncSender<File>>> = OnceLock::new();
-
-/// Removes a file at once: a path does not tell whether a response still refers to its file.
-#[deprecated(note = "the same as `std::fs::remove_file`")]
-pub fn remove_gently(path: &Path) -> io::Result<()> {
-    std::fs::remove_file(path)
-}
 
 /// Closes a file that nobody reads any more, and that was never sent. One that still has a name keeps its bytes.
 pub(crate) fn free(file: File) {

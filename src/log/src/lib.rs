@@ -44,6 +44,7 @@ mod partition_log;
 mod producer_state;
 mod read;
 mod recovery;
+mod released;
 mod relocation;
 pub mod retention;
 mod segment;
@@ -73,8 +74,6 @@ pub use epoch_checkpoint::{EpochCheckpoint, write_leader_epochs};
 pub use epochs::LeaderEpochs;
 pub use error::{AppendError, FetchedError, LogError, ReadError};
 pub use flush::{SegmentFlush, flush_segments};
-#[allow(deprecated)]
-pub use freeing::remove_gently;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 pub use journal::{FlushJournal, check_moved_partitions};
 pub use log_dir::{DiskSpace, LogDir, LogDirError, check_identity, identify, lock_directory};
@@ -85,6 +84,8 @@ pub use producer_state::{
     ActiveProducer, ProducerState, SequenceError, Verifications, decode_snapshot, read_snapshot,
 };
 pub use read::LogSlice;
+#[allow(deprecated)]
+pub use released::remove_gently;
 pub use relocation::Relocation;
 pub use segment::{SealedSegment, Segment, SegmentFileKind, is_cached};
 pub use stale_checkpoints::remove_stale_checkpoints;

@@ -74,12 +74,8 @@ impl LogDir {
     }
 
     /// Creates a partition's directory with its `partition.metadata`; an error if the name is taken. Durable after
-    /// [`LogDir::sync`], so that many can be created for the price of one flush.
-    pub fn create_partition(&self, tp: &TopicPartition, id: TopicId) -> io::Result<PathBuf> {
-        self.create_replica(tp, id, None)
-    }
-
-    /// As [`LogDir::create_partition`], with the assignment epoch of a replica that a reassignment adds.
+    /// [`LogDir::sync`], so that many can be created for the price of one flush. A replica that a reassignment adds
+    /// has an assignment epoch.
     pub fn create_replica(
         &self,
         tp: &TopicPartition,

@@ -20,6 +20,7 @@ mod prefix_image;
 pub mod quota;
 mod record;
 pub mod recovery;
+mod released;
 mod remote_log_image;
 mod restored;
 mod security;

@@ -192,11 +192,6 @@ impl ClusterImage {
             .map(ClusterRecord::Base)
             .chain(extensions.map(ClusterRecord::Extension))
     }
-
-    #[deprecated = "omits the records from level 4 on; use `all_records`"]
-    pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        self.base_records(self.segment_records())
-    }
 }
 
 /// A superset has no tag of its own: the variant number says which part a value belongs to.

@@ -16,6 +16,7 @@
 pub mod config;
 pub mod limits;
 mod node;
+mod released;
 pub mod runtime;
 pub mod security;
 pub mod tasks;

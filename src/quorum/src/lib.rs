@@ -37,6 +37,7 @@ mod quorum;
 mod read_index;
 mod recovery;
 mod rejections;
+mod released;
 mod rpc;
 mod runtime;
 mod state_machine;

@@ -18,6 +18,7 @@ mod log_dir_monitor;
 pub mod partition;
 pub mod peer;
 pub mod relayed;
+mod released;
 mod remote_log;
 pub mod retention;
 pub mod timers;

@@ -8,12 +8,14 @@ use strandline_log::LogError;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
-use strandline_node::tasks::{Incomplete, Task, repeat};
+use strandline_node::tasks::{Incomplete, Task};
 use thiserror::Error;
-use tokio_util::sync::CancellationToken;
 
 use super::partition::PartitionManager;
 use crate::partition::{Partition, PartitionError};
+
+#[allow(deprecated)]
+pub use crate::released::retention;
 
 /// The shortest time between looks at retention, unless a shorter one is configured.
 const RETENTION_TICK: Duration = Duration::from_secs(1);
@@ -118,15 +120,6 @@ impl Task for LocalRetention {
         }
         Incomplete::check(failed, "partition(s) keep their expired segments")
     }
-}
-
-#[deprecated(note = "schedule `LocalRetention`")]
-pub async fn retention(
-    node: Arc<Node>,
-    partitions: Arc<PartitionManager>,
-    stop: CancellationToken,
-) {
-    repeat(LocalRetention(partitions), &node, &stop).await;
 }
 
 /// Seals the active segment if all its records have expired, so that it can be deleted.

@@ -7,11 +7,13 @@ use std::time::Duration;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now;
-use strandline_node::tasks::{Incomplete, Task, repeat};
-use tokio_util::sync::CancellationToken;
+use strandline_node::tasks::{Incomplete, Task};
 
 use super::partition::PartitionManager;
 use crate::partition::Look;
+
+#[allow(deprecated)]
+pub use crate::released::{checkpoints, housekeeping};
 
 /// Flushes and rolls by time, and shrinks ISRs.
 pub struct Housekeeping(pub Arc<PartitionManager>);
@@ -58,23 +60,5 @@ impl Task for Checkpoints {
             failures.await.unwrap_or(1),
             "checkpoint(s) were not written",
         )
-    }
-}
-
-#[deprecated(note = "schedule `Housekeeping`")]
-pub async fn housekeeping(
-    node: Arc<Node>,
-    partitions: Arc<PartitionManager>,
-    stop: CancellationToken,
-) {
-    repeat(Housekeeping(partitions), &node, &stop).await;
-}
-
-#[deprecated(note = "schedule `Checkpoints`")]
-pub async fn checkpoints(partitions: Arc<PartitionManager>, stop: CancellationToken) {
-    let pause = || stop.run_until_cancelled(tokio::time::sleep(Checkpoints::INTERVAL));
-    while pause().await.is_some() {
-        let partitions = partitions.clone();
-        let _ = tokio::task::spawn_blocking(move || partitions.write_checkpoints()).await;
     }
 }

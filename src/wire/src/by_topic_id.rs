@@ -16,6 +16,9 @@ use uuid::Uuid;
 use crate::primitive::{DecodeError, Reader, Writer};
 use crate::{StrBytes, text};
 
+#[allow(deprecated)]
+pub use crate::released::encode_describe_log_dirs;
+
 /// The version of `OffsetCommit` and `OffsetFetch` that names topics by id.
 pub const BY_ID: i16 = 10;
 /// The version of `DescribeLogDirs` that says which directories are cordoned.
@@ -141,11 +144,6 @@ pub fn encode_offset_fetch(writer: &mut Writer, response: &m::OffsetFetchRespons
         writer.i16(group.error_code);
     });
     writer.empty_tagged_fields(FLEXIBLE);
-}
-
-#[deprecated = "shows no directory as cordoned; use `encode_cordoned_log_dirs`"]
-pub fn encode_describe_log_dirs(writer: &mut Writer, response: &m::DescribeLogDirsResponse) {
-    encode_cordoned_log_dirs(writer, response, |_| false);
 }
 
 pub fn encode_cordoned_log_dirs(

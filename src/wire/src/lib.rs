@@ -16,6 +16,7 @@ pub mod flexible;
 pub mod frame;
 pub mod primitive;
 pub mod produce;
+mod released;
 pub mod schema;
 pub mod share;
 pub mod share_state;

@@ -163,17 +163,8 @@ impl DiskCache {
         }
     }
 
-    /// Keeps `reserved_bytes` free if one of `directories` is on the cache's file system, and evicts
+    /// Keeps the reserve of each directory free that is on the cache's file system, and evicts
     /// chunks until that space is free. Blocks; call it whenever the directories are measured.
-    pub fn respect_reserve<'a>(
-        &self,
-        directories: impl Iterator<Item = &'a Path>,
-        reserved_bytes: u64,
-    ) {
-        self.respect_reserves(directories.map(|directory| (directory, reserved_bytes)));
-    }
-
-    /// As [`Self::respect_reserve`], with a reserve for each directory.
     pub fn respect_reserves<'a>(&self, reserves: impl Iterator<Item = (&'a Path, u64)>) {
         let shared = reserves.filter(|(other, _)| share_file_system(&self.directory, other));
         let reserved_bytes = shared.map(|(_, bytes)| bytes).max().unwrap_or(0);

@@ -373,14 +373,8 @@ impl ChunkCache {
         load.await
     }
 
-    /// Begins to load a chunk that will be asked for soon, if there is room for it. Returns at once.
-    pub fn prefetch(&self, segment: &RemoteLogSegmentMetadata, side: &Arc<SideObject>, chunk: u64) {
-        if self.inner.lookups.available_permits() > 0 {
-            self.start(self.look_up(
-                Arc::new(segment.clone()),
-                Vec::from_iter(ChunkRange::of(segment, side, chunk)),
-            ));
-        }
+    pub(crate) fn can_look_up(&self) -> bool {
+        self.inner.lookups.available_permits() > 0
     }
 
     /// Loads chunks outside a turn. The returned loads have ended.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use object_store::path::Path;
-use strandline_metadata::SegmentBundle;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
 use super::schedule::is_unfinished;
@@ -135,12 +134,4 @@ pub async fn delete_entries(
     }
     let result = |position| errors.remove(&position).map_or(Ok(()), Err);
     (0..entries.len()).map(result).collect()
-}
-
-pub async fn delete_bundle(
-    stores: &RemoteStore,
-    bundle: &SegmentBundle,
-) -> Result<(), ObjectError> {
-    let results = delete_objects(stores, &[bundle.object()]).await;
-    results.into_iter().collect()
 }

@@ -27,19 +27,15 @@ pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_tail_bundles};
 pub(crate) use format::{BUNDLES, POINTS};
 pub use format::{PointKey, PointObject, RestorePoint, TailBundleId, without_secrets};
-pub(crate) use objects::read_checked;
 pub use objects::{
-    ObjectError, delete_bundles, delete_points, list_points, list_tail_bundles, object_size,
-    read_base_copy, read_point, read_point_object, read_range, read_run, remove_staged_points,
-    stored_bytes,
+    ObjectError, delete_points, list_points, list_tail_bundles, object_size, read_base_copy,
+    read_point, read_point_object, read_range, read_run, remove_staged_points, stored_bytes,
 };
+pub(crate) use objects::{delete_in_folder, read_checked};
 pub use restoring::{clone_of, inherited_points, restored_records};
 pub use rewrites::{TailRewrite, TieredRuns, group_rewrites, merge_fresh_runs};
+pub(crate) use tail::MERGED_BYTES;
 pub use tail::{CleanPart, Rewrites, Run, Tail, TailPlan, merge_small_runs};
 pub(crate) use unknown::list_unknown;
 
-// The released names.
-pub use {
-    TailBundleId as BundleId, list_tail_bundles as list_bundles,
-    unneeded_tail_bundles as unneeded_bundles,
-};
+pub use crate::released::{BundleId, delete_bundles, list_bundles, unneeded_bundles};

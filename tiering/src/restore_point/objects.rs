@@ -250,14 +250,10 @@ pub async fn remove_staged_points(
 }
 
 pub async fn delete_points(store: &RemoteStore, keys: &[PointKey]) -> Result<(), MarkerError> {
-    delete(store, POINTS, keys.iter().map(|key| key.object())).await
+    delete_in_folder(store, POINTS, keys.iter().map(|key| key.object())).await
 }
 
-pub async fn delete_bundles(store: &RemoteStore, ids: &[TailBundleId]) -> Result<(), MarkerError> {
-    delete(store, BUNDLES, ids.iter().map(|id| id.object())).await
-}
-
-async fn delete(
+pub(crate) async fn delete_in_folder(
     store: &RemoteStore,
     folder: &str,
     objects: impl Iterator<Item = ObjectName>,

@@ -19,7 +19,7 @@ use crate::lineage::{Comparison, LocalLog, compare, lineage_of};
 
 /// Small runs are merged when there are this many, into at most this many bytes.
 const MERGED_RUNS: usize = 8;
-pub(super) const MERGED_BYTES: u64 = 4 << 20;
+pub(crate) const MERGED_BYTES: u64 = 4 << 20;
 
 /// A bundle is rewritten when tails name less than one in so many of its bytes.
 const SPARSE_SHARE: u64 = 4;
@@ -238,26 +238,7 @@ pub struct TailPlan {
 }
 
 impl TailPlan {
-    /// Drops the runs that keep deleted records or mostly unused bundles.
-    #[deprecated = "misses a compaction that leaves the size as it was; use `TailRewrite`"]
-    pub fn drop_wasteful_runs(&mut self, rewrites: &Rewrites) {
-        let (start, bytes, clean_end) =
-            (self.tail.start_offset, self.tail.bytes(), self.clean_end());
-        let is_old = |run: &Run| run.bundle.point < rewrites.oldest_point;
-        let local = self.clean.map_or(bytes, |clean| clean.bytes_of_runs);
-        if local < bytes / 2 || local < bytes && self.tail.runs.iter().any(is_old) {
-            self.tail.runs.clear();
-        }
-        self.tail.runs.retain(|run| {
-            let has_dead_bytes =
-                run.base_offset < start || rewrites.with_dead_bytes.contains(&run.bundle);
-            // Rewriting a run of the clean part may cost the whole tail.
-            let is_cheap = run.base_offset >= clean_end || bytes <= MERGED_BYTES;
-            !(is_old(run) && has_dead_bytes || is_cheap && rewrites.sparse.contains(&run.bundle))
-        });
-    }
-
-    fn clean_end(&self) -> Offset {
+    pub(crate) fn clean_end(&self) -> Offset {
         self.clean.map_or(0, |clean| clean.end_offset)
     }
 

@@ -261,15 +261,7 @@ impl RemoteStore {
         }
     }
 
-    /// This store with others that entries may name, by their ids.
-    pub async fn connect_others(
-        self,
-        configs: &BTreeMap<String, RemoteStoreConfig>,
-    ) -> Result<Self, StoreError> {
-        self.with_others(configs, |_| None).await
-    }
-
-    async fn with_others(
+    pub(crate) async fn with_others(
         mut self,
         configs: &BTreeMap<String, RemoteStoreConfig>,
         keys: impl Fn(Option<&str>) -> Option<KeyReader>,

@@ -158,9 +158,3 @@ pub fn forget_first_start(directory: &Path) {
         tracing::error!(%error, path = %path.display(), "the bootstrap files of the first start could not be removed");
     }
 }
-
-/// Whether a start with these settings would be refused because it would found another cluster.
-pub fn check_founding(settings: &Settings) -> Result<(), String> {
-    let looked = founding(settings).map_err(|e| e.to_string())?;
-    looked.map(|_| ()).map_err(|e| e.to_string())
-}

@@ -4,7 +4,7 @@
 //! `metadata_publisher` hands each new image to them.
 
 mod broker;
-mod founding;
+pub(crate) mod founding;
 mod metadata_migration;
 mod metadata_place;
 mod metadata_publisher;
@@ -14,7 +14,6 @@ mod start_check;
 mod start_error;
 mod wiring;
 
-pub use founding::check_founding;
 pub use process::Server;
 pub use start_check::check_start;
 pub use start_error::StartError;

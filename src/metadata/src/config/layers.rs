@@ -166,17 +166,7 @@ impl BrokerConfig {
         self.parse_boolean(key.name())
     }
 
-    #[deprecated = "gives 0 for an unknown key; use `number_of`"]
-    pub fn number(&self, key: &str) -> i64 {
-        self.parse_number(key)
-    }
-
-    #[deprecated = "gives `false` for an unknown key; use `is_on`"]
-    pub fn boolean(&self, key: &str) -> bool {
-        self.parse_boolean(key)
-    }
-
-    fn parse_number(&self, key: &str) -> i64 {
+    pub(crate) fn parse_number(&self, key: &str) -> i64 {
         let parse = |v: String| v.trim().parse().ok();
         self.get(key)
             .and_then(parse)
@@ -184,7 +174,7 @@ impl BrokerConfig {
             .unwrap_or_default()
     }
 
-    fn parse_boolean(&self, key: &str) -> bool {
+    pub(crate) fn parse_boolean(&self, key: &str) -> bool {
         self.get(key)
             .is_some_and(|v| v.trim().eq_ignore_ascii_case("true"))
     }

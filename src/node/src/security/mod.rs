@@ -32,25 +32,17 @@ pub use sasl::{SaslSettings, Users};
 pub use token_keys::{follow_keys, read_first_keys};
 pub use warnings::{SecurityWarning, security_warnings};
 
+pub use crate::released::check_security;
+
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::Secret;
 use strandline_security::delegation::TokenSecret;
 
-use crate::config::{Settings, SettingsError, with_secrets};
+use crate::config::{SettingsError, with_secrets};
 
 /// The secret of delegation tokens, where `delegation.token.secret.key` switches them on.
 pub fn token_secret(config: &BrokerConfig) -> Result<Option<TokenSecret>, SettingsError> {
     let secret = with_secrets(config)?.get("delegation.token.secret.key");
     let secret = secret.filter(|secret| !secret.trim().is_empty());
     Ok(secret.map(|secret| TokenSecret::new(&Secret::new(secret))))
-}
-
-/// Whether a server could start with these settings of TLS and SASL: reads the files that they name.
-pub fn check_security(settings: &Settings) -> Result<(), SettingsError> {
-    let config = &settings.file();
-    SecurityPlan::build(settings, config)?;
-    ControllerGuard::new(settings, &[])?;
-    token_secret(config)?;
-    Audit::of(config)?;
-    Ok(())
 }

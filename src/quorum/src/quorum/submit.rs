@@ -107,20 +107,6 @@ impl Quorum {
         }
     }
 
-    #[deprecated = "use `active_controller_term`"]
-    pub fn office(&self) -> Option<u64> {
-        self.active_controller_term()
-    }
-
-    #[deprecated = "use `submit_as_controller`"]
-    pub async fn decide_in_office(
-        &self,
-        term: u64,
-        command: Command,
-    ) -> Result<Change, SubmitError> {
-        self.submit_as_controller(term, command).await
-    }
-
     async fn submit_once(&self, command: &ControllerCommand) -> Result<Committed, SubmitFailure> {
         let leader = self.node.raft.metrics().borrow().current_leader;
         let leader = leader.ok_or(SubmitFailure::NotLeader)?;

@@ -3,7 +3,7 @@
 //!
 //! Every request may arrive twice. A request to this broker takes the same path, without a socket.
 
-mod released;
+mod below_level_4;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,9 +95,9 @@ pub async fn respond(
     request: &AddPartitionsToTxnRequest,
 ) -> Option<AddPartitionsToTxnResponse> {
     let Some(field) = request.unknown_tagged_fields.get(&TAG) else {
-        let message = released::decode_request(request)?;
+        let message = below_level_4::decode_request(request)?;
         let served = run(server, &message).await;
-        return Some(released::encode_response(message.kind, served));
+        return Some(below_level_4::encode_response(message.kind, served));
     };
     let served = async {
         let message = minicbor::decode(within_limit(field, MAX_BYTES)?)?;
@@ -147,11 +147,11 @@ impl BrokerConnections {
             return run(server, &message).await;
         }
         if self.node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 {
-            let request = released::encode_request(&message)?;
+            let request = below_level_4::encode_request(&message)?;
             let response = self
                 .call(broker, CARRIER, &request, message.deadline)
                 .await?;
-            return released::decode_response(message.kind, &response);
+            return below_level_4::decode_response(message.kind, &response);
         }
         let field = within_limit(to_bytes(&message), MAX_BYTES)?.into();
         let request = AddPartitionsToTxnRequest::default().with_unknown_tagged_field(TAG, field);

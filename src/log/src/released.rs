@@ -1,0 +1,21 @@
+//! Names and wrappers that only remain because a release has exported them (ADR 72).
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use strandline_types::{TopicId, TopicPartition};
+
+use crate::LogDir;
+
+/// Removes a file at once: a path does not tell whether a response still refers to its file.
+#[deprecated(note = "the same as `std::fs::remove_file`")]
+pub fn remove_gently(path: &Path) -> io::Result<()> {
+    std::fs::remove_file(path)
+}
+
+impl LogDir {
+    /// As [`LogDir::create_replica`], without an assignment epoch.
+    pub fn create_partition(&self, tp: &TopicPartition, id: TopicId) -> io::Result<PathBuf> {
+        self.create_replica(tp, id, None)
+    }
+}

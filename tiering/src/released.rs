@@ -1,0 +1,151 @@
+//! Names and wrappers that only remain because a release has exported them (ADR 72).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use strandline_metadata::SegmentBundle;
+use strandline_types::{
+    ObjectKey, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
+};
+
+use crate::cache::{ChunkCache, DiskCache};
+use crate::collector::delete_objects;
+use crate::lineage::LocalLog;
+use crate::marker::{MarkerError, Unmarked, list_prefix};
+use crate::restore_point::{
+    BUNDLES, MERGED_BYTES, ObjectError, Rewrites, Run, TailBundleId, TailPlan, delete_in_folder,
+};
+use crate::side::{ChunkRange, SectionKind, SideObject, partition_point, u32_at};
+use crate::store::{RemoteStore, RemoteStoreConfig, StoreError};
+
+pub use crate::restore_point::{
+    TailBundleId as BundleId, list_tail_bundles as list_bundles,
+    unneeded_tail_bundles as unneeded_bundles,
+};
+
+/// Unfinished copies that no process continues: started by this broker's earlier life or by an earlier leader, and not
+/// in `running`.
+pub fn abandoned_copies<'a>(
+    segments: impl Iterator<Item = &'a RemoteLogSegmentMetadata>,
+    running: &BTreeMap<RemoteLogSegmentId, Offset>,
+) -> Vec<RemoteLogSegmentId> {
+    segments
+        .filter(|s| {
+            s.state == RemoteLogSegmentState::CopySegmentStarted && !running.contains_key(&s.id)
+        })
+        .map(|s| s.id)
+        .collect()
+}
+
+pub async fn delete_bundle(
+    stores: &RemoteStore,
+    bundle: &SegmentBundle,
+) -> Result<(), ObjectError> {
+    let results = delete_objects(stores, &[bundle.object()]).await;
+    results.into_iter().collect()
+}
+
+pub async fn delete_bundles(store: &RemoteStore, ids: &[TailBundleId]) -> Result<(), MarkerError> {
+    delete_in_folder(store, BUNDLES, ids.iter().map(|id| id.object())).await
+}
+
+/// The first offset of a log that agrees with its tier: where the last run of remote segments without a hole begins, or the
+/// local start where the tier holds nothing above the log start. `readable` are sorted by base offset.
+///
+/// An earlier leader did not have the records below: its own log began there, or retention had deleted them. A replica
+/// that has not learnt so may still hold some of these records. This leader drops them, too: otherwise the tier would have
+/// a hole, which readers would meet as soon as local retention deletes the replica's records.
+pub fn first_held_offset<'a>(
+    readable: impl IntoIterator<Item = &'a RemoteLogSegmentMetadata>,
+    local: &LocalLog<'_>,
+) -> Offset {
+    let mut run = None::<(Offset, Offset)>;
+    for segment in readable {
+        if segment.end_offset <= local.log_start_offset {
+            continue;
+        }
+        run = match run {
+            Some((first, end)) if segment.base_offset <= end => {
+                Some((first, end.max(segment.end_offset)))
+            }
+            _ => Some((segment.base_offset, segment.end_offset)),
+        };
+    }
+    run.map_or(local.local_start_offset, |(first, _)| first)
+        .max(local.log_start_offset)
+}
+
+/// Looks at the segments of a prefix without a marker.
+pub async fn look_around(
+    store: &RemoteStore,
+    is_known: impl Fn(&ObjectKey) -> bool,
+) -> Result<Unmarked, MarkerError> {
+    Ok(list_prefix(store, is_known).await?.contents)
+}
+
+impl ChunkCache {
+    /// Begins to load a chunk that will be asked for soon, if there is room for it. Returns at once.
+    pub fn prefetch(&self, segment: &RemoteLogSegmentMetadata, side: &Arc<SideObject>, chunk: u64) {
+        if self.can_look_up() {
+            self.start(self.look_up(
+                Arc::new(segment.clone()),
+                Vec::from_iter(ChunkRange::of(segment, side, chunk)),
+            ));
+        }
+    }
+}
+
+impl DiskCache {
+    /// As [`Self::respect_reserves`], with one reserve for all directories.
+    pub fn respect_reserve<'a>(
+        &self,
+        directories: impl Iterator<Item = &'a Path>,
+        reserved_bytes: u64,
+    ) {
+        self.respect_reserves(directories.map(|directory| (directory, reserved_bytes)));
+    }
+}
+
+impl RemoteStore {
+    /// This store with others that entries may name, by their ids.
+    pub async fn connect_others(
+        self,
+        configs: &BTreeMap<String, RemoteStoreConfig>,
+    ) -> Result<Self, StoreError> {
+        self.with_others(configs, |_| None).await
+    }
+}
+
+impl SideObject {
+    /// Position at or before the batch that holds `offset` (Kafka's `.index`: pairs of relative offset and position).
+    pub fn position_for(&self, base_offset: i64, offset: i64) -> u64 {
+        let index = self.section(SectionKind::OffsetIndex).unwrap_or_default();
+        let relative = offset.saturating_sub(base_offset).max(0);
+        let relative = u32::try_from(relative).unwrap_or(u32::MAX);
+        let after = partition_point(index.len() / 8, |i| u32_at(&index, i * 8) <= relative);
+        let found = after.checked_sub(1);
+        found.map_or(0, |i| u64::from(u32_at(&index, i * 8 + 4)))
+    }
+}
+
+impl TailPlan {
+    /// Drops the runs that keep deleted records or mostly unused bundles.
+    #[deprecated = "misses a compaction that leaves the size as it was; use `TailRewrite`"]
+    pub fn drop_wasteful_runs(&mut self, rewrites: &Rewrites) {
+        let (start, bytes, clean_end) =
+            (self.tail.start_offset, self.tail.bytes(), self.clean_end());
+        let is_old = |run: &Run| run.bundle.point < rewrites.oldest_point;
+        let local = self.clean.map_or(bytes, |clean| clean.bytes_of_runs);
+        if local < bytes / 2 || local < bytes && self.tail.runs.iter().any(is_old) {
+            self.tail.runs.clear();
+        }
+        self.tail.runs.retain(|run| {
+            let has_dead_bytes =
+                run.base_offset < start || rewrites.with_dead_bytes.contains(&run.bundle);
+            // Rewriting a run of the clean part may cost the whole tail.
+            let is_cheap = run.base_offset >= clean_end || bytes <= MERGED_BYTES;
+            !(is_old(run) && has_dead_bytes || is_cheap && rewrites.sparse.contains(&run.bundle))
+        });
+    }
+}
