@@ -36,8 +36,9 @@ install_packages() {
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"
 }
 
+# The variables are kept: with other values, Cargo would compile everything again.
 as_root() {
-    if [ "$(id -u)" = 0 ]; then "$@"; else sudo env "PATH=$PATH" "HOME=$HOME" "$@"; fi
+    if [ "$(id -u)" = 0 ]; then "$@"; else sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "$@"; fi
 }
 
 install_venv_module() {

@@ -37,21 +37,27 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/advisories
 
-  full:
+  plan:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    # A package must not need a newer C library than Debian 12's.
-    runs-on: ${{ matrix.suites == 'deployment' && 'ubuntu-22.04' || 'ubuntu-24.04' }}
-    timeout-minutes: 180
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      matrix: ${{ steps.table.outputs.matrix }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: table
+        run: |
+          matrix=$(tests/suites/query matrix)
+          echo "matrix=$matrix" >>"$GITHUB_OUTPUT"
+
+  full:
+    needs: plan
+    name: ${{ matrix.suites }}
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: ${{ matrix.timeout }}
     strategy:
       fail-fast: false
-      matrix:
-        suites:
-          - compatibility
-          - deployment
-          - console clouds settings limits linters
-          - chaos namespaces recovery cost power-loss platform upgrade
-          - semver mutants
-          - fresh-machine
+      matrix: ${{ fromJSON(needs.plan.outputs.matrix) }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -59,7 +65,6 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.suites == 'deployment'
       # No cache is restored: the suites install the newest clients every night.
       - run: |
           git config --global --add safe.directory "$PWD"

@@ -1,6 +1,7 @@
 # What people run beside a broker, with real jobs on one Strandline whose topics have a cold tier: Kafka Connect, Debezium,
 # MirrorMaker 2 in both directions, Kafka Streams, a schema registry, exporters of metrics. Sourced by `run`.
 # JOBS="connect registry" chooses; debezium needs connect.
+ECOSYSTEM_JOBS="connect debezium mirrors streams registry exporters"
 
 suite_connect() {
     JOBS=connect suite_ecosystem
@@ -14,7 +15,7 @@ suite_ecosystem() {
     start_broker log.remote.storage.enable=true log.segment.bytes=1048576 log.local.retention.bytes=1 offsets.topic.num.partitions=3 \
         || { tail "$WORK/broker.log"; return 1; }
     "$STRANDLINE" tools install "$tools" >/dev/null
-    for job in ${JOBS:-connect debezium mirrors streams registry exporters}; do
+    for job in ${JOBS:-$ECOSYSTEM_JOBS}; do
         before=$SECONDS
         "job_$job" || FAILED=$((FAILED + 1))
         echo "        $job: $((SECONDS - before)) s"

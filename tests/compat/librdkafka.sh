@@ -40,15 +40,20 @@ suite_librdkafka-kafka() {
 
 # Patterns of one run would match the topics of another, so each run has its own cluster.
 run_librdkafka() {
-    local protocol scenario NODE_PROGRAM=$1
+    local protocol scenario test counted NODE_PROGRAM=$1
     check "librdkafka and its tests are built" install_librdkafka_tests
+    for test in ${TESTS:-}; do
+        compgen -G "$LIBRDKAFKA_SOURCES/tests/${test%%_*}*" >/dev/null || { echo "librdkafka has no test $test"; return 1; }
+    done
     kafka_release
+    counted=$((PASSED + FAILED))
     for protocol in ${PROTOCOL:-consumer classic}; do
         for scenario in default noautocreate; do
             run_librdkafka_scenario "$protocol" $scenario || return 1
         done
     done
-    sed '/^#/d; s/^/not run: /' "$COMPAT/librdkafka-not-run.txt"
+    [ $((PASSED + FAILED)) -gt $counted ] || not_run "librdkafka: no test was chosen"
+    sed '/^#/d; s/^/left out: /' "$COMPAT/librdkafka-not-run.txt"
     rm -rf "$WORK/kafka"
 }
 

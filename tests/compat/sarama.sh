@@ -107,6 +107,7 @@ sarama_tests() {
     export INSIDE=127.0.0.1:${INSIDE_PORTS[1]}
     for id in 1 2 3 4 5; do
         check "broker $id is configured" sarama_node $id "$peer"
+        watch_log "$NODES/$id/log"
         "$COMPAT/sarama/docker" compose start "kafka-$id"
     done
     launch toxiproxy "$CACHE/toxiproxy/server" -host 127.0.0.1 -port 8474

@@ -1,5 +1,6 @@
 # Takes a tiered topic through S3 servers of every kind. Each has its own idea of S3, so each must hold the same job: small and
 # large segments, a restart, kill -9 while copies run, retention, and deletion down to an empty bucket.
+ALL_STORES="minio versitygw moto s3rver gofakes3 rclone s3mock s3proxy"
 
 # The key and the secret that a server is started with, or that it wants.
 store_credentials() {
@@ -134,8 +135,7 @@ store_job() {
     echo "        $store: copies are proved by $(sed 's/\x1b\[[0-9;]*m//g' "$WORK/broker.log" | grep -o 'proof=.*' | tail -n 1 | cut -d= -f2), $(grep -c WARN "$WORK/broker.log") warnings"
     check "$store: a clean stop at the end" stop_broker
     stop_store
-    rm -rf "$WORK/data" "$WORK/corpus" "$WORK/store"
-    : >"$WORK/broker.log"
+    rm -rf "$WORK/data" "$WORK/corpus" "$WORK/store" "$WORK/broker.log"
     unset STORE_PORT STORE_KEY STORE_SECRET
     PORT="" HTTP_PORT=""
 }
@@ -144,7 +144,7 @@ suite_stores() {
     echo "--- S3 servers of every kind"
     local store
     check "boto3 and moto" install_moto
-    for store in ${STORES:-minio versitygw moto s3rver gofakes3 rclone s3mock s3proxy}; do
+    for store in ${STORES:-$ALL_STORES}; do
         store_job "$store" "${STORE_MEGABYTES:-300}" 67108864
     done
 }

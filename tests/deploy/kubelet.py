@@ -13,6 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from control_plane import CORE, NAMESPACE
 from pods import NODE_ADDRESS, Sandbox, shell
+from processes import watch_log
 
 RESTART_SECONDS = 3
 HOSTS_BYTES = 16384
@@ -122,6 +123,7 @@ class Worker(threading.Thread):
 
     def run(self):
         with self.kubelet.noting_errors(), self.log.open("a") as log:
+            watch_log(self.log)
             self.output = {"stdout": log, "stderr": log}
             try:
                 self.report("Pending")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from machine import STRANDLINE, Machine, page, sh, store_properties, wait_for
+from processes import exit_after_panic
 
 ENDPOINT = "http://127.0.0.1:9000"
 INTERVAL = "strandline.remote.restore.point.interval.ms"
@@ -128,6 +129,8 @@ def main(case, store_in_memory=True):
         for log in sorted(machine.directory.glob("node*/log")):
             print(log, log.read_text()[-3000:], sep="\n", flush=True)
         traceback.print_exc()
+        exit_after_panic()
         # Clients without a broker would delay an ordinary exit.
         os._exit(1)
+    exit_after_panic()
     os._exit(0)

@@ -5,9 +5,9 @@ ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 COMPAT=$ROOT/tests/compat
 export PYTHONPATH=$ROOT/tests/harness PYTHONDONTWRITEBYTECODE=1
 source "$ROOT/tests/harness/cache.sh"
+source "$ROOT/tests/harness/names.sh"
+source "$ROOT/tests/harness/verdict.sh"
 WORK="$(mktemp -d "${TMPDIR:-/tmp}/strandline-compat.XXXXXX")"
-PASSED=0
-FAILED=0
 BROKER_PID=""
 CLUSTER_PIDS=()
 MINIO_PID=""
@@ -136,6 +136,7 @@ start_docker() {
 
 # launch_server LOG ARGUMENT… starts `strandline server` in the background; $! is its process id.
 launch_server() {
+    watch_log "$1"
     AWS_EC2_METADATA_DISABLED=true "$STRANDLINE" server "${@:2}" >>"$1" 2>&1 &
 }
 
@@ -251,6 +252,7 @@ stop_node() {
 launch() {
     local name=$1
     shift
+    watch_log "$WORK/$name.log"
     "$@" >>"$WORK/$name.log" 2>&1 &
     echo $! >"$WORK/$name.pid"
 }
@@ -267,20 +269,6 @@ lives() {
 
 not() {
     ! "$@"
-}
-
-# check NAME COMMAND…: counts a pass or a failure; shows the output of a failure.
-check() {
-    local name=$1
-    shift
-    if "$@" >"$WORK/out" 2>&1; then
-        PASSED=$((PASSED + 1))
-        echo "ok      $name"
-    else
-        FAILED=$((FAILED + 1))
-        echo "FAILED  $name"
-        sed 's/^/        /' "$WORK/out" | tail -n 60
-    fi
 }
 
 # expect PATTERN COMMAND…: the command succeeds and prints something that matches.

@@ -10,6 +10,11 @@ last_release() {
     releases | tail -n 1 | cut -d ' ' -f 1
 }
 
+# Prints the versions from which a rolling upgrade is possible, newest first. Release 0.1.0 has no feature level.
+upgradable_releases() {
+    releases | cut -d ' ' -f 1 | grep -vxF 0.1.0 | tac
+}
+
 # commit_of VERSION|COMMIT prints the full hash.
 commit_of() {
     local listed
