@@ -189,13 +189,13 @@ impl Tail {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Rewrites {
     #[n(0)]
-    pub(super) sparse: BTreeSet<TailBundleId>,
+    pub(crate) sparse: BTreeSet<TailBundleId>,
     /// Bundles with bytes that no tail names. These may be deleted records.
     #[n(1)]
-    pub(super) with_dead_bytes: BTreeSet<TailBundleId>,
+    pub(crate) with_dead_bytes: BTreeSet<TailBundleId>,
     /// A bundle that is older than this restore point must not keep deleted records.
     #[n(2)]
-    pub(super) oldest_point: u64,
+    pub(crate) oldest_point: u64,
 }
 
 impl Rewrites {
