@@ -7,11 +7,13 @@
 //! | `copier` | decides which batches continue a mirror; pure |
 //! | `fetcher`, `round`, `slot` | copy the partitions that this broker leads |
 //! | `sync`, `groups`, `commits`, `promotion` | the first broker follows topics, settings and committed offsets |
+//! | `comparison` | decides whether a mirror has the records of its source; pure |
 //! | `source` | the client of the other cluster |
 //! | `operations`, `status`, `verify`, `access` | the commands of an operator |
 
 mod access;
 mod commits;
+mod comparison;
 mod copier;
 mod fetcher;
 mod groups;
@@ -28,7 +30,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use strandline_metadata::link::{Link, LinkCommand};
+use strandline_metadata::link::{Link, LinkAction, LinkCommand};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use strandline_node::Node;
 use strandline_quorum::SubmitError;
@@ -53,7 +55,7 @@ pub use verify::{LocalFetch, VerifiedTopic};
 use self::fetcher::Fetcher;
 use self::slot::CopyProgress;
 use self::status::SyncReport;
-use self::sync::Synchroniser;
+use self::sync::{Synchroniser, caught_up_ms, mirrors};
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -149,11 +151,35 @@ impl Links {
     }
 
     pub async fn commit(&self, command: LinkCommand) -> Result<(), LinkError> {
-        self.node
-            .quorum
-            .submit_command(controller_command(command))
-            .await?;
+        let notes = match &command {
+            LinkCommand::Act(LinkAction::Pause, link, topic) => {
+                self.caught_up_notes(link, topic.as_deref()).await
+            }
+            _ => Vec::new(),
+        };
+        let submit = |command| self.node.quorum.submit_command(controller_command(command));
+        submit(command).await?;
+        for note in notes {
+            // Without its note, a mirror counts its lag from an earlier time, which is safe.
+            if submit(note).await.is_err() {
+                break;
+            }
+        }
         Ok(())
+    }
+
+    /// A pause makes the leaders forget when they were last caught up. The committed time may be hours
+    /// older, and would fail a mirror whose source then compacts with a short `delete.retention.ms`.
+    async fn caught_up_notes(&self, link: &str, only: Option<&str>) -> Vec<LinkCommand> {
+        let progress = self.gather_progress(link).await;
+        let image = self.image();
+        let mut mirrors = mirrors(&image, link);
+        mirrors.retain(|(_, topic)| only.is_none_or(|only| *topic.name == *only));
+        let notes = mirrors.into_iter().filter_map(|(mirror, topic)| {
+            let time_ms = caught_up_ms(topic, &progress);
+            (time_ms > mirror.caught_up_ms).then_some(LinkCommand::NoteCaughtUp(topic.id, time_ms))
+        });
+        notes.collect()
     }
 
     fn image(&self) -> Arc<ClusterImage> {

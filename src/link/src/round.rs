@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::Links;
 use crate::copier::{Copier, Fault, Rules};
 use crate::fetcher::RETRY;
-use crate::slot::{MIN_LAG_LIMIT_MS, Slot, history_end, lag_limit_ms};
+use crate::slot::{MIN_LAG_LIMIT_MS, Slot, history_end, lag_limit_ms, lag_limit_of};
 use crate::source::{REQUEST_TIMEOUT, Source, SourceLeader, describe};
 
 /// The first version that names topics by id.
@@ -72,13 +72,14 @@ impl Round {
         self.throttle.spend(bytes);
         let bounds = self.bounds_of_rejected(&responses).await;
         let links = &*self.links;
+        let source = &*self.source;
         let steps = self
             .slots
             .iter_mut()
             .zip(&mut responses)
             .map(|(slot, data)| {
                 let bounds = bounds.get(&slot.partition.topic_partition).cloned();
-                step(links, slot, data.take(), bounds, asked_ms)
+                step(links, source, slot, data.take(), bounds, asked_ms)
             });
         join_all(steps).await;
         if bytes < SMALL_RESPONSE_BYTES {
@@ -196,6 +197,7 @@ impl Round {
 
 async fn step(
     links: &Links,
+    source: &Source,
     slot: &mut Slot,
     data: Option<PartitionData>,
     bounds: Option<std::ops::Range<Offset>>,
@@ -208,7 +210,7 @@ async fn step(
         return slot.lose_leader("the source's response lacks the partition".into(), RETRY);
     };
     let result = match (check("the source", data.error_code, None), bounds) {
-        (Ok(()), _) => copy(links, slot, &mirror, data, asked_ms).await,
+        (Ok(()), _) => copy(links, source, slot, &mirror, data, asked_ms).await,
         (Err(_), Some(bounds)) => copier.out_of_range(bounds),
         (Err(error), None) => {
             let pause = if error.is_retriable() {
@@ -247,6 +249,7 @@ async fn step(
 
 async fn copy(
     links: &Links,
+    source: &Source,
     slot: &mut Slot,
     mirror: &Mirror,
     data: PartitionData,
@@ -275,7 +278,18 @@ async fn copy(
         return Ok(());
     };
     let config = slot.partition.config();
-    let lag_limit_ms = lag_limit_ms(mirror);
+    let lag_limit_ms = match lag_limit_ms(mirror) {
+        None if copier.meets_gap(&records) => {
+            match current_lag_limit_ms(source, &slot.partition.topic_partition.topic).await {
+                Ok(limit_ms) => limit_ms,
+                Err(problem) => {
+                    slot.defer(problem, RETRY);
+                    return Ok(());
+                }
+            }
+        }
+        known => known,
+    };
     let lag_ms = asked_ms.saturating_sub(mirror.caught_up_ms.max(slot.progress.caught_up_ms));
     let is_history = copier.end_offset() < history_end(mirror, &slot.partition);
     let least_ms = if is_history { MIN_LAG_LIMIT_MS } else { 0 };
@@ -328,6 +342,15 @@ async fn copy(
         }
     }
     Ok(())
+}
+
+/// After a pause or an outage, the copy can meet compacted records before the first broker has
+/// followed the source's switch to compaction.
+async fn current_lag_limit_ms(source: &Source, topic: &str) -> Result<Option<i64>, String> {
+    let settings = source.settings(&[topic]).await?.into_values().next();
+    Ok(lag_limit_of(
+        &settings.ok_or("the source lacks its settings")??,
+    ))
 }
 
 /// A mirror with its own retention keeps the records that the source deletes.

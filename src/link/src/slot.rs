@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::Links;
 use crate::copier::{Copier, Tail, is_placeholder};
-use crate::source::SourceLeader;
+use crate::source::{SourceLeader, TopicSettings};
 
 /// Beside the reserve of a log directory.
 const MIN_FREE_BYTES: u64 = 32 << 20;
@@ -46,7 +46,11 @@ pub(crate) struct Slot {
 
 /// The time for which a compacted mirror may lag without missing a tombstone.
 pub(crate) fn lag_limit_ms(mirror: &Mirror) -> Option<i64> {
-    let settings = &mirror.source_settings;
+    lag_limit_of(&mirror.source_settings)
+}
+
+/// As [`lag_limit_ms`], for these settings of the source.
+pub(crate) fn lag_limit_of(settings: &TopicSettings) -> Option<i64> {
     settings
         .get("cleanup.policy")
         .filter(|policy| policy.contains("compact"))?;
@@ -54,7 +58,7 @@ pub(crate) fn lag_limit_ms(mirror: &Mirror) -> Option<i64> {
 }
 
 /// The longest time between two commits that say that a mirror is caught up. Any source may switch
-/// to compaction while its mirror is paused, and the lag then counts from the last of them.
+/// to compaction while its mirror has no leader, and the lag then counts from the last of them.
 pub(crate) fn note_interval_ms(mirror: &Mirror) -> i64 {
     let limit_ms = lag_limit_ms(mirror).unwrap_or(DEFAULT_DELETE_RETENTION_MS);
     limit_ms.max(MIN_LAG_LIMIT_MS) / 8

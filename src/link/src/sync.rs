@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use strandline_metadata::link::{Link, LinkCommand, Mirror, MirrorState};
 use strandline_metadata::{ClusterImage, TopicImage};
-use strandline_types::{OFFSETS_TOPIC, Offset, TopicPartition};
+use strandline_types::{OFFSETS_TOPIC, Offset, TimestampMs, TopicPartition};
 use strandline_wire::special_timestamp::LATEST;
 
 use crate::groups::GroupCopier;
@@ -50,6 +50,13 @@ pub(crate) fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = TopicPar
         .partitions
         .keys()
         .map(|number| TopicPartition::new(topic.name.clone(), *number))
+}
+
+/// Every partition had all records that the source had at this time; 0 if that is unknown.
+pub(crate) fn caught_up_ms(topic: &TopicImage, progress: &Progress) -> TimestampMs {
+    let times =
+        partitions_of(topic).map(|name| progress.get(&name).map_or(0, |at| at.caught_up_ms));
+    times.min().unwrap_or(0)
 }
 
 /// The first partition that only the source has.
@@ -302,9 +309,7 @@ impl Synchroniser {
 
     /// A later leader needs this time, to know whether it may have missed tombstones.
     async fn note_caught_up(&self, mirror: &Mirror, topic: &TopicImage, progress: &Progress) {
-        let times =
-            partitions_of(topic).map(|name| progress.get(&name).map_or(0, |at| at.caught_up_ms));
-        let time_ms = times.min().unwrap_or(0);
+        let time_ms = caught_up_ms(topic, progress);
         if time_ms.saturating_sub(mirror.caught_up_ms) > note_interval_ms(mirror) {
             drop(
                 self.links

@@ -1,7 +1,7 @@
 //! Reads a mirror and its source as a consumer, and compares their records. One pass covers both
 //! isolation levels: `read_committed` also delivers the aborted records, with their list.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::time::Duration;
@@ -14,12 +14,14 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use serde::{Deserialize, Serialize};
 use strandline_client::{AbortedTransactions, check};
 use strandline_metadata::TopicImage;
+use strandline_metadata::config::TopicConfig;
 use strandline_metadata::link::Mirror;
 use strandline_types::{BrokerId, Offset, TopicPartition};
 use strandline_wire::batch::{Records, TimestampType, split_batches, verify_crc};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use strandline_wire::text;
 
+use crate::comparison::{Comparison, Item, Unmatched};
 use crate::slot::lag_limit_ms;
 use crate::source::{REQUEST_TIMEOUT, Source, SourceMetadata, describe};
 use crate::status::Progress;
@@ -32,8 +34,6 @@ const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_VERSION: i16 = 12;
 /// After so many empty responses, no record follows.
 const EMPTY_FETCHES: usize = 10;
-/// Of one compacted partition: the keys with a record that only one side has.
-const MAX_UNMATCHED_KEYS: usize = 1 << 21;
 
 /// Sends a fetch of this version to a broker, in the name of the operator.
 pub type LocalFetch<'a> = dyn Fn(BrokerId, i16, m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
@@ -53,16 +53,6 @@ pub struct VerifiedTopic {
     pub faults: Vec<String>,
 }
 
-#[derive(PartialEq)]
-struct Item {
-    offset: Offset,
-    key: u64,
-    content: u64,
-    /// To a `read_committed` consumer.
-    is_visible: bool,
-    is_tombstone: bool,
-}
-
 struct Reader<'a> {
     fetch: Box<
         dyn Fn(m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
@@ -73,6 +63,8 @@ struct Reader<'a> {
     partition: &'a TopicPartition,
     offsets: Range<Offset>,
     items: VecDeque<Item>,
+    /// The fetched batches cover the offsets below this one.
+    covered_end_offset: Offset,
 }
 
 struct Verification<'a> {
@@ -82,6 +74,8 @@ struct Verification<'a> {
     progress: Progress,
     starts: SourceEnds,
     ends: SourceEnds,
+    /// By the mirror's own `cleanup.policy`.
+    is_compacted: bool,
 }
 
 impl Links {
@@ -111,7 +105,10 @@ impl Links {
                 .metadata(Some(&[topic.name.to_string()]))
                 .await
                 .map_err(LinkError::Source)?;
+            let config =
+                TopicConfig::resolve(image.topic_configs(&topic.name), &self.node.config());
             let verification = Verification {
+                is_compacted: config.cleanup_policy.compact,
                 starts: source
                     .topic_offsets(&metadata, &[&topic.name], EARLIEST)
                     .await,
@@ -205,6 +202,7 @@ impl Verification<'_> {
             partition: name,
             offsets: offsets.clone(),
             items: VecDeque::new(),
+            covered_end_offset: offsets.start,
         };
         let mut mirror_reader = reader(Box::new(move |request| {
             (self.local)(leader, FETCH_VERSION, request)
@@ -219,9 +217,13 @@ impl Verification<'_> {
                     .map_err(describe)
             })
         }));
-        let is_compacted = lag_limit_ms(mirror).is_some();
+        let comparison = if self.is_compacted || lag_limit_ms(mirror).is_some() {
+            Comparison::of_compacted()
+        } else {
+            Comparison::new(offsets.start)
+        };
         let (equal, mut unmatched) =
-            compare(&mut source_reader, &mut mirror_reader, is_compacted).await?;
+            compare(&mut source_reader, &mut mirror_reader, comparison).await?;
         let compared = (copied_end - start.max(offsets.start)).max(0) - unmatched.len() as i64;
         if !unmatched.is_empty() {
             // A later record of the same key lets one side compact earlier.
@@ -255,10 +257,8 @@ impl Verification<'_> {
 async fn compare<'a>(
     source: &mut Reader<'a>,
     mirror: &mut Reader<'a>,
-    is_compacted: bool,
-) -> Result<(u64, HashMap<u64, Offset>), String> {
-    let mut equal = 0;
-    let mut unmatched = HashMap::new();
+    mut comparison: Comparison,
+) -> Result<(u64, Unmatched), String> {
     loop {
         if source.items.is_empty() || mirror.items.is_empty() {
             let (theirs, own) = tokio::join!(source.fill(), mirror.fill());
@@ -268,33 +268,11 @@ async fn compare<'a>(
         }
         let fronts = [&source, &mirror].map(|reader| reader.items.front().map(|item| item.offset));
         let Some(offset) = fronts.into_iter().flatten().min() else {
-            return Ok((equal, unmatched));
+            return comparison.finish(source.covered_end_offset);
         };
-        match [&mut *source, &mut *mirror]
-            .map(|reader| reader.items.pop_front_if(|item| item.offset == offset))
-        {
-            [Some(theirs), Some(own)] if theirs == own => {
-                equal += 1;
-                if own.is_visible {
-                    unmatched.remove(&own.key);
-                }
-            }
-            [Some(item), None] | [None, Some(item)] if is_compacted => match item {
-                Item {
-                    is_visible: false, ..
-                } => {}
-                Item {
-                    is_tombstone: true, ..
-                } => drop(unmatched.remove(&item.key)),
-                _ => drop(unmatched.insert(item.key, offset)),
-            },
-            [None, _] => return Err(format!("the source lacks the record at offset {offset}")),
-            [_, None] => return Err(format!("the mirror lacks the record at offset {offset}")),
-            _ => return Err(format!("the records at offset {offset} differ")),
-        }
-        if unmatched.len() > MAX_UNMATCHED_KEYS {
-            return Err("the two sides are compacted too differently for a comparison".into());
-        }
+        let [theirs, own] = [&mut *source, &mut *mirror]
+            .map(|reader| reader.items.pop_front_if(|item| item.offset == offset));
+        comparison.add(theirs, own)?;
     }
 }
 
@@ -302,7 +280,7 @@ impl Reader<'_> {
     async fn forget_keys(
         &mut self,
         offsets: Range<Offset>,
-        keys: &mut HashMap<u64, Offset>,
+        keys: &mut Unmatched,
     ) -> Result<(), String> {
         self.offsets = offsets;
         while !self.offsets.is_empty() && !keys.is_empty() {
@@ -348,6 +326,7 @@ impl Reader<'_> {
             empty_fetches += usize::from(next == self.offsets.start && throttled.is_zero());
             self.items = items;
             self.offsets.start = next;
+            self.covered_end_offset = next.min(self.offsets.end);
         }
         if empty_fetches == EMPTY_FETCHES {
             self.offsets.start = self.offsets.end;
@@ -388,7 +367,7 @@ fn decode(data: PartitionData, offsets: Range<Offset>) -> Result<(VecDeque<Item>
             let headers: Vec<_> = record.headers().collect();
             items.extend(offsets.contains(&record.offset).then(|| Item {
                 offset: record.offset,
-                key: hash(record.key),
+                key: record.key.map(hash),
                 content: hash((
                     append_time.unwrap_or(record.timestamp),
                     record.value,

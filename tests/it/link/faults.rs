@@ -1,5 +1,7 @@
 //! A source that changes under its link. No fault deletes or mixes records, or stops another mirror.
 
+use strandline_tests::allow_error;
+
 use super::*;
 
 fn copy(from: &Path, to: &Path) {
@@ -12,6 +14,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_of_the_source_fails_only_its_own_mirror() {
+    allow_error("a mirror has failed");
     let mut source = start_source(&[]).await;
     let failures = [
         ("a-again", "deleted and created again"),
@@ -178,6 +181,7 @@ async fn a_wrong_request_or_setting_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loss_before_the_first_copied_record_is_noticed() {
+    allow_error("a mirror has failed");
     let source = start_source(&[]).await;
     filled(&source, "t", &[], 0).await;
     let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
@@ -203,6 +207,7 @@ async fn a_loss_before_the_first_copied_record_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_batch_holds_its_mirror_until_the_source_is_repaired() {
+    allow_error("record batch is corrupt");
     let mut source = start_source(&[]).await;
     let written = filled(&source, "t", &[("internal.segment.bytes", "5000")], 100).await;
     filled(&source, "well", &[], 10).await;
@@ -251,63 +256,6 @@ async fn one_retention_limit_of_a_mirror_lifts_the_other() {
         .await
         .to_string();
     assert!(settings.contains("31536000000") && !settings.contains("777000"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_short_pause_that_may_miss_a_tombstone_fails_the_mirror_and_verify_finds_the_key() {
-    let source = start_source(&[("log.cleaner.backoff.ms", "50")]).await;
-    let compact = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "50"),
-        ("min.cleanable.dirty.ratio", "0"),
-        ("delete.retention.ms", "1"),
-    ];
-    filled(&source, "t", &compact, 0).await;
-    let write = async |key: &'static str, value: Option<&'static str>| {
-        let keyed = RecordToWrite {
-            key: Some(key.into()),
-            value: value.map(Into::into),
-            ..record("")
-        };
-        let timed = RecordToWrite {
-            timestamp: std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64,
-            ..keyed
-        };
-        source
-            .client()
-            .await
-            .produce("t", 0, Compression::None, &[timed])
-            .await
-            .unwrap();
-    };
-    write("gone", Some("secret")).await;
-    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
-    post(&target, CREATE).await;
-    wait_for_offset(&target, "t", LATEST, 1).await;
-    act(&target, "pause").await;
-    write("gone", None).await;
-    eventually("the tombstone is removed", || async {
-        write("other", Some("stays")).await;
-        (consume(&source.address(), "t", false)
-            .await?
-            .first()?
-            .offset
-            > 1)
-        .then_some(())
-    })
-    .await;
-    let verified = post(&target, "/links/verify?name=old").await;
-    assert_eq!(
-        verified[0]["faults"],
-        json!(["t-0: the last value of the key at offset 0 differs"])
-    );
-    act(&target, "resume").await;
-    shows(
-        &target.http_address(),
-        "/mirrors/0/problem",
-        "longer than delete.retention.ms",
-    )
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Cluster links between two Strandline clusters. `tests/compat/link.sh` has Kafka as the source.
 
+mod compaction;
 mod faults;
 mod groups;
 mod migration;

@@ -105,6 +105,18 @@ impl Copier {
         self.doubted().map_or(next, |last| last.last_offset())
     }
 
+    /// Whether a response to [`Self::fetch_offset`] shows that compaction may have removed records
+    /// that follow copied ones.
+    pub fn meets_gap(&self, records: &[u8]) -> bool {
+        let mut next = self.fetch_offset();
+        let mut headers = split_batches(records).flatten().map(|(_, header)| header);
+        !matches!(self.tail, Tail::Fresh { .. })
+            && headers.any(|header| {
+                header.base_offset > std::mem::replace(&mut next, header.end_offset())
+                    || header.lacks_records()
+            })
+    }
+
     /// The source has rejected the fetch offset, and has these offsets.
     pub fn out_of_range(&mut self, source: Range<Offset>) -> Result<(), Fault> {
         if source.end < self.end_offset {

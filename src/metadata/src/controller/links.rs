@@ -40,9 +40,12 @@ pub(super) fn decide(
                 follow_settings(image, context, mirror, name, settings)
             }),
         LinkCommand::NoteCaughtUp(id, caught_up_ms) => {
-            let noted = copying(id).map(|(mirror, _)| Mirror {
+            // The last note follows a pause, so that the pause does not wait for it.
+            let mirror = image.links.mirror(id);
+            let mirror = mirror.filter(|m| m.state.copies() || m.state == MirrorState::Paused);
+            let noted = mirror.map(|mirror| Mirror {
                 caught_up_ms: caught_up_ms.max(mirror.caught_up_ms),
-                ..mirror
+                ..Mirror::clone(mirror)
             });
             Ok(noted.map(record).into_iter().collect())
         }
