@@ -86,7 +86,13 @@ impl BrokerConnections {
 
     /// An idle connection that has responded just now.
     async fn take(&self, broker: BrokerId) -> Option<Connection> {
-        let (mut connection, used_at) = self.idle().get_mut(&broker)?.pop()?;
+        let (mut connection, used_at) = {
+            let mut idle = self.idle();
+            let kept = idle.get_mut(&broker)?;
+            // The other broker warns of any request after the end of a SASL session.
+            kept.retain(|(connection, _)| !connection.is_old());
+            kept.pop()?
+        };
         if used_at.elapsed() > TRUSTED_IDLE {
             // The others are older: one check decides about all.
             self.idle().remove(&broker);

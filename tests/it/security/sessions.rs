@@ -189,3 +189,32 @@ async fn iterations_of_scram_stay_within_their_bounds() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_sends_nothing_on_an_idle_connection_whose_session_has_expired() {
+    let users = r#"a.PlainLoginModule required username="idler" password="p" user_idler="p";"#;
+    let properties = [
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        ("sasl.jaas.config", users),
+        ("connections.max.reauth.ms", "3000"),
+        ("strandline.http.security.protocol", "PLAINTEXT"),
+    ];
+    let cluster = strandline_tests::TestCluster::start(2, &properties).await;
+    let ask_the_other_broker = || {
+        eventually("the other broker reports", || async {
+            let (_, status) =
+                crate::recovery::request(&cluster.http_address(1), "GET /cluster/status", "").await;
+            status["brokers"][1]["local_bytes"].as_u64()
+        })
+    };
+    ask_the_other_broker().await;
+    // Only time ends a session.
+    tokio::time::sleep(Duration::from_millis(3100)).await;
+    ask_the_other_broker().await;
+    assert_eq!(logged(&["session of User:idler has expired"]), [""; 0]);
+}
