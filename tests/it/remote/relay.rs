@@ -506,3 +506,20 @@ async fn no_relay_object_is_deleted_from_a_prefix_that_another_quorum_has_taken(
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_new_reason_of_a_store_failure_is_logged() {
+    let mut zones = Zones::start(&[]).await;
+    for code in ["FirstRelayFault", "SecondRelayFault"] {
+        zones.s3.heal();
+        zones
+            .s3
+            .inject("PUT", "/relay/", u32::MAX, Fault::Error(400, code));
+        strandline_tests::within(strandline_tests::PATIENCE, code, async || {
+            zones.write().await;
+            strandline_tests::logged(&["a relay object has not arrived", code]).pop()
+        })
+        .await
+        .unwrap();
+    }
+}

@@ -43,6 +43,7 @@ pub use stats::{Fallback, RelayStats};
 use self::admission::OpenObject;
 use self::pace::{Probes, RateGate};
 use self::references::Delivered;
+use self::stats::LoggedFailure;
 use crate::{Tier, lock};
 
 /// Between two looks at the topics' settings and at expired bodies.
@@ -72,6 +73,7 @@ struct State {
     /// The followers whose last section did not arrive.
     failing: BTreeMap<BrokerId, Probes>,
     recovered: BTreeMap<BrokerId, Probes>,
+    logged: BTreeMap<BrokerId, LoggedFailure>,
 }
 
 #[derive(Clone, Copy)]
@@ -161,6 +163,7 @@ impl Relay {
                 has_traffic: false,
                 failing: BTreeMap::new(),
                 recovered: BTreeMap::new(),
+                logged: BTreeMap::new(),
             }),
             is_full: Notify::new(),
             delivered: Mutex::default(),
@@ -241,5 +244,6 @@ impl Relay {
         for followers in [&mut state.failing, &mut state.recovered] {
             followers.retain(|id, _| image.live_brokers().any(|broker| broker.id == *id));
         }
+        state.logged.retain(|id, _| state.failing.contains_key(id));
     }
 }

@@ -224,8 +224,12 @@ impl Relay {
                 stats.fall_back(Fallback::Store, section.batches.len());
                 let problem = format!("a relay object has not reached broker {follower}: {reason}");
                 stats.note(Subject::Follower(follower), &problem);
-                state.failing.entry(follower).or_insert_with(|| {
+                let logged = state.logged.entry(follower).or_default();
+                if logged.is_news(&reason, Instant::now()) || !state.failing.contains_key(&follower)
+                {
                     tracing::warn!(%follower, reason, "a relay object has not arrived; batches are replicated directly");
+                }
+                state.failing.entry(follower).or_insert_with(|| {
                     Probes::after_failure(Instant::now(), state.recovered.remove(&follower))
                 });
             }

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strandline_types::{BrokerId, TopicId};
+use strandline_types::{BrokerId, LogWindow, TopicId};
 
 use crate::lock;
 
@@ -13,6 +13,8 @@ const MAX_CLIENT_NOTES: usize = 16;
 const MAX_NOTE_CHARACTERS: usize = 300;
 /// A note stays for this time after it last held, and is logged once in this time.
 const NOTE_LIFETIME: Duration = Duration::from_mins(30);
+/// The changes of one follower's failure that are logged in that time.
+const LOGGED_REASONS: u32 = 5;
 
 /// The reason why a batch of a relayed topic is replicated directly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,34 @@ pub(super) enum Subject {
     Versions,
     Follower(BrokerId),
     Client(String),
+}
+
+/// The last logged reason why objects do not reach a follower.
+pub(super) struct LoggedFailure {
+    /// Without digits, because the times and the ids in a reason differ at each probe.
+    words: String,
+    window: LogWindow,
+}
+
+impl Default for LoggedFailure {
+    fn default() -> Self {
+        Self {
+            words: String::new(),
+            window: LogWindow::new(LOGGED_REASONS, NOTE_LIFETIME),
+        }
+    }
+}
+
+impl LoggedFailure {
+    /// Whether the caller must log the reason.
+    pub fn is_news(&mut self, reason: &str, now: Instant) -> bool {
+        let words = reason.replace(|c: char| c.is_ascii_hexdigit(), "");
+        let is_news = words != self.words && self.window.admit(now).is_some();
+        if is_news {
+            self.words = words;
+        }
+        is_news
+    }
 }
 
 #[derive(Default)]
