@@ -101,7 +101,8 @@ const EFFECTS: &[Row] = &[
     (("delegation.token.max.lifetime.ms", "5000"), &[DELEGATES], Delegation, ["ends 604800000", "ends 5000"]),
     (("delegation.token.expiry.check.interval.ms", "1"), &[DELEGATES, ("delegation.token.expiry.time.ms", "1")], ExpiredToken, ["kept", "removed"]),
 
-    (("strandline.console.schema.registry.ssl.keystore.location", "@3des.pem"), &[REGISTRY, REGISTRY_CA], Start, ["started", "encrypted"]),
+    (("strandline.console.schema.registry.ssl.keystore.location", "@3des.pem"), &[REGISTRY, REGISTRY_CA], Start, ["started", "encrypted: give strandline.console.schema.registry.ssl.keystore.password"]),
+    (("strandline.console.schema.registry.ssl.keystore.password", "key-secret"), &[REGISTRY, REGISTRY_CA, ("strandline.console.schema.registry.ssl.keystore.location", "@3des.pem")], Start, ["encrypted", "started"]),
     (("strandline.console.schema.registry.ssl.keystore.password", "wrong"), &[REGISTRY, REGISTRY_CA, ("strandline.console.schema.registry.ssl.keystore.location", "@empty-password.p12")], Start, ["started", "password is wrong"]),
     (("strandline.console.schema.registry.ssl.truststore.location", "/nowhere.pem"), &[REGISTRY], Start, ["started", "nowhere.pem"]),
     (("strandline.console.schema.registry.ssl.truststore.password", "wrong"), &[REGISTRY, ("strandline.console.schema.registry.ssl.truststore.location", "@trusted.jks"), ("strandline.console.schema.registry.ssl.truststore.password", "")], Start, ["started", "password is wrong"]),
@@ -208,6 +209,7 @@ fn a_setting_without_a_row_is_rejected_or_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_setting_changes_what_its_probe_sees() {
+    strandline_tests::allow_error("OAUTHBEARER authentication is unavailable");
     let rows = EFFECTS
         .iter()
         .map(async |(setting, others, probe, expected)| {

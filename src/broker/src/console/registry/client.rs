@@ -16,9 +16,12 @@ use strandline_types::redact_url;
 pub(in crate::console) const URL: &str = "strandline.console.schema.registry.url";
 const USER_INFO: &str = "strandline.console.schema.registry.basic.auth.user.info";
 const PREFIX: &str = "strandline.console.schema.registry.";
+const STORE_PASSWORD: &str = "strandline.console.schema.registry.ssl.keystore.password";
+/// The registry has no such setting, so the password of the key store also opens its key.
+const KEY_PASSWORD: &str = "ssl.key.password";
 const TLS_KEYS: [&str; 4] = [
     "strandline.console.schema.registry.ssl.keystore.location",
-    "strandline.console.schema.registry.ssl.keystore.password",
+    STORE_PASSWORD,
     "strandline.console.schema.registry.ssl.truststore.location",
     "strandline.console.schema.registry.ssl.truststore.password",
 ];
@@ -88,14 +91,20 @@ impl Registry {
         }
         let tls = given.first().map(|(first, _)| {
             let value_of = |name: &str| {
-                let found = given
-                    .iter()
-                    .find(|(key, _)| key.strip_prefix(PREFIX) == Some(name));
+                let found = given.iter().find(|(key, _)| match name {
+                    KEY_PASSWORD => *key == STORE_PASSWORD,
+                    name => key.strip_prefix(PREFIX) == Some(name),
+                });
                 found.map(|(_, value)| value.clone())
             };
             let source = TlsSource::read(&value_of);
             let checked = source.and_then(|source| ClientTls::new(&source).map(|_| source));
-            checked.map_err(|error| invalid(first, error.to_string()))
+            checked.map_err(|error| {
+                invalid(
+                    first,
+                    error.to_string().replace(KEY_PASSWORD, STORE_PASSWORD),
+                )
+            })
         });
         Ok(Some(Self {
             addresses,
