@@ -42,7 +42,8 @@ fn a_bundle_has_the_state_of_a_node_and_no_secret() {
     node.set_variable("KAFKA_STRANDLINE_AUTHORITY_SECRET", "hunter2");
     let bundle = ["debug", "bundle", "server.properties", "--http", &http];
     let output = node.run(&bundle).unwrap();
-    assert!(output.contains("warning: "), "{output}");
+    let lacks = "The bundle is incomplete:\n  node-2: /readyz: no response\n";
+    assert!(output.contains(lacks), "{output}");
     let text = unpacked(&node, "strandline-bundle.tar.gz");
     assert!(!text.contains("hunter2"), "{text}");
     for expected in [
@@ -57,6 +58,9 @@ fn a_bundle_has_the_state_of_a_node_and_no_secret() {
     }
     assert!(node.run(&bundle).unwrap_err().contains("File exists"));
 
+    let whole = node.run(&["debug", "bundle", "server.properties", "--output", "whole"]);
+    assert!(!whole.as_ref().unwrap().contains("incomplete"), "{whole:?}");
+
     node.configure("num.partitions=hunter2\n");
     let output = node
         .run(&[&bundle[..], &["--output", "second"]].concat())
@@ -67,4 +71,28 @@ fn a_bundle_has_the_state_of_a_node_and_no_secret() {
         text.contains("healthy") && !text.contains("hunter2"),
         "{text}"
     );
+}
+
+#[test]
+fn a_bundle_without_properties_and_without_a_node_is_an_error() {
+    let node = Node::new();
+    let http = format!("--http={}:9644", node.host);
+    for (arguments, reason) in [
+        (&["missing.properties"][..], "no node was asked"),
+        (&["missing.properties", &http], "is invalid or unreadable"),
+        (&[&http], "node-1: /readyz: no response"),
+    ] {
+        let error = node
+            .run(&[&["debug", "bundle"], arguments].concat())
+            .unwrap_err();
+        assert!(
+            error.contains("no bundle was written") && error.contains(reason),
+            "{error}"
+        );
+        assert!(!node.path("strandline-bundle.tar.gz").exists());
+    }
+    let output = node.run(&["debug", "bundle", "server.properties"]).unwrap();
+    let lacks = "The bundle is incomplete:\n  node-1: /readyz: no response\n";
+    assert!(output.contains(lacks), "{output}");
+    assert!(unpacked(&node, "strandline-bundle.tar.gz").contains(lacks));
 }

@@ -18,9 +18,10 @@ use strandline_types::redact_setting;
 use super::check::{HIDDEN, may_hold_secret};
 use crate::http_get::Pages;
 
+const READINESS: &str = "/readyz";
 /// Each route, and the file for its response.
 const ROUTES: [(&str, &str); 7] = [
-    ("/readyz", "readiness.json"),
+    (READINESS, "readiness.json"),
     ("/metrics", "metrics.txt"),
     ("/cluster/status", "cluster.json"),
     ("/cluster/tier", "cluster-tier.json"),
@@ -53,6 +54,7 @@ pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
         super::resources()
     );
     let mut files = Vec::new();
+    let mut missing = Vec::new();
     if let Some(config) = config {
         // The error may quote a line with a secret, so it goes to the terminal only.
         match Properties::load(Some(&config), super::environment(), &[]) {
@@ -64,40 +66,63 @@ pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
             }
             Err(error) => {
                 eprintln!("warning: the bundle has no properties: {error}");
-                summary.push_str("the properties file is invalid or unreadable\n");
+                missing.push("the properties file is invalid or unreadable".to_owned());
             }
         }
-        if pages.http.is_none() {
-            // The default address may be another node's.
-            pages.http = Some(String::new());
-            summary.push_str("no node was asked, because its address is unknown; see --http\n");
-        }
+        // The default address may be another node's.
+        pages.http.get_or_insert_default();
     }
+    if pages.addresses().next().is_none() {
+        missing.push("no node was asked, because its address is unknown; see --http".to_owned());
+    }
+    let mut has_content = !files.is_empty();
     for (address, number) in pages.addresses().zip(1..) {
         for (route, file) in ROUTES {
-            match pages.get(address, route).await {
-                Ok((status, body)) => {
-                    let _ = writeln!(summary, "node-{number}: {address}{route}: status {status}");
-                    files.push((format!("node-{number}/{file}"), body));
-                    if status == 401 || status == 403 {
-                        eprintln!(
-                            "warning: {address}{route} responded with {status}; see --command-config"
-                        );
-                        break;
-                    }
-                }
+            let (status, body) = match pages.get(address, route).await {
+                Ok(response) => response,
                 Err(error) => {
                     eprintln!("warning: {error}");
-                    let _ = writeln!(summary, "node-{number}: {route}: no response");
+                    missing.push(format!("node-{number}: {route}: no response"));
                     break;
                 }
+            };
+            let _ = writeln!(summary, "node-{number}: {address}{route}: status {status}");
+            files.push((format!("node-{number}/{file}"), body));
+            match status {
+                200 => has_content = true,
+                // The response has the reasons why the node is not ready.
+                503 if route == READINESS => has_content = true,
+                // A controller, or a broker without tiered storage, has no such state.
+                404 | 409 => {}
+                401 | 403 => {
+                    missing.push(format!(
+                        "node-{number}: {address}{route} responded with {status}; see --command-config"
+                    ));
+                    break;
+                }
+                _ => missing.push(format!(
+                    "node-{number}: {address}{route} responded with {status}"
+                )),
             }
         }
     }
-    files.push(("summary.txt".to_owned(), summary));
+    let missing = missing
+        .iter()
+        .fold(String::new(), |all, part| all + "\n  " + part);
+    if !has_content {
+        return Err(format!(
+            "no bundle was written, because it would have neither properties nor the state of a node{missing}"
+        ));
+    }
+    let incomplete = if missing.is_empty() {
+        missing
+    } else {
+        format!("The bundle is incomplete:{missing}\n")
+    };
+    files.push(("summary.txt".to_owned(), summary + &incomplete));
     write_archive(&output, &files).map_err(|e| format!("{}: {e}", output.display()))?;
-    println!(
-        "Wrote {}. It has no records or secrets, but it names hosts, topics, groups and users.",
+    print!(
+        "Wrote {}. It has no records or secrets, but it names hosts, topics, groups and users.\n{incomplete}",
         output.display()
     );
     Ok(())
