@@ -14,6 +14,21 @@ use crate::redact_setting;
 const HIDDEN: &str = "=[hidden]";
 const STRAY_BACKSLASH: &str =
     "a final backslash appends the next line, which sets a secret; remove the backslash";
+/// The ends of the keys whose values are secrets.
+const SECRET_ENDS: [&str; 12] = [
+    ".password",
+    ".passphrase",
+    ".token",
+    ".connection.string",
+    ".credentials.json",
+    ".secret",
+    ".key",
+    ".key.id",
+    ".jaas.config",
+    ".user.info",
+    ".certificates",
+    ".certificate.chain",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {reason}")]
@@ -134,21 +149,7 @@ fn key_of(line: &str) -> &str {
 }
 
 fn is_secret_key(key: &str) -> bool {
-    let ends = [
-        ".password",
-        ".passphrase",
-        ".token",
-        ".connection.string",
-        ".credentials.json",
-        ".secret",
-        ".key",
-        ".key.id",
-        ".jaas.config",
-        ".user.info",
-        ".certificates",
-        ".certificate.chain",
-    ];
-    !key.contains('/') && ends.iter().any(|end| key.ends_with(end))
+    !key.contains('/') && SECRET_ENDS.iter().any(|end| key.ends_with(end))
 }
 
 /// Whether a line by itself would set a secret.
@@ -156,16 +157,41 @@ fn has_secret(line: &str) -> bool {
     let key = key_of(line);
     let value = line.split_once(key).map_or("", |(_, value)| value.trim());
     // A list of hosts may continue with `pasadena.example.com:9092`.
-    let is_secret = is_secret_key(key) || value.starts_with('=') && resembles_secret_key(key);
+    let is_assigned =
+        value.starts_with(": ") || value.starts_with(|c: char| c == '=' || c.is_alphanumeric());
+    let is_secret = is_secret_key(key) || is_assigned && resembles_secret_key(key);
     !value.is_empty() && is_secret || redact_setting(key, value) != value
 }
 
 /// The value of a misspelt key is no less secret.
 fn resembles_secret_key(key: &str) -> bool {
     let starts = ["pas", "pw", "secr", "jaas"];
-    let key = key.to_lowercase();
-    let mut words = key.split(['.', '_', '-']).skip(1);
-    !key.contains('/') && words.any(|word| starts.iter().any(|start| word.starts_with(start)))
+    let key = key.to_lowercase().replace(['_', '-'], ".");
+    let mut words = key.split('.').skip(1);
+    let is_near = |end: &&str| {
+        let typos = if end.len() < ".password".len() { 1 } else { 2 };
+        ends_like(key.as_bytes(), end.as_bytes(), typos)
+    };
+    !key.contains('/')
+        && (words.any(|word| starts.iter().any(|start| word.starts_with(start)))
+            || SECRET_ENDS.iter().any(is_near))
+}
+
+/// Whether `text` ends with `end`, apart from so many wrong, added, missing or swapped letters.
+fn ends_like(text: &[u8], end: &[u8], typos: usize) -> bool {
+    match (text, end) {
+        ([text @ .., a], [end @ .., b]) if a == b => ends_like(text, end, typos),
+        _ if typos == 0 => end.is_empty(),
+        ([text @ .., a, b], [end @ .., c, d]) if (a, b) == (d, c) => {
+            ends_like(text, end, typos - 1)
+        }
+        ([shorter_text @ .., _], [shorter_end @ .., _]) => {
+            ends_like(shorter_text, shorter_end, typos - 1)
+                || ends_like(shorter_text, end, typos - 1)
+                || ends_like(text, shorter_end, typos - 1)
+        }
+        _ => end.len() <= typos,
+    }
 }
 
 fn is_blank(character: char) -> bool {
@@ -265,6 +291,13 @@ mod tests {
             ("a\\=b=c", "a=b", "c"),
             ("a=x\\\n   y", "a", "xy"),
             ("a=x,\\\n b.pasadena:1", "a", "x,b.pasadena:1"),
+            ("a=x,\\\n cost.money=1", "a", "x,cost.money=1"),
+            ("a=x,\\\n SASL_SSL: SSL", "a", "x,SASL_SSL: SSL"),
+            (
+                "a=x\\\n ssl.keystore.kye=1",
+                "a",
+                "xssl.keystore.kye=[hidden]",
+            ),
             ("a=x\\\\", "a", "x\\"),
             ("a=x\\", "a", "x"),
             ("a=\\t\\n\\q", "a", "\t\nq"),

@@ -19,9 +19,13 @@ pub fn tiered(endpoint: &str) -> String {
 /// The output of `check` and of `debug bundle`, and the bundle.
 fn reports(node: &Node) -> String {
     let mut text = node.check().unwrap_or_else(|error| error);
-    text += &node
-        .run(&["debug", "bundle", "server.properties", "--output", "bundle"])
-        .unwrap();
+    match node.run(&["debug", "bundle", "server.properties", "--output", "bundle"]) {
+        Ok(output) => text += &output,
+        Err(error) => {
+            assert!(error.contains("no bundle was written"), "{error}");
+            return text + &error;
+        }
+    }
     let bundle = std::fs::File::open(node.path("bundle")).unwrap();
     flate2::read::GzDecoder::new(bundle)
         .read_to_string(&mut text)
@@ -38,7 +42,15 @@ fn no_mistake_in_a_file_shows_a_secret() {
         .lines()
         .filter(|row| row.ends_with("\ttrue"))
         .filter_map(|row| row.split('\t').next());
-    let misspelt = ["ssl.keystore.pasword", "SSL_KEY_PASSWORD", "sasl.jaas.conf"];
+    let misspelt = [
+        "ssl.keystore.pasword",
+        "SSL_KEY_PASSWORD",
+        "sasl.jaas.conf",
+        "ssl.keystore.pssword",
+        "ssl.keystore.kye",
+        "strandline.authority.sceret",
+        "strandline.console.schema.registry.basic.auth.userinfo",
+    ];
     let mut files: Vec<_> = sensitive
         .chain(misspelt)
         .flat_map(|key| {
@@ -47,6 +59,7 @@ fn no_mistake_in_a_file_shows_a_secret() {
         })
         .collect();
     assert!(files.len() > 30);
+    files.extend([": ", " "].map(|mark| format!("broker.rack=a\\\nssl.key.pasword{mark}{MARK}")));
     files.push(format!("ssl.keystore.key=-----BEGIN\n{MARK}"));
     // No URL is valid, so nothing is contacted.
     for url in ["http://k:", "http://k:s/", "ftp://k:", "k:", "s3://k:"]
