@@ -178,6 +178,19 @@ mod tests {
         assert!(matches!(decoded, Err(ClientError::Decode { .. })));
     }
 
+    #[test]
+    fn a_response_of_countless_small_elements_is_not_decoded() {
+        let codec = Codec::new("source");
+        let request = MetadataRequest::default();
+        let (_, sent) = codec.encode(ApiKey::Metadata.into(), 1, &request).unwrap();
+        // No brokers, a controller, and topics of nine zero bytes each.
+        let count = (1 << 23) + 1;
+        let mut body = vec![0; 16 + 9 * count];
+        body[12..16].copy_from_slice(&(count as i32).to_be_bytes());
+        let decoded = codec.decode::<MetadataResponse>(sent, body.into());
+        assert!(decoded.is_err_and(|error| error.to_string().contains("more elements")));
+    }
+
     #[tokio::test]
     async fn frames_end_at_their_length_wherever_the_stream_is_split() {
         let bytes = b"\0\0\0\x03one\0\0\0\0\0\0\0\x05three\0\0\0\x09torn";

@@ -19,7 +19,7 @@ pub enum DecodeError {
     InvalidUtf8,
     #[error("bytes are left over after the last field")]
     TrailingBytes,
-    #[error("more elements than a request of this kind may hold")]
+    #[error("more elements than a message of this kind may hold")]
     TooManyElements,
     #[error("tagged fields are out of order or repeated")]
     TagOrder,

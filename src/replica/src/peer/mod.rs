@@ -11,7 +11,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
+use minicbor::data::Type;
+use minicbor::{Decode, Decoder, Encode};
 use strandline_client::ClientError;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_types::BrokerId;
@@ -24,6 +25,9 @@ const CARRIER: (ApiKey, i16) = (ApiKey::AddPartitionsToTxn, 5);
 const TAG: i32 = 10_004;
 /// Of a request or a response that crosses the network.
 const MAX_BYTES: usize = 64 << 20;
+/// A request may have one CBOR item for so many bytes of its limit. An item of one byte can take
+/// dozens of bytes in memory.
+const BYTES_PER_ITEM: usize = 4;
 /// A broker works on a request no longer than this, whatever its deadline.
 const MAX_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -56,6 +60,9 @@ pub enum PeerError {
     /// The handler's own error.
     #[error("{0}")]
     Failed(String),
+    #[doc(hidden)]
+    #[error("a request has more than {0} elements")]
+    TooManyItems(usize),
 }
 
 #[derive(Debug, PartialEq, Encode, Decode)]
@@ -83,7 +90,11 @@ pub async fn serve<R: PeerRequest, E: ToString, F>(
 where
     F: Future<Output = Result<R::Response, E>>,
 {
-    match handler(minicbor::decode(within_limit(body, R::MAX_BYTES)?)?).await {
+    check_items(
+        within_limit(body, R::MAX_BYTES)?,
+        R::MAX_BYTES / BYTES_PER_ITEM,
+    )?;
+    match handler(minicbor::decode(body)?).await {
         Ok(response) => Ok(to_bytes(&response)),
         Err(error) => Err(PeerError::Failed(error.to_string())),
     }
@@ -119,6 +130,24 @@ fn within_limit<B: AsRef<[u8]>>(bytes: B, limit: usize) -> Result<B, PeerError> 
     (length <= limit)
         .then_some(bytes)
         .ok_or(PeerError::TooLarge(length, limit))
+}
+
+/// Counts the values, arrays and maps of a body at every depth, and allocates nothing.
+fn check_items(body: &[u8], limit: usize) -> Result<(), PeerError> {
+    let mut decoder = Decoder::new(body);
+    for _ in 0..=limit {
+        if decoder.position() >= body.len() {
+            return Ok(());
+        }
+        match decoder.datatype()? {
+            Type::Array | Type::ArrayIndef => _ = decoder.array()?,
+            Type::Map | Type::MapIndef => _ = decoder.map()?,
+            Type::Tag => _ = decoder.tag()?,
+            Type::Break => decoder.set_position(decoder.position() + 1),
+            _ => decoder.skip()?,
+        }
+    }
+    Err(PeerError::TooManyItems(limit))
 }
 
 impl BrokerConnections {
@@ -219,5 +248,30 @@ mod tests {
         assert!(matches!(served, Err(PeerError::TooLarge(..))));
         let ordinary = AddPartitionsToTxnRequest::default();
         assert!(respond(Arc::new(Stub), &ordinary).await.is_none());
+    }
+
+    type Entries = Vec<(i64, i16, String, i32)>;
+
+    impl PeerRequest for Entries {
+        const KIND: u16 = 0;
+        type Response = usize;
+    }
+
+    #[tokio::test]
+    async fn a_request_of_countless_small_entries_is_not_decoded() {
+        // The list is one item, and each entry has five.
+        let most = (<Entries as PeerRequest>::MAX_BYTES / BYTES_PER_ITEM - 1) / 5;
+        let served = async |count| {
+            let body = to_bytes(&vec![(0, 0, "", 0); count]);
+            serve(&body, async |entries: Entries| {
+                Ok::<_, String>(entries.len())
+            })
+            .await
+        };
+        assert_eq!(served(most).await.unwrap(), to_bytes(&most));
+        assert!(matches!(
+            served(most + 1).await,
+            Err(PeerError::TooManyItems(_))
+        ));
     }
 }

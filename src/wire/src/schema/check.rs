@@ -6,6 +6,10 @@ use super::shape::{Direction, Field, MESSAGES, Type};
 use crate::elements::Elements;
 use crate::primitive::{DecodeError, LengthWidth, Reader};
 
+/// Enough for the metadata of a million partitions. Without a limit, the source of a link could send
+/// a response that decodes to tens of GB.
+const MAX_RESPONSE_ELEMENTS: usize = 1 << 23;
+
 /// Accepts a request body only if it begins with one message of this API and version; gives the number of its array
 /// elements. Bytes after the last field are ignored, as Kafka ignores them: librdkafka from 2.12 on sends three of them
 /// in a Metadata request for all topics.
@@ -18,7 +22,7 @@ pub fn check_request(api_key: i16, version: i16, body: &Bytes) -> Result<usize, 
 /// Accepts a response body only if it is exactly one message of this API and version. Used by tests and by clients of
 /// this crate.
 pub fn check_response(api_key: i16, version: i16, body: &Bytes) -> Result<(), DecodeError> {
-    let elements = Elements::up_to(usize::MAX);
+    let elements = Elements::up_to(MAX_RESPONSE_ELEMENTS);
     let (rest, _) = check(api_key, Direction::Response, version, body, elements)?;
     rest.expect_end()
 }
