@@ -395,3 +395,42 @@ async fn accepted_records_stay_accepted_while_each_broker_stops_in_turn() {
     assert_eq!(delivered, produced);
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_last_attempt_follows_when_the_member_has_ended_its_other_one() {
+    let broker = TestBroker::start(&[]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 2, &[]).await.unwrap();
+    for (partition, value) in [(0, "a"), (1, "b")] {
+        let records = [record(value)];
+        client
+            .produce("t", partition, Compression::None, &records)
+            .await
+            .unwrap();
+    }
+    let limit = ("share.delivery.count.limit", "2");
+    configure(&broker.address(), &[EARLIEST_FIRST, limit]).await;
+    let mut member = member(&broker.address());
+    let mut first_attempts = Vec::new();
+    while first_attempts.len() < 2 {
+        first_attempts.extend(poll(&mut member, 10).await);
+    }
+    for each in &first_attempts {
+        member.acknowledge(each, AcknowledgeType::Release);
+    }
+    member.commit().await.unwrap();
+    let mut last_attempts = Vec::new();
+    for _ in 0..2 {
+        let alone = poll(&mut member, 10).await;
+        assert_eq!((alone.len(), alone[0].delivery_count), (1, 2));
+        for _ in 0..2 {
+            let more = member.poll(10, Duration::from_millis(200)).await;
+            assert!(more.unwrap().is_empty());
+        }
+        member.acknowledge(&alone[0], AcknowledgeType::Accept);
+        member.commit().await.unwrap();
+        last_attempts.extend(values(alone));
+    }
+    last_attempts.sort();
+    assert_eq!(last_attempts, ["a", "b"]);
+}

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use strandline_coordinator::share::{AcquireLimit, ReadBatches, SessionKey, SharePartition};
+use strandline_coordinator::share::{
+    AcquireLimit, BatchSpan, ReadBatches, SessionKey, SharePartition,
+};
 use strandline_log::LogView;
 use strandline_metadata::config::OffsetReset;
 use strandline_node::limits::memory::AnswerMemory;
@@ -33,7 +35,7 @@ use crate::fetch::{RemoteReads, reader_id};
 use strandline_services::coordinators::ShareFetchConfig;
 use strandline_services::coordinators::share::LedShare;
 
-/// Before a fetch asks again whether its member may have a last attempt.
+/// Before a fetch checks again, in memory, whether its member may claim a last attempt.
 const CLAIM_RETRY: Duration = Duration::from_millis(50);
 
 /// A partition of the session that has had no error in this request.
@@ -246,6 +248,10 @@ impl Delivery<'_> {
         let Some(from) = led.change(delivery, next)?.filter(|from| *from < limit) else {
             return Ok(Look::Wait);
         };
+        if self.is_held_back(led, from)? {
+            self.is_claimed = true;
+            return Ok(Look::Wait);
+        }
         let is_first = self.claims.is_empty();
         let request = ReadRequest {
             offsets: from..limit,
@@ -296,6 +302,31 @@ impl Delivery<'_> {
             },
         );
         Ok(Look::Wait)
+    }
+
+    /// Whether the record at `offset` is due for a last attempt that the member cannot get now, so
+    /// that a read would be wasted.
+    fn is_held_back(&self, led: &LedShare, offset: Offset) -> Result<bool, ErrorCode> {
+        if !self
+            .call
+            .services
+            .share
+            .holds_back_last_attempts(self.member)
+        {
+            return Ok(false);
+        }
+        let delivery = &self.config.delivery;
+        let offsets = offset..offset + 1;
+        let record = ReadBatches {
+            offsets: offsets.clone(),
+            batches: vec![BatchSpan {
+                offsets,
+                is_deliverable: true,
+            }],
+        };
+        led.change(delivery, |share| {
+            share.offers_last_attempt(&record, delivery)
+        })
     }
 
     /// Also returns the next available offset. `None` if the first record must wait: a last attempt

@@ -28,6 +28,7 @@ use strandline_coordinator::share::{ShareKey, StateCommand, StateResult};
 use strandline_coordinator::{GroupCoordinator, GroupError, GroupType, Outcome, Response, Token};
 use strandline_types::{Now, TopicIdPartition};
 use strandline_wire::ErrorCode;
+use tokio::time::Instant;
 
 pub use acknowledge::share_acknowledge;
 pub use dead_letters::{AppendDeadLetters, check_dead_letter_topic};
@@ -45,8 +46,10 @@ use super::groups::home_in;
 
 /// Commands of one request that run at once.
 const CONCURRENT_COMMANDS: usize = 256;
-/// For all commands of one request. A group is locked for longer than this during a change of its state.
+/// For the commands of one step of a request.
 const COMMANDS_TIMEOUT: Duration = Duration::from_secs(10);
+/// For all steps of a change of a group's state, which locks the group for 30 s.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn check_enabled(services: &Services) -> Result<(), GroupError> {
     services.groups.cluster().check_enabled(GroupType::Share)
@@ -74,19 +77,45 @@ async fn on_coordinators(
     group: &str,
     commands: Vec<(TopicIdPartition, StateCommand)>,
 ) -> Vec<(TopicIdPartition, StateResult)> {
-    let began = tokio::time::Instant::now();
-    let results = futures::stream::iter(commands).map(|(partition, command)| async move {
-        let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
-        let Some(left) = COMMANDS_TIMEOUT.checked_sub(began.elapsed()) else {
-            return (partition, unavailable);
-        };
+    on_coordinators_until(services, group, commands, Instant::now() + COMMANDS_TIMEOUT).await
+}
+
+/// As [`on_coordinators`], for one of several steps that share a deadline.
+async fn on_coordinators_until(
+    services: &Services,
+    group: &str,
+    commands: Vec<(TopicIdPartition, StateCommand)>,
+    deadline: Instant,
+) -> Vec<(TopicIdPartition, StateResult)> {
+    let execute = |partition, command: StateCommand| async move {
         let key = ShareKey {
             group: group.to_owned(),
             partition,
         };
-        let executing = services.share.states.execute(&key, command);
-        let result = tokio::time::timeout(left, executing).await;
-        (partition, result.unwrap_or(unavailable))
+        services.share.states.execute(&key, command).await
+    };
+    run_step(commands, deadline, execute).await
+}
+
+/// Starts no command after the deadline.
+async fn run_step<F: Future<Output = StateResult>>(
+    commands: Vec<(TopicIdPartition, StateCommand)>,
+    deadline: Instant,
+    execute: impl Fn(TopicIdPartition, StateCommand) -> F,
+) -> Vec<(TopicIdPartition, StateResult)> {
+    let deadline = deadline.min(Instant::now() + COMMANDS_TIMEOUT);
+    let results = futures::stream::iter(commands).map(|(partition, command)| {
+        let executing = (Instant::now() < deadline).then(|| execute(partition, command));
+        async move {
+            let result = match executing {
+                Some(executing) => tokio::time::timeout_at(deadline, executing).await.ok(),
+                None => None,
+            };
+            (
+                partition,
+                result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)),
+            )
+        }
     });
     results.buffered(CONCURRENT_COMMANDS).collect().await
 }
@@ -97,4 +126,34 @@ fn succeeded(results: &[(TopicIdPartition, StateResult)]) -> Partitions {
         .filter(|(_, result)| result.is_ok())
         .map(|(partition, _)| *partition)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_step_that_uses_up_the_deadline_of_a_change_is_its_last() {
+        let partition = TopicIdPartition {
+            topic_id: strandline_types::TopicId(uuid::Uuid::nil()),
+            partition: 0,
+        };
+        let deadline = Instant::now() + Duration::from_millis(50);
+        let is_started = Cell::new(false);
+        let hang = |_, _| {
+            is_started.set(true);
+            std::future::pending()
+        };
+        for _ in 0..2 {
+            is_started.set(false);
+            let results = run_step(vec![(partition, StateCommand::Summary)], deadline, hang).await;
+            assert_eq!(
+                results,
+                [(partition, Err(ErrorCode::CoordinatorNotAvailable))]
+            );
+        }
+        assert!(!is_started.get());
+    }
 }

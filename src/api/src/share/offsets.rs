@@ -21,8 +21,11 @@ use strandline_wire::share::{
     PartitionOffset, RequestedOffsets, RequestedTopic, TopicOffsets,
 };
 use strandline_wire::share_state::InitializeState;
+use tokio::time::Instant;
 
-use super::{check_enabled, group_step, on_coordinators, succeeded};
+use super::{
+    CHANGE_TIMEOUT, check_enabled, group_step, on_coordinators, on_coordinators_until, succeeded,
+};
 use crate::failure::WithError;
 use crate::groups::{home, home_in};
 use crate::look_up::topic_key;
@@ -282,6 +285,8 @@ async fn alter(
     offsets: BTreeMap<TopicIdPartition, i64>,
 ) -> Result<BTreeMap<TopicIdPartition, StateResult>, GroupError> {
     check_group(services, group)?;
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    let step = |commands| on_coordinators_until(services, group, commands, deadline);
     let partitions = offsets.keys().copied().collect();
     let partitions = group_step(services, group, |c, token, id, now| {
         c.begin_share_alteration(token, id, partitions, now)
@@ -290,7 +295,7 @@ async fn alter(
     let summaries = partitions
         .iter()
         .map(|partition| (*partition, StateCommand::Summary));
-    let summaries = on_coordinators(services, group, summaries.collect()).await;
+    let summaries = step(summaries.collect()).await;
     let commands = summaries.iter().zip(offsets.values()).filter_map(
         |((partition, summary), &start_offset)| {
             let state_epoch = summary.as_ref().ok()?.state_epoch.saturating_add(1);
@@ -302,7 +307,7 @@ async fn alter(
             Some((*partition, StateCommand::Initialize(state)))
         },
     );
-    let results = on_coordinators(services, group, commands.collect()).await;
+    let results = step(commands.collect()).await;
     let done = succeeded(&results);
     // The read ties each offset to the present log, so that an unclean election is noticed. The
     // leader's own read does so if this one fails.
@@ -314,10 +319,7 @@ async fn alter(
     let announcing = services
         .share
         .announce_reset(group, Vec::from_iter(partitions));
-    let (_, unaware) = tokio::join!(
-        on_coordinators(services, group, reads.collect()),
-        announcing
-    );
+    let (_, unaware) = tokio::join!(step(reads.collect()), announcing);
     group_step(services, group, move |c, token, id, _| {
         c.finish_share_alteration(token, id, &done)
     })
@@ -398,6 +400,7 @@ async fn delete_states(
     group: &str,
     topics: Option<BTreeSet<TopicId>>,
 ) -> Result<BTreeSet<TopicId>, GroupError> {
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
     let partitions = group_step(&call.services, group, move |c, token, id, now| {
         c.begin_share_deletion(token, id, topics.as_ref(), now)
     })
@@ -405,7 +408,7 @@ async fn delete_states(
     let commands = partitions
         .iter()
         .map(|partition| (*partition, StateCommand::Delete));
-    let results = on_coordinators(&call.services, group, commands.collect())
+    let results = on_coordinators_until(&call.services, group, commands.collect(), deadline)
         .await
         .into_iter();
     let announcing = call

@@ -15,17 +15,55 @@ use strandline_net::Backoff;
 use strandline_replica::partition::Partition;
 use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
+use super::turns::Turns;
 use super::{LedShare, ShareService};
 
 const FIRST_BACK_OFF: Duration = Duration::from_millis(100);
 const LAST_BACK_OFF: Duration = Duration::from_secs(5);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
-/// For one attempt, with its read of either tier.
+/// For the wait for a turn, and again for the attempt with its read of either tier.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Attempts of one broker at a time. Each holds a batch and a connection.
-pub(super) const TURNS: usize = 16;
+const TURNS: usize = 16;
+const TURNS_OF_A_TOPIC: usize = 4;
+/// The other turns stay free for the topics that work, however many topics hang.
+const TURNS_OF_RETRIES: usize = 8;
+
+#[derive(Clone, Copy)]
+enum Attempt {
+    First,
+    Retry,
+}
+
+pub(super) struct WriterTurns {
+    topics: Turns<String>,
+    retries: Semaphore,
+    all: Semaphore,
+}
+
+impl WriterTurns {
+    pub fn new() -> Self {
+        Self {
+            topics: Turns::new(TURNS_OF_A_TOPIC),
+            retries: Semaphore::new(TURNS_OF_RETRIES),
+            all: Semaphore::new(TURNS),
+        }
+    }
+
+    /// The turn lasts until the result is dropped. Cancel safe.
+    async fn take(&self, topic: String, attempt: Attempt) -> impl Send {
+        let of_topic = self.topics.take(topic).await;
+        let of_retries = match attempt {
+            Attempt::First => None,
+            Attempt::Retry => self.retries.acquire().await.ok(),
+        };
+        (of_topic, of_retries, self.all.acquire().await)
+    }
+}
 
 /// The dead letters that one share partition has to write.
 #[non_exhaustive]
@@ -94,10 +132,21 @@ pub(super) async fn write_all(
             .get()
             .and_then(std::sync::Weak::upgrade);
         let writing = writer.ok_or(ErrorCode::NotLeaderOrFollower)?.write(letters);
-        let turn = service.dead_letter_turns.acquire().await;
-        let result = tokio::time::timeout(DEADLINE, writing).await;
-        drop(turn);
-        let result = result.unwrap_or_else(|_| Err(format!("No result within {DEADLINE:?}.")));
+        let attempt = if led.is_blocked.load(Ordering::Relaxed) {
+            Attempt::Retry
+        } else {
+            Attempt::First
+        };
+        let turn = service.dead_letter_turns.take(name.clone(), attempt);
+        let result = match timeout(DEADLINE, turn).await {
+            Ok(_turn) => {
+                let result = timeout(DEADLINE, writing).await;
+                result.unwrap_or_else(|_| Err(format!("No result within {DEADLINE:?}.")))
+            }
+            Err(_) => Err(format!(
+                "Other dead letters have held the writers for {DEADLINE:?}."
+            )),
+        };
         led.is_blocked.store(result.is_err(), Ordering::Relaxed);
         match result {
             Ok(end) => {
@@ -124,5 +173,28 @@ pub(super) async fn write_all(
                 tokio::time::sleep(backoff.next_pause()).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn topics_that_hang_leave_turns_for_the_others() {
+        let turns = WriterTurns::new();
+        let take = |topic: &str, attempt| turns.take(topic.into(), attempt).now_or_never();
+        let first: Vec<_> = (0..100)
+            .filter_map(|_| take("hung", Attempt::First))
+            .collect();
+        let retries = (0..100).filter_map(|topic| take(&topic.to_string(), Attempt::Retry));
+        let retries: Vec<_> = retries.collect();
+        assert_eq!(
+            (first.len(), retries.len()),
+            (TURNS_OF_A_TOPIC, TURNS_OF_RETRIES)
+        );
+        assert!(take("healthy", Attempt::First).is_some());
     }
 }

@@ -16,7 +16,12 @@ use super::peer::{ShareRequest, ShareResponse};
 use super::{ShareService, lock};
 use crate::coordinators::partition_for;
 
+/// For a claim, with the wait for its turn.
 const DEADLINE: Duration = Duration::from_secs(1);
+/// To one coordinator. Each takes a connection.
+pub(super) const CLAIMS_IN_FLIGHT: usize = 4;
+/// After a denial, the member's fetches neither read the record nor claim again for this time.
+const DENIAL_MS: i64 = 500;
 /// A claim outlasts its attempt by this. The member may be about to close, and would then never see
 /// a record that a waiting fetch has acquired on another broker.
 const GRACE_MS: i32 = 2000;
@@ -26,8 +31,8 @@ const CLAIM_BYTES: usize = 200;
 
 #[derive(Default)]
 pub(super) struct LastAttempts {
-    /// The claims of this broker, as a leader.
-    own: BTreeMap<SessionKey, (TopicIdPartition, Claim)>,
+    /// The claims of this broker, as a leader. A denied claim has no partition.
+    own: BTreeMap<SessionKey, (Option<TopicIdPartition>, Claim)>,
     /// The claims of all brokers, for the groups that this broker coordinates.
     granted: BTreeMap<SessionKey, (BrokerId, Claim)>,
     last_number: u64,
@@ -41,6 +46,39 @@ struct Claim {
 }
 
 impl LastAttempts {
+    fn must_wait(&self, member: &SessionKey, now: MonotonicMs) -> bool {
+        let own = self.own.get(member);
+        own.is_some_and(|(_, claim)| now < claim.expires_at)
+    }
+
+    /// The number of the claim that the leader must send; `None` if the member must wait.
+    fn begin(
+        &mut self,
+        member: &SessionKey,
+        partition: TopicIdPartition,
+        duration_ms: i32,
+        now: MonotonicMs,
+    ) -> Option<u64> {
+        if self.must_wait(member, now) {
+            return None;
+        }
+        self.own.retain(|_, (_, claim)| now < claim.expires_at);
+        self.last_number += 1;
+        let claim = Claim {
+            number: self.last_number,
+            expires_at: now.plus_ms(duration_ms.into()),
+        };
+        self.own.insert(member.clone(), (Some(partition), claim));
+        Some(claim.number)
+    }
+
+    fn note_denial(&mut self, member: &SessionKey, now: MonotonicMs) {
+        if let Some((partition, claim)) = self.own.get_mut(member) {
+            *partition = None;
+            claim.expires_at = now.plus_ms(DENIAL_MS);
+        }
+    }
+
     pub fn grant(
         &mut self,
         member: SessionKey,
@@ -67,6 +105,12 @@ impl LastAttempts {
 }
 
 impl ShareService {
+    /// Whether [`Self::begin_last_attempt`] would fail without a request.
+    #[doc(hidden)]
+    pub fn holds_back_last_attempts(&self, member: &SessionKey) -> bool {
+        lock(&self.last_attempts).must_wait(member, monotonic())
+    }
+
     /// Whether the member may get a last attempt from `partition`. If so, the caller must call
     /// [`Self::end_last_attempt`] when the member has no such record.
     pub async fn begin_last_attempt(
@@ -75,37 +119,15 @@ impl ShareService {
         partition: TopicIdPartition,
         duration_ms: i32,
     ) -> bool {
-        let now = monotonic();
-        let number = {
-            let mut attempts = lock(&self.last_attempts);
-            attempts.own.retain(|_, (_, claim)| now < claim.expires_at);
-            if attempts.own.contains_key(member) {
-                return false;
-            }
-            attempts.last_number += 1;
-            let claim = Claim {
-                number: attempts.last_number,
-                expires_at: now.plus_ms(duration_ms.into()),
-            };
-            attempts.own.insert(member.clone(), (partition, claim));
-            claim.number
+        let begun = lock(&self.last_attempts).begin(member, partition, duration_ms, monotonic());
+        let Some(number) = begun else {
+            return false;
         };
-        let request = ShareRequest::Claim(
-            self.claimant(member, number),
-            duration_ms.saturating_add(GRACE_MS),
-        );
-        let is_granted = match self.group_coordinator(&member.group) {
-            Some(coordinator) => matches!(
-                self.states
-                    .connections
-                    .request(coordinator, &request, DEADLINE)
-                    .await,
-                Ok(ShareResponse::Done) | Err(PeerError::Unsupported)
-            ),
-            None => false,
-        };
+        let is_granted = self
+            .claim(member, number, duration_ms.saturating_add(GRACE_MS))
+            .await;
         if !is_granted {
-            self.forget_last_attempt(member);
+            lock(&self.last_attempts).note_denial(member, monotonic());
         }
         is_granted
     }
@@ -114,19 +136,13 @@ impl ShareService {
     pub fn end_last_attempt(&self, member: &SessionKey, partition: TopicIdPartition) {
         let mut attempts = lock(&self.last_attempts);
         let own = attempts.own.get(member).copied();
-        let Some((_, claim)) = own.filter(|(on, _)| *on == partition) else {
+        let Some((_, claim)) = own.filter(|(on, _)| *on == Some(partition)) else {
             return;
         };
         attempts.own.remove(member);
         drop(attempts);
-        if let Some(coordinator) = self.group_coordinator(&member.group) {
-            let request = ShareRequest::Claim(self.claimant(member, claim.number), GRACE_MS);
-            let connections = self.states.connections.clone();
-            // If the request is lost, the claim lasts as long as the lock would have.
-            self.tasks.spawn(async move {
-                drop(connections.request(coordinator, &request, DEADLINE).await);
-            });
-        }
+        // If the request is lost, the claim lasts as long as the lock would have.
+        self.tasks.spawn(self.claim(member, claim.number, GRACE_MS));
     }
 
     /// The coordinator keeps the claim until it expires.
@@ -134,14 +150,34 @@ impl ShareService {
         lock(&self.last_attempts).own.remove(member);
     }
 
-    fn claimant(&self, member: &SessionKey, number: u64) -> super::peer::Claimant {
-        let broker = BrokerId(self.states.node.id());
-        (
+    /// Resolves to whether the coordinator has granted the claim.
+    fn claim(
+        &self,
+        member: &SessionKey,
+        number: u64,
+        duration_ms: i32,
+    ) -> impl Future<Output = bool> + Send + use<> {
+        let claimant = (
             member.group.to_string(),
             member.member_id.to_string(),
-            broker,
+            BrokerId(self.states.node.id()),
             number,
-        )
+        );
+        let request = ShareRequest::Claim(claimant, duration_ms);
+        let coordinator = self.group_coordinator(&member.group);
+        let connections = self.states.connections.clone();
+        let turns = self.claim_turns.clone();
+        async move {
+            let asking = async {
+                let coordinator = coordinator?;
+                let _turn = turns.take(coordinator).await;
+                Some(connections.request(coordinator, &request, DEADLINE).await)
+            };
+            matches!(
+                tokio::time::timeout(DEADLINE, asking).await,
+                Ok(Some(Ok(ShareResponse::Done) | Err(PeerError::Unsupported)))
+            )
+        }
     }
 
     fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
@@ -172,5 +208,24 @@ mod tests {
         assert!(attempts.grant(member("a"), BrokerId(1), 2, 0));
         assert!(attempts.grant(member("a"), BrokerId(2), 3, 60_000));
         assert!(attempts.grant(member("b"), BrokerId(1), 3, 60_000));
+    }
+
+    #[test]
+    fn a_denied_claim_is_repeated_only_after_a_pause() {
+        let member = SessionKey {
+            group: "g".into(),
+            member_id: "a".into(),
+        };
+        let partition = TopicIdPartition {
+            topic_id: strandline_types::TopicId(uuid::Uuid::nil()),
+            partition: 0,
+        };
+        let now = monotonic();
+        let mut attempts = LastAttempts::default();
+        assert_eq!(attempts.begin(&member, partition, 30_000, now), Some(1));
+        attempts.note_denial(&member, now);
+        let claims = [50, DENIAL_MS - 1, DENIAL_MS, 2 * DENIAL_MS]
+            .map(|ms| attempts.begin(&member, partition, 30_000, now.plus_ms(ms)));
+        assert_eq!(claims, [None, None, Some(2), None]);
     }
 }

@@ -7,6 +7,7 @@
 //! | `leader` | one share partition, with the task that loads it, writes it and expires its locks |
 //! | `dead_letters` | the loop of that task that has dead letters written |
 //! | `last_attempts` | keeps the last attempts of two records apart |
+//! | `turns` | limits the requests in flight for each topic or broker |
 //! | `peer` | requests to the leaders of partitions and to group coordinators |
 //! | `states`, `remote` | commands to a share coordinator on this broker or on another |
 //! | `machine`, `cleanup` | the coordinator on the common runtime; its periodic work |
@@ -19,6 +20,7 @@ mod machine;
 mod peer;
 mod remote;
 mod states;
+mod turns;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,9 +30,8 @@ use std::time::Duration;
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::share::{DeliveryConfig, SessionKey, ShareKey, ShareSessions};
 use strandline_replica::partition::Partition;
-use strandline_types::{SharedLogWindow, TopicIdPartition};
+use strandline_types::{BrokerId, SharedLogWindow, TopicIdPartition};
 use strandline_wire::ErrorCode;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -54,9 +55,10 @@ pub struct ShareService {
     /// Records whose dead letters this broker has had written.
     pub dead_letters: AtomicU64,
     pub dead_letter_writer: OnceLock<Weak<dyn DeadLetterWriter>>,
-    dead_letter_turns: Semaphore,
+    dead_letter_turns: dead_letters::WriterTurns,
     dead_letter_failures: SharedLogWindow,
     last_attempts: Mutex<last_attempts::LastAttempts>,
+    claim_turns: Arc<turns::Turns<BrokerId>>,
     groups: Arc<Groups>,
     memory: Arc<GroupMemory>,
     sessions: Mutex<ShareSessions>,
@@ -76,9 +78,10 @@ impl ShareService {
             acknowledged: Default::default(),
             dead_letters: AtomicU64::new(0),
             dead_letter_writer: OnceLock::new(),
-            dead_letter_turns: Semaphore::new(dead_letters::TURNS),
+            dead_letter_turns: dead_letters::WriterTurns::new(),
             dead_letter_failures: SharedLogWindow::new(10, Duration::from_secs(60)),
             last_attempts: Mutex::default(),
+            claim_turns: Arc::new(turns::Turns::new(last_attempts::CLAIMS_IN_FLIGHT)),
             groups,
             memory,
             sessions: Mutex::default(),
