@@ -167,6 +167,24 @@ async fn the_preview_of_a_decommission_changes_nothing_and_fails_as_its_start_wo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_finished_decommission_is_not_cancelled() {
+    let mut cluster = TestCluster::start(1, &[]).await;
+    cluster.add_broker(2).await;
+    let browser = Browser::at(cluster.http_address(1));
+    let broker = json!({"broker": 2});
+    let finished = "/status/operations/decommissions/0/finished";
+    browser.ok("start_decommission", broker.clone()).await;
+    browser
+        .until("describe_cluster", json!({}), finished, json!(true))
+        .await;
+    browser
+        .fails("cancel_decommission", broker, "has already finished")
+        .await;
+    let status = browser.ok("describe_cluster", json!({})).await;
+    assert_eq!(status.pointer(finished), Some(&json!(true)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_read_only_console_serves_nothing_but_views_and_previews() {
     let broker = TestBroker::start(&[("strandline.console.read.only", "true")]).await;
     append(&broker, "t", &[record(None, Some(b"v"), &[])]).await;

@@ -44,7 +44,16 @@ impl UserClient {
         Ok(json!({}))
     }
 
+    /// A page may be older than the end of the decommission. Only the command lets a broker return.
     pub async fn cancel_decommission(self, query: BrokerQuery) -> Reply {
+        let operations = self.balancer(Alter)?.operations().await;
+        let mut all = operations.decommissions.iter();
+        if all.any(|one| one.broker == query.broker && one.finished) {
+            return Err(ConsoleError::Invalid(format!(
+                "The decommission of broker {0} has already finished. To let the broker register again, run `strandline cluster decommission {0} --cancel`.",
+                query.broker
+            )));
+        }
         self.commit(BalancingCommand::CancelDecommission(BrokerId(query.broker)))
             .await
     }

@@ -28,19 +28,26 @@ pub async fn run(arguments: Decommission) -> Result<(), String> {
     let method = if arguments.cancel { "DELETE" } else { "POST" };
     let broker = id.to_string();
     let parameters = [("broker", Some(broker.as_str()))];
-    let mut operations = pages
-        .call(method, "/cluster/decommission", &parameters)
-        .await?;
     let own = |operations: &Operations| {
         let mut all = operations.decommissions.iter();
         all.find(|progress| progress.broker == *id).cloned()
     };
+    let had_finished = arguments.cancel && {
+        let before = pages.call("GET", "/cluster/operations", &[]).await?;
+        own(&before).is_some_and(|progress| progress.finished)
+    };
+    let mut operations = pages
+        .call(method, "/cluster/decommission", &parameters)
+        .await?;
     if !arguments.no_wait && !arguments.cancel {
         let progress =
             |operations: &Operations| own(operations).filter(|p| !p.finished).map(|p| line(&p));
         operations = follow(pages, operations, progress).await?;
     }
     let outcome = match own(&operations) {
+        _ if had_finished => format!(
+            "The decommission of broker {id} had already finished. The broker may now register again, without its replicas and its vote."
+        ),
         _ if arguments.cancel => format!("The decommission of broker {id} is cancelled."),
         None => return Err(format!("the decommission of broker {id} was cancelled")),
         Some(progress) if progress.finished => {
