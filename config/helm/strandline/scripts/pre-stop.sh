@@ -9,13 +9,26 @@ if [ "$1" = controller ]; then
     # A controller outside a working quorum protects nothing, and its restart may be the repair.
     strandline health --http "$4-$number.$5:9644" --command-config /etc/strandline/admin.properties || exit 0
 fi
+# The name of Kubernetes' own Service resolves whenever the DNS works.
+api=kubernetes.default.svc.${5#*.*.svc.}
 # The Service's name vanishes when the release is uninstalled. Then no other pod will return.
 (
     misses=0
     while kill -0 $$; do
         sleep 3
-        if getent hosts "$5"; then misses=0; else misses=$((misses + 1)); fi
+        if ! getent hosts "$5" && getent hosts "$api"; then misses=$((misses + 1)); else misses=0; fi
         [ $misses -lt 10 ] || kill $$
     done
 ) >/dev/null 2>&1 </dev/null &
-exec strandline cluster can-stop "$id" --wait --timeout "$2" --http "$3" --command-config /etc/strandline/admin.properties
+left=${2%s}
+deadline=$(($(date +%s) + left))
+trap 'kill $!; exit 143' TERM
+while :; do
+    strandline cluster can-stop "$id" --wait --timeout "${left}s" --http "$3" --command-config /etc/strandline/admin.properties &
+    wait $!
+    status=$?
+    left=$((deadline - $(date +%s)))
+    # The command fails when no broker has responded for a minute, which proves nothing without the DNS.
+    if [ $status != 1 ] || [ $left -le 0 ] || getent hosts "$api" >/dev/null; then exit $status; fi
+    sleep 1
+done

@@ -1,5 +1,8 @@
-//! `strandline cluster` against two processes.
+//! `strandline cluster` against two processes, and the wait of a pod for `can-stop`.
 
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use serde_json::Value;
@@ -79,7 +82,8 @@ fn a_broker_is_added_missed_and_decommissioned() {
         code == 0 && text.contains("Broker 2 is decommissioned"),
         "{text}"
     );
-    assert_eq!(cluster(&["decommission", "2", "--cancel"]).0, 0);
+    let (code, text) = cluster(&["decommission", "2", "--cancel"]);
+    assert!(code == 0 && text.contains("had already finished"), "{text}");
     status_is(0, "2        up");
     drop(second);
     let (code, text) = cluster(&["can-stop", "1", "--alone", "--wait", "--timeout", "1s"]);
@@ -88,4 +92,76 @@ fn a_broker_is_added_missed_and_decommissioned() {
         "{text}"
     );
     status_is(3, "broker 2 is down");
+}
+
+#[test]
+fn can_stop_recognises_a_controller_whatever_the_words_of_its_error() {
+    let controller = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let http = format!("--http={}", controller.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in controller.incoming().flatten() {
+            let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+            head.find(String::is_empty);
+            let body = r#"{"reason":"ask a broker"}"#;
+            let _ = write!(
+                stream,
+                "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}"
+            );
+        }
+    });
+    let error = Node::new()
+        .run(&["cluster", "can-stop", "1", &http])
+        .unwrap_err();
+    assert!(
+        error.contains("ask a broker") && !error.contains("has no node"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_pod_waits_through_a_dns_outage_but_not_after_an_uninstall() {
+    const SERVICE: &str = "s-pods.space.svc.cluster.local";
+    let node = Node::new();
+    fs::create_dir(node.path("bin")).unwrap();
+    // The first `can-stop` finds no broker, and the second one waits.
+    for (program, script) in [
+        ("getent", r#"echo "$2" >>lookups; grep -qx "$2" names"#),
+        ("sleep", "exec /bin/sleep 0.01"),
+        (
+            "strandline",
+            "[ -e failed ] && touch waits && exec /bin/sleep 600; touch failed; exit 1",
+        ),
+    ] {
+        let path = node.path("bin").join(program);
+        fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    fs::write(node.path("names"), "").unwrap();
+    let script = include_str!("../../../../config/helm/strandline/scripts/pre-stop.sh");
+    let hook = Command::new("/bin/sh")
+        .args([
+            "-c",
+            script,
+            "pre-stop.sh",
+            "broker",
+            "600s",
+            "brokers",
+            "prefix",
+            SERVICE,
+        ])
+        .env("POD_NAME", "s-broker-0")
+        .env(
+            "PATH",
+            format!("{}:/usr/bin:/bin", node.path("bin").display()),
+        )
+        .current_dir(node.path(""))
+        .spawn();
+    let hook = std::cell::RefCell::new(hook.unwrap());
+    eventually("the outage has lasted for 30 look-ups", || {
+        assert_eq!(hook.borrow_mut().try_wait().unwrap(), None);
+        let lookups = fs::read_to_string(node.path("lookups")).ok()?;
+        (lookups.matches(SERVICE).count() > 30 && node.path("waits").exists()).then_some(())
+    });
+    fs::write(node.path("names"), "kubernetes.default.svc.cluster.local\n").unwrap();
+    eventually("the wait ends", || hook.borrow_mut().try_wait().unwrap());
 }

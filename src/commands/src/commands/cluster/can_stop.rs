@@ -118,10 +118,14 @@ impl CanStop {
                 let status = self.pages.call_at(address, "GET", "/cluster/status", &[]);
                 from_status(&status.await.map_err(Failure::Unavailable)?, self.id)
             }
-            (404, Some(reason)) if reason.contains("controller only") => {
-                Err(Failure::Unavailable(format!("{address}: {reason}")))
+            // A controller responds with 404 to every route of the cluster, and a broker only to an unknown id.
+            (404, Some(reason)) => {
+                Err(match self.pages.get(address, "/cluster/operations").await {
+                    Ok((200, _)) => unknown_node(self.id),
+                    Ok(_) => Failure::Unavailable(format!("{address}: {reason}")),
+                    Err(error) => Failure::Unavailable(error),
+                })
             }
-            (404, Some(_)) => Err(unknown_node(self.id)),
             (400..500, Some(reason)) => Err(Failure::Rejected(format!(
                 "{address}: {reason} (HTTP status {status})"
             ))),
