@@ -76,7 +76,7 @@ class Kubelet:
 
     def publish_names(self):
         """A pod keeps its name without its Service, as in its own hosts file. The length is fixed, so no reader finds the file empty."""
-        services, lines = self.plane.list("services"), ["127.0.0.1 localhost"]
+        services, lines = self.plane.list("services"), ["127.0.0.1 localhost", "127.0.0.1 kubernetes.default.svc.cluster.local"]
         for name, worker in list(self.workers.items()):
             sandbox, subdomain = worker.sandbox, worker.spec.get("subdomain")
             annotations = services.get(name, {}).get("metadata", {}).get("annotations", {})
