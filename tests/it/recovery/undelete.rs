@@ -246,8 +246,10 @@ async fn the_reads_of_an_undelete_do_not_grow_with_earlier_deletions() {
     }
     let young = filled(&broker, "replaced", &[], 3).await;
     let mut warnings = Vec::new();
-    for (topic, values, points) in [("old", old, 2), ("replaced", young, 6)] {
+    for (topic, values, points) in [("old", old, 2), ("replaced", young, 8)] {
         delete_topic(&broker.address(), topic).await;
+        take_point(&broker.http_address()).await;
+        // The topic counts as saved before this one begins, so the undelete takes no further one.
         take_point(&broker.http_address()).await;
         let before = s3.count("GET", ".complete");
         warnings
@@ -296,5 +298,195 @@ async fn the_retention_of_stray_directories_spares_the_log_of_a_deleted_topic() 
     serve(&mut broker, "other").await;
     post(&broker, "/tier/undelete?topic=t").await;
     assert!(values_of(&broker, "t").await == values);
+    broker.stop().await;
+}
+
+/// Deletes a topic `t` twice. Returns the records of both, and the ending of the key of the only
+/// restore point that has the second.
+async fn deleted_twice(broker: &TestBroker, s3: &S3Server) -> ([Vec<Bytes>; 2], String) {
+    take_point(&broker.http_address()).await;
+    let mut values = [Vec::new(), Vec::new()];
+    for (values, count) in values.iter_mut().zip([5, 3]) {
+        *values = filled(broker, "t", &[], count).await;
+        delete_topic(&broker.address(), "t").await;
+        take_point(&broker.http_address()).await;
+    }
+    let keys = s3.keys().into_iter();
+    let newest = keys.filter(|key| key.ends_with(".complete")).max().unwrap();
+    (values, newest.rsplit('/').next().unwrap().to_owned())
+}
+
+/// The reason for which an undelete of `t` fails.
+async fn refusal(broker: &TestBroker) -> String {
+    let (status, body) = request(&broker.http_address(), "POST /tier/undelete?topic=t", "").await;
+    assert_ne!(status, 200, "{body}");
+    body["reason"].as_str().unwrap().to_owned()
+}
+
+/// Undeletes the first topic that a message names, as `u`, and returns its records.
+async fn named_topic(broker: &TestBroker, message: &str) -> Vec<Bytes> {
+    let (_, rest) = message.split_once("--topic-id=").unwrap();
+    let id = rest.split(';').next().unwrap();
+    let path = format!("/tier/undelete?topic=t&to=u&topic_id={id}");
+    post(broker, &path).await;
+    values_of(broker, "u").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_topic_of_the_name_does_not_stand_in_for_one_whose_restore_point_is_lost() {
+    for lose in [S3Server::remove, S3Server::corrupt] {
+        let s3 = S3Server::start().await;
+        let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+        let ([first, _], newest) = deleted_twice(&broker, &s3).await;
+        lose(&s3, &newest);
+        let reason = refusal(&broker).await;
+        assert!(reason.contains(&newest), "{reason}");
+        assert_eq!(named_topic(&broker, &reason).await, first);
+        broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelete_still_knows_of_a_lost_restore_point_after_a_repair() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let ([first, _], newest) = deleted_twice(&broker, &s3).await;
+    s3.corrupt(&newest);
+    let faults = super::scrub::scrub(&broker, "POST").await.faults;
+    assert!(faults.len() == 1 && faults[0].repaired_from.is_some());
+    // Expiries follow the interval. Each lists the tail bundles when it has dealt with the restore points.
+    set(&broker, BROKER_RESOURCE, "", &[(INTERVAL, "100")]).await;
+    eventually("the corrupt object is deleted", || async {
+        (!s3.keys().iter().any(|key| key.ends_with(&newest))).then_some(())
+    })
+    .await;
+    let listings = || {
+        let requests = s3.requests().into_iter();
+        requests
+            .filter(|(_, one)| one.contains("bundles%2F"))
+            .count()
+    };
+    let before = listings();
+    eventually("the expiry has ended", || async {
+        (listings() > before).then_some(())
+    })
+    .await;
+    let reason = refusal(&broker).await;
+    assert_eq!(named_topic(&broker, &reason).await, first);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelete_fails_while_the_store_does_not_return_the_last_topic() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let ([_, second], newest) = deleted_twice(&broker, &s3).await;
+    for object in [&newest[..], "/bundles/"] {
+        s3.inject("GET", object, u32::MAX, Fault::Forbidden);
+        let reason = refusal(&broker).await;
+        assert!(reason.contains("AccessDenied"), "{reason}");
+        s3.heal();
+    }
+    post(&broker, "/tier/undelete?topic=t").await;
+    assert_eq!(values_of(&broker, "t").await, second);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_topic_of_the_name_does_not_stand_in_for_one_whose_base_is_lost() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    take_point(&broker.http_address()).await;
+    let first = filled(&broker, "t", &[], 5).await;
+    delete_topic(&broker.address(), "t").await;
+    take_point(&broker.http_address()).await;
+    filled(&broker, "many", &TINY_SEGMENTS[..2], 600).await;
+    wait_for_offset(&broker, "many", LATEST_TIERED, 589).await;
+    let copies = eventually("a restore point has a base", || async {
+        take_point(&broker.http_address()).await;
+        let bundles = listed(&broker, "bundles");
+        let contents: Vec<_> = bundles.iter().map(|path| fs::read(path).ok()).collect();
+        let is_copy = |own: &Option<Vec<u8>>| contents.iter().filter(|one| *one == own).count() > 1;
+        let all = bundles.iter().zip(&contents);
+        let copies: Vec<_> = all.filter(|(_, own)| is_copy(own)).collect();
+        let copies: Vec<_> = copies.into_iter().map(|(path, _)| path.clone()).collect();
+        (!copies.is_empty()).then_some(copies)
+    })
+    .await;
+    filled(&broker, "t", &[], 3).await;
+    delete_topic(&broker.address(), "t").await;
+    take_point(&broker.http_address()).await;
+    for copy in copies {
+        fs::write(copy, "corrupt").unwrap();
+    }
+    let reason = refusal(&broker).await;
+    assert_eq!(named_topic(&broker, &reason).await, first);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_topic_whose_replica_comes_late_does_not_stand_in_for_the_last() {
+    let tier = SharedTier::default();
+    let properties = tier.properties(&[ON_REQUEST, ("default.replication.factor", "1")]);
+    let mut cluster = TestCluster::start(3, &properties).await;
+    take_point(&cluster.http_address(1)).await;
+    let mut late = None;
+    for records in [5, 3] {
+        let mut client = cluster.client(cluster.any()).await;
+        eventually("the name is free", || async {
+            let image = cluster.quorum(cluster.any()).image();
+            image.topic("t").is_none().then_some(())
+        })
+        .await;
+        client.create_topic("t", 1, &[]).await.unwrap();
+        numbered::send(&cluster, "t", 0..records).await;
+        if late.is_none() {
+            let leader = cluster.partition("t", 0).await.unwrap().leader;
+            cluster.stop(leader).await;
+            late = Some(leader);
+        }
+        delete_topic(&cluster.address(cluster.any()), "t").await;
+    }
+    let unsaved = |cluster: &TestCluster| {
+        let image = cluster.quorum(cluster.any()).image();
+        image.unsaved_topics().count()
+    };
+    eventually("the last topic is saved", || async {
+        next_point(&cluster).await;
+        (unsaved(&cluster) == 1).then_some(())
+    })
+    .await;
+    cluster.resume(late.unwrap()).await;
+    eventually("the first topic is saved", || async {
+        next_point(&cluster).await;
+        (unsaved(&cluster) == 0).then_some(())
+    })
+    .await;
+    undelete(&cluster, "topic=t").await;
+    assert_eq!(
+        numbered::read(&cluster, "t").await,
+        numbered::expected(0..3)
+    );
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_search_for_earlier_topics_skips_the_life_of_the_last() {
+    let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+    take_point(&broker.http_address()).await;
+    let first = filled(&broker, "t", &[], 5).await;
+    delete_topic(&broker.address(), "t").await;
+    take_point(&broker.http_address()).await;
+    let second = filled(&broker, "t", &[], 3).await;
+    for _ in 0..10 {
+        filled(&broker, "other", &[], 0).await;
+        delete_topic(&broker.address(), "other").await;
+        take_point(&broker.http_address()).await;
+    }
+    delete_topic(&broker.address(), "t").await;
+    let report = post(&broker, "/tier/undelete?topic=t").await;
+    assert_eq!(values_of(&broker, "t").await, second);
+    assert_eq!(report["warnings"].as_array().unwrap().len(), 1, "{report}");
+    let warning = report["warnings"][0].as_str().unwrap();
+    assert_eq!(named_topic(&broker, warning).await, first);
     broker.stop().await;
 }

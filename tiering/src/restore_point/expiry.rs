@@ -67,6 +67,20 @@ pub fn expired_points(
     expired.chain(superseded).map(|point| point.id).collect()
 }
 
+/// The restore points that may have been the last with a deleted topic, and have expired before an
+/// older one of that kind, as a lost one does in a repair. Their entries stay as long as the older
+/// one, so that an undelete does not take an earlier topic of a name for the last.
+#[doc(hidden)]
+pub fn dropped_points(recovery: &RecoveryImage) -> impl Iterator<Item = &PointEntry> {
+    // An attempt that has failed has no upload number.
+    let was_finished = |point: &PointEntry| point.newest_upload != u64::MAX;
+    recovery
+        .points()
+        .filter(|point| point.precedes_deletion)
+        .skip_while(|point| !point.is_finished())
+        .filter(move |point| point.state == PointState::Expired && was_finished(point))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpiryStep {
     /// Fails unless the prefix belongs to this quorum.
@@ -91,11 +105,13 @@ pub fn expiry_steps(recovery: &RecoveryImage) -> Vec<ExpiryStep> {
             ..PointKey::of(point)
         })
     });
+    let dropped: BTreeSet<_> = dropped_points(recovery).map(|point| point.id).collect();
+    let ids = expired.iter().map(|point| point.id);
     let mut steps = vec![
         ExpiryStep::VerifyOwner,
         ExpiryStep::DeleteObjects(keys.collect()),
         ExpiryStep::VerifyOwner,
-        ExpiryStep::Forget(expired.iter().map(|point| point.id).collect()),
+        ExpiryStep::Forget(ids.filter(|id| !dropped.contains(id)).collect()),
     ];
     steps.retain(|step| {
         !(expired.is_empty()

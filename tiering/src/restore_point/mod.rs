@@ -24,9 +24,13 @@ mod unknown;
 pub use attempt::{Capture, Draft, PauseReport, is_opted_out};
 pub use base::{BasePart, MetadataBase};
 pub use checks::{BundleCheck, LostRuns, lost_runs, newest_objects, probe};
+#[doc(hidden)]
+pub use expiry::dropped_points;
 pub use expiry::{ExpiryStep, expired_points, expiry_steps, unneeded_tail_bundles};
 pub(crate) use format::{BUNDLES, POINTS};
 pub use format::{PointKey, PointObject, RestorePoint, TailBundleId, without_secrets};
+#[doc(hidden)]
+pub use objects::read_base;
 pub use objects::{
     ObjectError, delete_points, list_points, list_tail_bundles, object_size, read_base_copy,
     read_point, read_point_object, read_range, read_run, remove_staged_points, stored_bytes,

@@ -182,10 +182,19 @@ pub async fn read_point(
     store: &RemoteStore,
     key: PointKey,
 ) -> Result<(PointObject, RestorePoint), ObjectError> {
-    let (object, mut point) = read_point_object(store, key).await?;
+    let (object, point) = read_point_object(store, key).await?;
+    Ok((object, read_base(store, point).await?))
+}
+
+/// Makes the image of a restore point whole.
+#[doc(hidden)]
+pub async fn read_base(
+    store: &RemoteStore,
+    mut point: RestorePoint,
+) -> Result<RestorePoint, ObjectError> {
     let mut parts = Vec::new();
     for part in point.base() {
-        let mut read = Err(ObjectError::Corrupt(key.object()));
+        let mut read = Err(ObjectError::Corrupt(point.key.object()));
         for copy in &part.copies {
             // A copy that cannot be read now may be intact.
             read = match (read_base_copy(store, &part, *copy).await, read) {
@@ -199,7 +208,7 @@ pub async fn read_point(
         parts.push(read?);
     }
     point.join_base(&parts);
-    Ok((object, point))
+    Ok(point)
 }
 
 pub async fn read_base_copy(

@@ -54,6 +54,15 @@ impl Source {
         is_wanted: impl Fn(TopicId) -> bool,
     ) -> Result<Option<Self>, RecoveryError> {
         let (_, point) = read_point(store, key).await?;
+        Self::of(point, name, is_wanted)
+    }
+
+    /// As [`Self::read`], from a restore point with its base.
+    pub fn of(
+        point: RestorePoint,
+        name: &str,
+        is_wanted: impl Fn(TopicId) -> bool,
+    ) -> Result<Option<Self>, RecoveryError> {
         let image = decode_image(&point.image)?;
         let existing = image.topic(name).filter(|topic| is_wanted(topic.id));
         let existing = existing.map(|topic| (topic.clone(), image.topic_configs(name).clone()));
@@ -70,19 +79,6 @@ impl Source {
             configs,
             is_deleted,
         }))
-    }
-
-    /// All topics of the restore point that have or had this topic's name, the newest first.
-    pub fn namesakes(&self) -> Vec<TopicId> {
-        let name = &*self.topic.name;
-        let mut unsaved: Vec<_> = self.image.unsaved_topics().collect();
-        unsaved.retain(|topic| topic.name == name);
-        unsaved.sort_by_key(|topic| Reverse(topic.number));
-        let existing = self.image.topic(name).map(|topic| topic.id);
-        existing
-            .into_iter()
-            .chain(unsaved.iter().map(|topic| topic.id))
-            .collect()
     }
 
     /// The partitions that may have had further records before the topic's deletion.
@@ -190,6 +186,18 @@ impl Source {
         }
         Ok(committed)
     }
+}
+
+/// All topics of the image that have or had this name, the newest first.
+pub(super) fn namesakes(image: &ClusterImage, name: &str) -> Vec<TopicId> {
+    let mut unsaved: Vec<_> = image.unsaved_topics().collect();
+    unsaved.retain(|topic| topic.name == name);
+    unsaved.sort_by_key(|topic| Reverse(topic.number));
+    let existing = image.topic(name).map(|topic| topic.id);
+    existing
+        .into_iter()
+        .chain(unsaved.iter().map(|topic| topic.id))
+        .collect()
 }
 
 /// By producer id. Skips the records that a coordinator skips.
