@@ -31,8 +31,10 @@ pub enum RemoteLogError {
     Overtaken,
     #[error("remote segment {0} is corrupt: {1}")]
     Corrupt(RemoteLogSegmentId, String),
-    #[error("eviction needs strandline.version 4, and a prefix that is known to be this cluster's")]
+    #[error("eviction needs strandline.version 4")]
     NoEviction,
+    #[error("nothing is evicted, because {0}")]
+    EvictionBlocked(String),
     #[error("the controller has not recorded that the earlier records are only in the bucket")]
     EvictionNotCommitted,
     /// The error of a bundle, for each of its partitions.

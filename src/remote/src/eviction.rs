@@ -224,8 +224,11 @@ impl Evictor<'_> {
     ) -> Result<usize, RemoteLogError> {
         let RemoteLogManager { node, tier, .. } = self.manager;
         let partitions = &self.manager.partitions;
-        if node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 || !tier.is_owned() {
+        if node.quorum.image().feature_level(STRANDLINE_VERSION) < LEVEL_4 {
             return Err(RemoteLogError::NoEviction);
+        }
+        if let Some(obstacle) = tier.obstacle() {
+            return Err(RemoteLogError::EvictionBlocked(obstacle));
         }
         self.failed.retain(|_, (until, _)| *until > Instant::now());
         tiered.retain(|partition| !self.failed.contains_key(&partition.key()));

@@ -19,7 +19,7 @@ use strandline_quorum::Quorum;
 use strandline_tiering::cache::DiskCacheError;
 use strandline_tiering::governor::Governor;
 use strandline_tiering::ownership::ADOPT_SETTING;
-use strandline_tiering::store::{RemoteStore, StoreError};
+use strandline_tiering::store::{RemoteStore, StoreError, store_setting};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -46,8 +46,9 @@ pub enum OpenTierError {
     #[error("remote.log.storage.system.enable: {0}")]
     TieredTopics(String),
     #[error(
-        "strandline.remote.store.{0}.url: must be set, because segments may lie in that store; where none does, delete the \
+        "{setting}: must be set, because segments may lie in that store; where none does, delete the \
          brokers' dynamic value {key}, and again if a running broker that still has the store sets it anew",
+        setting = store_setting(Some(.0), "url"),
         key = remote_store_key(Some(.0))
     )]
     Forgotten(String),

@@ -17,7 +17,7 @@ use strandline_tiering::marker::{
     MarkerError, OwnerListener, list_prefix, read_marks, write_generation_with, write_marker,
 };
 use strandline_tiering::ownership::{Effect, Event, OwnershipCheck, Purpose, StoreSettings};
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::{ObjectKey, PrefixChange};
 use thiserror::Error;
 use uuid::Uuid;
@@ -39,8 +39,15 @@ const WRITE_PAUSE_MS: Range<u64> = 1_000..2_000;
 #[derive(Debug, Error)]
 pub enum OwnershipError {
     /// The prefix belongs to another quorum, or the properties name the wrong place.
-    #[error("strandline.remote.store.url: {place}: {reason}")]
-    Refused { place: String, reason: String },
+    #[error("{setting}: {place}: {reason}")]
+    Refused {
+        setting: String,
+        place: String,
+        reason: String,
+    },
+    /// No check has passed yet, for this reason.
+    #[error("{0}")]
+    NotInUse(String),
     #[error(transparent)]
     Marker(#[from] MarkerError),
     #[error("the metadata quorum: {0}")]
@@ -88,6 +95,12 @@ pub async fn confirmed_image(
     recheck(store, id, quorum, Purpose::Renew).await
 }
 
+/// Fails with the reason if the broker does not use the prefix. Sends no request.
+pub(crate) fn require_owned(store: &RemoteStore) -> Result<(), OwnershipError> {
+    let obstacle = store.obstacle().map(OwnershipError::NotInUse);
+    obstacle.map_or(Ok(()), Err)
+}
+
 /// Checks a prefix that the broker uses. A conflict stops every broker of the cluster from using it.
 pub async fn recheck(
     store: &RemoteStore,
@@ -95,12 +108,7 @@ pub async fn recheck(
     quorum: &Quorum,
     purpose: Purpose,
 ) -> Result<Arc<ClusterImage>, OwnershipError> {
-    if !store.is_owned() {
-        return Err(OwnershipError::Refused {
-            place: store.place().to_owned(),
-            reason: "the prefix is not known to be this quorum's".to_owned(),
-        });
-    }
+    require_owned(store)?;
     let checked = check(store, id, quorum, purpose, "", SETTLE).await;
     if let Err(error @ OwnershipError::Refused { .. }) = &checked {
         store.clear_owned();
@@ -171,10 +179,10 @@ pub(crate) async fn check(
                 return Ok(image);
             }
             Effect::Refuse(refusal) => {
-                let setting = id.map(|id| format!(" (set by strandline.remote.store.{id}.url)"));
                 return Err(OwnershipError::Refused {
+                    setting: store_setting(id, "url"),
                     place: place.to_owned(),
-                    reason: format!("{refusal}{}", setting.unwrap_or_default()),
+                    reason: refusal.to_string(),
                 });
             }
         };

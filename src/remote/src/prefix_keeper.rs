@@ -55,8 +55,8 @@ struct Renewal {
 }
 
 impl PrefixKeeper {
-    /// Runs until the task is aborted. `first` gets an error if the start must end, unless the start
-    /// has stopped waiting.
+    /// Runs until the task is aborted, or `first` has taken an error that ends the start. A start
+    /// that has stopped waiting takes none.
     pub async fn run(self, first: oneshot::Sender<Result<(), OpenTierError>>) {
         let before = self.quorum.image();
         if before.recovery().is_read_only() {
@@ -70,10 +70,15 @@ impl PrefixKeeper {
         };
         let unreported = match outcome {
             Err(error) if is_used && !is_refusal(&error) => {
+                self.note_obstacle(&error);
                 let _ = first.send(Ok(()));
                 Err(error)
             }
-            outcome => first.send(outcome).or_else(|unsent| unsent),
+            Err(error) => match first.send(Err(error)) {
+                Ok(()) => return,
+                Err(unsent) => unsent,
+            },
+            Ok(()) => first.send(Ok(())).or(Ok(())),
         };
         if let Err(error) = unreported {
             self.report(&error);
@@ -87,6 +92,8 @@ impl PrefixKeeper {
             self.report(&error.into());
             sleep(MAX_BACKOFF).await;
         }
+        let reason = "the cluster was restored with --read-only";
+        self.store.note_obstacle(reason.into());
         let _ = first.send(Ok(()));
     }
 
@@ -106,7 +113,8 @@ impl PrefixKeeper {
         let began = Instant::now();
         let mut may_retry_denial = self.patience >= ROTATION_PAUSE;
         loop {
-            match self.claim().await {
+            let claimed = self.claim().await;
+            match claimed.inspect_err(|error| self.note_obstacle(error)) {
                 Err(error) if is_transient(&error) && began.elapsed() < self.patience => {
                     if !self.is_unreachable.swap(true, Ordering::Relaxed) {
                         tracing::warn!(%error, patience = ?self.patience, "waiting for the object store, which does not respond yet");
@@ -138,8 +146,10 @@ impl PrefixKeeper {
     /// the store verifies, each upload would be read back.
     async fn reopen(&self) -> Result<(), OpenTierError> {
         self.find_prefix().await?;
-        let checked = self.check().await;
-        if !matches!(checked, Err(OwnershipError::Refused { .. }))
+        let checked = self.check().await.map_err(OpenTierError::from);
+        // The probe of a failing store takes long.
+        let checked = checked.inspect_err(|error| self.note_obstacle(error));
+        if !checked.as_ref().is_err_and(is_refusal)
             && !self.is_probed.load(Ordering::Relaxed)
             && let Err(error) = self.prepare().await
         {
@@ -196,7 +206,10 @@ impl PrefixKeeper {
             let seen = self.generation(&self.quorum.image());
             let advanced = async {
                 let advanced = images.wait_for(|image| self.generation(image) != seen);
-                advanced.await.is_ok()
+                if advanced.await.is_err() {
+                    // The quorum has stopped, which is no reason to hurry.
+                    std::future::pending::<()>().await;
+                }
             };
             let _ = tokio::time::timeout(pause, advanced).await;
             if let Err(error) = self.reopen().await {
@@ -275,7 +288,22 @@ impl PrefixKeeper {
         history.map_or(0, |history| history.current.number)
     }
 
+    /// Only a refusal says anything about the owner of the prefix.
+    fn note_obstacle(&self, error: &OpenTierError) {
+        let place = self.store.place();
+        if is_refusal(error) {
+            self.store.clear_owned();
+        } else if is_of_store(error) && is_transient(error) {
+            let reason = format!("the object store {place} is unavailable: {error}");
+            self.store.note_obstacle(reason);
+        } else {
+            let reason = format!("the check of the prefix {place} has failed: {error}");
+            self.store.note_obstacle(reason);
+        }
+    }
+
     fn report(&self, error: &OpenTierError) {
+        self.note_obstacle(error);
         let place = self.store.place();
         if is_transient(error) {
             tracing::warn!(%error, place, "the bucket prefix could not be checked; uploads and deletions wait for the next attempt");
@@ -295,13 +323,16 @@ fn is_transient(error: &OpenTierError) -> bool {
     }
 }
 
-/// Whether the store has rejected a request with a lasting error.
-fn is_denial(error: &OpenTierError) -> bool {
-    let is_of_store = matches!(
+fn is_of_store(error: &OpenTierError) -> bool {
+    matches!(
         error,
         OpenTierError::Store(_) | OpenTierError::Ownership(OwnershipError::Marker(_))
-    );
-    is_of_store && !is_transient(error)
+    )
+}
+
+/// Whether the store has rejected a request with a lasting error.
+fn is_denial(error: &OpenTierError) -> bool {
+    is_of_store(error) && !is_transient(error)
 }
 
 fn is_refusal(error: &OpenTierError) -> bool {

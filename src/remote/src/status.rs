@@ -12,11 +12,6 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs
 
 use crate::lock;
 
-const PREFIX_NOT_OWNED: &str = "the prefix is not known to belong to this cluster, so nothing is uploaded or deleted; \
-                                the broker's log has the cause and the remedy";
-const READ_ONLY: &str =
-    "the cluster was restored with --read-only, so nothing is uploaded or deleted";
-
 /// One partition's cold tier, as an operator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PartitionTierStatus {
@@ -205,7 +200,13 @@ impl TierStatus {
         }
     }
 
-    pub(crate) fn refresh(&self, partition: &Partition, seen: &Observation) {
+    /// `obstacle` is the reason for which the broker does not use its prefix.
+    pub(crate) fn refresh(
+        &self,
+        partition: &Partition,
+        seen: &Observation,
+        obstacle: Option<&str>,
+    ) {
         let log = seen.image.remote_log(seen.partition);
         let highest = log.map_or(-1, |l| l.highest_remote_offset());
         // Only a leader copies, so only a leader can be behind.
@@ -221,13 +222,10 @@ impl TierStatus {
             s.undeleted
                 .take_if(|(id, _)| log.is_none_or(|log| log.find(*id).is_none()));
             s.show_last();
-            if copies && !seen.owns_prefix {
-                let reason = if seen.image.recovery().is_read_only() {
-                    READ_ONLY
-                } else {
-                    PREFIX_NOT_OWNED
-                };
-                s.last_error = Some(reason.to_owned());
+            if let Some(obstacle) = obstacle.filter(|_| copies) {
+                s.last_error = Some(format!(
+                    "nothing is uploaded or deleted, because {obstacle}"
+                ));
                 s.last_error_ms = Some(now_ms());
             }
         });

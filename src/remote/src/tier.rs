@@ -11,7 +11,7 @@ use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache, FetchError};
 use strandline_tiering::governor::Governor;
 use strandline_tiering::lineage::holder;
 use strandline_tiering::reader::{BatchOutline, RemoteReader, RemoteRecords};
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_tiering::streams::RemoteStreams;
 use strandline_tiering::throttle::Throttle;
 use strandline_tiering::upload::{CopyMemory, Uploader};
@@ -167,6 +167,15 @@ impl Tier {
     pub fn is_owned(&self) -> bool {
         let store = self.store.named(self.uploader.store_id.as_deref());
         store.is_some_and(RemoteStore::is_owned)
+    }
+
+    /// The reason for which [`Self::is_owned`] is false.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let id = self.uploader.store_id.as_deref();
+        match self.store.named(id) {
+            Some(store) => store.obstacle(),
+            None => Some(format!("{} is not set", store_setting(id, "url"))),
+        }
     }
 
     /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.

@@ -58,7 +58,7 @@ async fn new_segments_go_to_another_store_and_all_are_one_log() {
     let refused = Server::start(other.settings()).await.err();
     let refused = refused.expect("it is another cluster's").to_string();
     assert!(refused.contains("belongs to cluster"), "{refused}");
-    assert!(refused.contains(URL), "{refused}");
+    assert!(refused.starts_with(URL), "{refused}");
 
     broker.stop().await;
     broker.set_property(COPY_STORE, "");

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use strandline_tests::{Fault, logged};
+use strandline_tests::{Fault, allow_error, logged};
 
 use crate::admin::monitoring::sample;
+use crate::recovery::{ON_REQUEST, request};
 use crate::remote::rolled_back::{Snapshot, offload};
 use crate::*;
 
@@ -66,6 +67,8 @@ async fn a_first_start_outlasts_a_store_that_fails_after_the_probe() {
 /// The refusal comes after the start, so the broker runs with its old metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_broker_that_serves_before_its_refusal_deletes_nothing() {
+    allow_error("the bucket prefix is not in use");
+    allow_error("the object store does not respond");
     let s3 = S3Server::start().await;
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[]).await;
     let values = offload(&broker, "t").await;
@@ -98,5 +101,38 @@ async fn a_rolled_back_broker_that_serves_before_its_refusal_deletes_nothing() {
     let mut client = broker.client().await;
     assert_eq!(read_all(&mut client, "t", 0).await, values);
     assert_eq!(read_all(&mut client, "later", 0).await, later);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_during_an_outage_every_report_names_the_outage() {
+    allow_error("the object store does not respond");
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let values = offload(&broker, "t").await;
+    broker.stop().await;
+    s3.inject("*", "", u32::MAX, Fault::SlowDown);
+    broker.resume().await;
+    for line in [
+        "GET /tier/status",
+        "GET /tier/restore-points",
+        "POST /tier/restore-points",
+        "DELETE /tier/orphans",
+    ] {
+        eventually(line, || async {
+            let body = request(&broker.http_address(), line, "").await.1;
+            let body = body.to_string();
+            assert!(!body.contains("not known"), "{line}: {body}");
+            (body.contains("is unavailable") && body.contains("SlowDown")).then_some(())
+        })
+        .await;
+    }
+    s3.heal();
+    eventually("the status has no error", || async {
+        let status = broker.http_get("/tier/status").await;
+        status.contains("\"last_error\":null").then_some(())
+    })
+    .await;
+    assert_eq!(read_all(&mut broker.client().await, "t", 0).await, values);
     broker.stop().await;
 }

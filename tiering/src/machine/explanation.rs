@@ -8,7 +8,7 @@ use super::uploads::{Uploads, cleaned_end};
 use super::{Observation, Progress};
 
 const NOT_OWNED: &str =
-    "The bucket prefix is read-only, or is not known to belong to this cluster.";
+    "The broker does not use its bucket prefix now; `strandline tier status` has the reason.";
 
 /// Sentences for an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,6 +18,28 @@ pub struct RemoteStoreConfig {
     pub create_bucket: bool,
 }
 
+pub(super) const SETTINGS_PREFIX: &str = "strandline.remote.store.";
+
+/// The settings that each store can have.
+#[doc(hidden)]
+pub const STORE_SETTINGS: [&str; 6] = [
+    "url",
+    "endpoint",
+    "region",
+    "access.key.id",
+    "secret.access.key",
+    "create.bucket",
+];
+
+/// The key of one of [`STORE_SETTINGS`] for the store with this id.
+#[doc(hidden)]
+pub fn store_setting(id: Option<&str>, name: &str) -> String {
+    match id {
+        Some(id) => format!("{SETTINGS_PREFIX}{id}.{name}"),
+        None => format!("{SETTINGS_PREFIX}{name}"),
+    }
+}
+
 /// The region of a request where none is set.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
 

@@ -26,8 +26,8 @@ mod transport;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use object_store::client::HttpClient;
@@ -46,6 +46,8 @@ use crate::upload::LogOptions;
 pub use bucket::OpenUpload;
 use bucket::{Bucket, BucketApi};
 pub use config::RemoteStoreConfig;
+#[doc(hidden)]
+pub use config::{STORE_SETTINGS, store_setting};
 use config::{split_bucket, split_url};
 use deletes::Deletes;
 use environment::Environment;
@@ -55,6 +57,9 @@ pub use range_stream::RangeStream;
 pub use said::{describe, one_line};
 pub(crate) use said::{is_transient, is_unknown_upload};
 pub(crate) use timeouts::{COMPLETION, limit_of};
+
+const UNCHECKED: &str = "the object store has not responded to the check of the prefix yet";
+const REFUSED: &str = "the prefix is not known to belong to this cluster; the broker's log has the cause and the remedy";
 
 /// A fault of the object store, with the property or call that shows it.
 #[derive(Debug, Error)]
@@ -84,7 +89,7 @@ pub enum StoreError {
         transient: bool,
     },
     /// Of a store that is not the one without an id.
-    #[error("store {id}: {}", said::with_store_id(source.to_string(), id))]
+    #[error("store {id}: {}", said::with_store_id(&source.to_string(), id))]
     Other { id: String, source: Box<StoreError> },
 }
 
@@ -131,6 +136,8 @@ pub struct RemoteStore {
     place: String,
     /// The prefix is known to be this cluster's; until then nothing is copied to it and nothing deleted that no entry names.
     is_owned: Arc<AtomicBool>,
+    /// The reason while `is_owned` is false.
+    obstacle: Arc<Mutex<String>>,
     /// Absent for a directory and for memory.
     bucket: Option<Arc<Bucket>>,
     directory: Option<Arc<std::path::Path>>,
@@ -252,6 +259,7 @@ impl RemoteStore {
             url: place.clone(),
             place,
             is_owned: Arc::default(),
+            obstacle: Arc::new(Mutex::new(UNCHECKED.to_owned())),
             bucket: None,
             directory: None,
             creates_bucket: false,
@@ -293,7 +301,8 @@ impl RemoteStore {
     /// Says what is missing where an entry names a store that this broker does not have.
     pub fn unknown(object: &ObjectName) -> String {
         let id = object.store.as_deref().unwrap_or_default();
-        format!("this broker has no store {id}: set strandline.remote.store.{id}.url")
+        let setting = store_setting(Some(id), "url");
+        format!("this broker has no store {id}: set {setting}")
     }
 
     /// How long an object is, of this store or another.
@@ -355,7 +364,21 @@ impl RemoteStore {
 
     /// Another quorum has taken the prefix.
     pub fn clear_owned(&self) {
+        self.note_obstacle(REFUSED.to_owned());
         self.is_owned.store(false, Ordering::Release);
+    }
+
+    /// The reason for which the broker does not use the prefix; `None` if it does.
+    #[doc(hidden)]
+    pub fn obstacle(&self) -> Option<String> {
+        let reason = || self.obstacle.lock().unwrap_or_else(PoisonError::into_inner);
+        (!self.is_owned()).then(|| reason().clone())
+    }
+
+    /// Sets the reason that [`Self::obstacle`] gives.
+    #[doc(hidden)]
+    pub fn note_obstacle(&self, reason: String) {
+        *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
     /// URL and endpoint, for messages.

@@ -52,6 +52,18 @@ impl RemoteStore {
         }
     }
 
+    /// Fails if the bucket does not exist, unless [`Self::prepare`] would create it. Writes nothing.
+    #[doc(hidden)]
+    pub async fn require_bucket(&self) -> Result<(), StoreError> {
+        if self.creates_bucket {
+            return Ok(());
+        }
+        match self.reads.list(Some(&self.keys.probe())).next().await {
+            Some(Err(error)) => Err(self.failed("list objects", &error)),
+            _ => Ok(()),
+        }
+    }
+
     /// The error of a call that failed; where the store forbids the call, with the permission that is missing.
     pub(super) fn failed(&self, call: &'static str, error: &object_store::Error) -> StoreError {
         StoreError::Call {

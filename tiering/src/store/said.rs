@@ -3,6 +3,8 @@
 //! Bodies come from outside: each is escaped to one line and cut, so that none can forge a line or fill a disk. An error of
 //! a store is named by its code, with the property or the place that it points to.
 
+use super::config::{SETTINGS_PREFIX, STORE_SETTINGS, store_setting};
+
 /// Characters of a body, or of an error's text, that are repeated.
 const MAX_CHARS: usize = 300;
 
@@ -185,19 +187,16 @@ pub(super) fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Makes the settings in an error those of the store `id`.
-pub(super) fn with_store_id(error: String, id: &str) -> String {
-    let names = [
-        "url",
-        "endpoint",
-        "region",
-        "access.key.id",
-        "secret.access.key",
-        "create.bucket",
-    ];
-    names.iter().fold(error, |error, name| {
-        let own = format!("strandline.remote.store.{id}.{name}");
-        error.replace(&format!("strandline.remote.store.{name}"), &own)
-    })
+pub(super) fn with_store_id(error: &str, id: &str) -> String {
+    let is_of_key = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    let mut parts = error.split(SETTINGS_PREFIX);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let name = part.split(|c| !is_of_key(c)).next().unwrap_or_default();
+        let is_of_each = STORE_SETTINGS.contains(&name.trim_end_matches('.'));
+        text.push_str(&store_setting(is_of_each.then_some(id), part));
+    }
+    text
 }
 
 /// Where to look, by the error codes of S3, Cloud Storage and Azure.
@@ -308,6 +307,20 @@ pub(super) fn forbidden(service: Service, call: &str, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_names_the_settings_of_a_store_whose_id_begins_like_a_setting() {
+        let text = |infix: &str| {
+            format!(
+                "strandline.remote.store.{infix}url: look at strandline.remote.store.{infix}region. Set strandline.remote.store.adopt"
+            )
+        };
+        for id in ["archive", "region2", "region", "url"] {
+            let own = text(&format!("{id}."));
+            assert_eq!(with_store_id(&text(""), id), own);
+            assert_eq!(with_store_id(&own, id), own);
+        }
+    }
 
     #[test]
     fn a_body_is_one_line_that_is_cut_whatever_it_holds() {

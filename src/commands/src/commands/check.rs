@@ -10,7 +10,7 @@ use strandline_metadata::config::ConfigSource;
 use strandline_metadata::config::keys;
 use strandline_tiering::cost::PriceSheet;
 use strandline_tiering::marker::read_marker;
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::redact_setting;
 
 pub(super) const HIDDEN: &str = "[hidden]";
@@ -94,15 +94,15 @@ async fn check_owner(
         println!("tiered storage: no cluster has marked the prefix as its own yet");
         return Ok(());
     };
-    let infix = id.map(|id| format!("{id}.")).unwrap_or_default();
+    let setting = store_setting(id, "url");
     match cluster_of(settings) {
         Some(own) if own != marker.cluster_id => Err(format!(
-            "strandline.remote.store.{infix}url: {}: it belongs to cluster {}, not to {own}",
+            "{setting}: {}: it belongs to cluster {}, not to {own}",
             store.place(),
             marker.cluster_id
         )),
         None if founds_alone(settings) => Err(format!(
-            "strandline.remote.store.{infix}url: {}: it belongs to cluster {}, and this node would found a new one",
+            "{setting}: {}: it belongs to cluster {}, and this node would found a new one",
             store.place(),
             marker.cluster_id
         )),

@@ -69,8 +69,12 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
         println!("nothing was deleted; --delete deletes them");
     }
     let places = response["not_owned"].as_array().into_iter().flatten();
-    for place in places.filter_map(Value::as_str) {
-        println!("{place} was not listed: the broker does not know it to be its quorum's prefix");
+    for (index, place) in places.filter_map(Value::as_str).enumerate() {
+        // A broker of an earlier release gives no reason.
+        let reason = response.pointer(&format!("/not_owned_reasons/{index}"));
+        let reason = reason.and_then(Value::as_str);
+        let reason = reason.unwrap_or("the broker does not use the prefix");
+        println!("{place} was not listed: {reason}");
     }
     Ok(())
 }

@@ -8,28 +8,21 @@ use std::sync::Arc;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_security::Secret;
-use strandline_tiering::store::{KeyReader, RemoteStore, RemoteStoreConfig, StoreError};
+use strandline_tiering::store::{
+    KeyReader, RemoteStore, RemoteStoreConfig, STORE_SETTINGS, StoreError,
+};
 
 use super::secrets::resolve_references;
 use super::{Settings, SettingsError, invalid};
 
 const PREFIX: &str = "strandline.remote.store.";
-/// The settings that each store can have.
-const OF_EACH: [&str; 6] = [
-    "url",
-    "endpoint",
-    "region",
-    "access.key.id",
-    "secret.access.key",
-    "create.bucket",
-];
 const COPY_STORE: &str = "strandline.remote.copy.store";
 
 /// The id of a store, and the key that the same property of the store without an id has.
 pub(super) fn of_other_store(key: &str) -> Option<(&str, String)> {
     let (id, property) = key.strip_prefix(PREFIX)?.split_once('.')?;
     let is_id = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let is_of_store = OF_EACH.contains(&property) && !id.is_empty() && id.chars().all(is_id);
+    let is_of_store = STORE_SETTINGS.contains(&property) && !id.is_empty() && id.chars().all(is_id);
     is_of_store.then(|| (id, format!("{PREFIX}{property}")))
 }
 

@@ -53,8 +53,6 @@ pub struct DeletionFailed(usize, Box<CollectError>);
 
 #[derive(Debug, Error)]
 enum CollectError {
-    #[error("the prefix is not known to belong to this cluster")]
-    NotOwned,
     #[error(transparent)]
     Ownership(Arc<OwnershipError>),
     /// The text of `delete_entries`.
@@ -197,8 +195,7 @@ impl RemoteLogManager {
         let refusals = self.confirm_stores(&batch).await;
         let refusal = |garbage: &Garbage| {
             let (_, error) = refusals.iter().find(|(id, _)| lies_in(garbage, *id))?;
-            let error = error.clone();
-            Some(error.map_or(CollectError::NotOwned, CollectError::Ownership))
+            Some(CollectError::Ownership(error.clone()))
         };
         let mut results = Vec::new();
         let mut entries = Vec::new();
@@ -259,18 +256,13 @@ impl RemoteLogManager {
     }
 
     /// Asks, after the garbage was chosen, whether its stores still belong to this quorum. Returns those that may not.
-    async fn confirm_stores(
-        &self,
-        batch: &[Garbage],
-    ) -> Vec<(Option<&str>, Option<Arc<OwnershipError>>)> {
+    async fn confirm_stores(&self, batch: &[Garbage]) -> Vec<(Option<&str>, Arc<OwnershipError>)> {
         let mut refusals = Vec::new();
         let mut stores: Vec<_> = self.tier.store.all().collect();
         stores.retain(|(id, _)| batch.iter().any(|garbage| lies_in(garbage, *id)));
         for (id, store) in stores {
-            if !store.is_owned() {
-                refusals.push((id, None));
-            } else if let Err(error) = confirmed_image(store, id, &self.node.quorum).await {
-                refusals.push((id, Some(Arc::new(error))));
+            if let Err(error) = confirmed_image(store, id, &self.node.quorum).await {
+                refusals.push((id, Arc::new(error)));
             }
         }
         refusals

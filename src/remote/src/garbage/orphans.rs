@@ -40,6 +40,8 @@ pub struct OrphanReport {
     sweep: SweepReport,
     /// Places that were not listed, because the broker does not know them to be its quorum's.
     not_owned: Vec<String>,
+    /// The reason for each of these places.
+    not_owned_reasons: Vec<String>,
     /// The objects that the metadata name, and that are missing or too short.
     faults: Vec<Fault>,
 }
@@ -50,6 +52,7 @@ pub enum OrphanError {
         "no orphan is deleted before `strandline tier restore --finish`, or by a read-only cluster"
     )]
     Restoring,
+    /// Not returned: [`Self::Ownership`] has the reason for which a prefix is not used.
     #[error("the prefix is not known to belong to this cluster")]
     NotOwned,
     #[error(transparent)]
@@ -84,8 +87,8 @@ impl Task for OrphanCount {
 
     async fn run(&mut self, node: &Node) -> Result<(), OrphanError> {
         let tier = &self.recovery.tier;
-        if !tier.is_owned() {
-            return Err(OrphanError::NotOwned);
+        if let Some(obstacle) = tier.obstacle() {
+            return Err(OwnershipError::NotInUse(obstacle).into());
         }
         for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
             if let Err(error) = recheck(store, id, &node.quorum, Purpose::Verify).await {
@@ -145,9 +148,10 @@ pub async fn look_for_orphans(
         }
         SweepMode::Delete => confirm_all(node, tier).await?,
     };
-    let not_owned = tier.store.all().filter(|(_, store)| !store.is_owned());
-    let not_owned = not_owned.map(|(_, store)| store.place().to_owned());
-    let not_owned = not_owned.collect();
+    let stores = tier.store.all();
+    let (not_owned, not_owned_reasons) = stores
+        .filter_map(|(_, store)| Some((store.place().to_owned(), store.obstacle()?)))
+        .unzip();
     let known = KnownObjects::of(image);
     let cache = &tier.reader.cache;
     let finding = Box::pin(find_orphans(
@@ -174,6 +178,7 @@ pub async fn look_for_orphans(
     Ok(OrphanReport {
         sweep,
         not_owned,
+        not_owned_reasons,
         faults,
     })
 }

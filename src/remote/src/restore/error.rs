@@ -10,7 +10,7 @@ use strandline_quorum::QuorumError;
 use strandline_tiering::marker::MarkerError;
 use strandline_tiering::restore::UndoError;
 use strandline_tiering::restore_point::ObjectError;
-use strandline_tiering::store::StoreError;
+use strandline_tiering::store::{StoreError, store_setting};
 use thiserror::Error;
 
 use crate::restore::salvage::{SalvageError, UnusableObject};
@@ -52,7 +52,8 @@ pub enum RestoreError {
     )]
     CannotResume,
     #[error(
-        "strandline.remote.store.{0}.url: must be set, because the restore point has that store, and no broker starts without it. An empty bucket can replace a store without segments, such as the relay's"
+        "{key}: must be set, because the restore point has that store, and no broker starts without it. An empty bucket can replace a store without segments, such as the relay's",
+        key = store_setting(Some(.0), "url")
     )]
     MissingStore(String),
     #[error("the prefix has used up all leader epochs")]

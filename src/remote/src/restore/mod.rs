@@ -36,12 +36,12 @@ use strandline_metadata::config::keys;
 use strandline_metadata::recovery::{POINT_INTERVAL, RecoveryRecord, RecoveryState, RestoreState};
 use strandline_metadata::{ClusterImage, MetadataRecord};
 use strandline_node::config::{Settings, open_stores};
-use strandline_tiering::marker::read_marks;
+use strandline_tiering::marker::{Marks, read_marks};
 use strandline_tiering::restore::{
     RestoreClaim, RestoreEntry, RestoreHistory, StoreHandover, branch_of,
 };
 use strandline_tiering::restore_point::{PointKey, list_points};
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, StoreError};
 use strandline_types::{TimestampMs, base64_id};
 use uuid::Uuid;
 
@@ -143,6 +143,14 @@ async fn open(settings: &Settings) -> Result<RemoteStore, RestoreError> {
         found.map_err(|error| error.of_any_store(id))?;
     }
     Ok(stores)
+}
+
+/// The error names the settings of this store.
+async fn marks_of(id: Option<&str>, store: &RemoteStore) -> Result<Marks, RestoreError> {
+    read_marks(store).await.map_err(|error| match id {
+        Some(id) => StoreError::Url(error.to_string()).of_store(id).into(),
+        None => error.into(),
+    })
 }
 
 struct Restore<'a> {
@@ -295,7 +303,13 @@ impl Restore<'_> {
         let last = self.history.entries.last();
         let mut stores = Vec::new();
         for (id, store) in self.stores.all() {
-            stores.push(StoreHandover::new(id, read_marks(store).await?));
+            let marks = marks_of(id, store).await?;
+            // A missing bucket looks like a missing marker, and a dry run does not probe the store.
+            if marks.marker.is_none() && !self.options.is_read_only {
+                let required = store.require_bucket().await;
+                required.map_err(|error| error.of_any_store(id))?;
+            }
+            stores.push(StoreHandover::new(id, marks));
         }
         // The number names the branch, also in a copy of the bucket that lacks claims.
         let last_branch = points.last().map_or(0, |point| branch_of(point.id));
@@ -321,8 +335,8 @@ impl Restore<'_> {
         let mut fits = self.stores.all().map(|(id, _)| id).eq(claimed)
             && cluster_id.is_none_or(|id| *id == claim.cluster_id)
             && !self.history.is_undone(claim.number);
-        for ((_, store), handover) in self.stores.all().zip(&claim.stores) {
-            let marker = read_marks(store).await?.marker;
+        for ((id, store), handover) in self.stores.all().zip(&claim.stores) {
+            let marker = marks_of(id, store).await?.marker;
             fits &= marker == handover.previous_marker
                 || marker.is_some_and(|marker| marker.store_id == handover.store_id);
         }

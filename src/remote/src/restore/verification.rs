@@ -5,6 +5,7 @@ use futures::StreamExt;
 use strandline_metadata::controller::other_remote_stores;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{BundleCheck, PointKey, lost_runs, newest_objects, probe};
+use strandline_tiering::store::store_setting;
 
 use super::Restore;
 use super::error::RestoreError;
@@ -95,7 +96,8 @@ impl Restore<'_> {
                 None => return Err(RestoreError::MissingStore(id)),
                 Some(store) if read_marker(store).await?.is_some() => {}
                 Some(store) => chosen.warnings.push(format!(
-                    "strandline.remote.store.{id}.url: {} has no marker. The bucket must exist, and have that store's segments, if there were any",
+                    "{}: {} has no marker. The bucket must have that store's segments, if there were any",
+                    store_setting(Some(&id), "url"),
                     store.place()
                 )),
             }

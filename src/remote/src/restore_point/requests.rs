@@ -138,8 +138,12 @@ impl Recovery {
         let last_error = recovery.state.last_error.as_ref();
         let obstacle = match self.check_enabled() {
             Err(error) => Some(error.to_string()),
-            Ok(()) => last_error
-                .map(|error| format!("the last attempt gave no complete restore point: {error}")),
+            Ok(()) => match self.tier.store.obstacle().filter(|_| self.is_driver()) {
+                Some(obstacle) => Some(format!("no restore point is taken, because {obstacle}")),
+                None => last_error.map(|error| {
+                    format!("the last attempt gave no complete restore point: {error}")
+                }),
+            },
         };
         PointList {
             restore_points: finished.map(|point| PointKey::of(point).into()).collect(),

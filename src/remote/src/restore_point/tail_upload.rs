@@ -17,6 +17,7 @@ use tokio::task::block_in_place;
 
 use super::stale_runs::Comparisons;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
+use crate::ownership::require_owned;
 use crate::{RecoveryError, Tier};
 
 /// A tail with this many new bytes shares no bundle, so its records keep no others in the bucket.
@@ -53,10 +54,7 @@ struct Written {
 
 impl TailUpload {
     pub async fn run(self, captured: Vec<(Tail, LeaderLog)>) -> Result<Uploaded, RecoveryError> {
-        if !self.tier.store.is_owned() {
-            let reason = "the bucket prefix is not known to belong to this cluster";
-            return Err(RecoveryError::Unavailable(reason.into()));
-        }
+        require_owned(&self.tier.store)?;
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         let mut tails = Vec::new();
         let mut logs = Logs::new();

@@ -85,7 +85,10 @@ impl RemoteLogManager {
                 }
             }
             claim = claim.filter(|_| machine.is_uploading() || machine.may_upload());
-            self.tier.status.refresh(partition, &seen);
+            let obstacle = self.tier.obstacle();
+            self.tier
+                .status
+                .refresh(partition, &seen, obstacle.as_deref());
         }
         // Uploads abort their multipart uploads when they are polled to their end.
         while actions.next().await.is_some() {}
