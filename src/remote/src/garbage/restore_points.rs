@@ -2,6 +2,7 @@
 //! can be repeated after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,18 +71,15 @@ impl Task for PointExpiry {
         let image = self.recovery.image();
         let has_work = image.recovery().points().next().is_some()
             || !self.is_idle && image.recovery().state.last_id > 0;
-        let interval_ms = self.recovery.interval_ms().unwrap_or(i64::MAX);
-        let pause_ms = interval_ms.saturating_mul(INTERVALS).min(MAX_PAUSE_MS);
         has_work
-            && monotonic().ms_since(self.ended)
-                >= pause_ms.min(self.retention_ms().max(MIN_PAUSE_MS))
+            && monotonic().ms_since(self.ended) >= self.pause_ms()
             && self.recovery.is_driver()
             && self.recovery.tier.store.is_owned()
     }
 
     async fn run(&mut self, _: &Node) -> Result<(), RecoveryError> {
         self.is_idle = false;
-        let expired = Box::pin(self.expire()).await;
+        let expired = Box::pin(self.expire_in_turn()).await;
         self.ended = monotonic();
         expired
     }
@@ -103,9 +101,30 @@ impl PointExpiry {
         config.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_RETENTION_MS)
     }
 
+    fn pause_ms(&self) -> i64 {
+        let interval_ms = self.recovery.interval_ms().unwrap_or(i64::MAX);
+        let pause_ms = interval_ms.saturating_mul(INTERVALS).min(MAX_PAUSE_MS);
+        pause_ms.min(self.retention_ms().max(MIN_PAUSE_MS))
+    }
+
+    /// Only the tail bundles have to wait for a restore point in progress, which may take hours. So
+    /// after each pause the restore points expire beside it, while this task keeps its place in line.
+    async fn expire_in_turn(&mut self) -> Result<(), RecoveryError> {
+        let recovery = self.recovery.clone();
+        let mut turn = pin!(recovery.point_turn.lock());
+        while recovery.is_driver() {
+            let patience = Duration::from_millis(self.pause_ms().max(MIN_PAUSE_MS) as u64);
+            let held = tokio::time::timeout(patience, &mut turn).await;
+            self.expire().await?;
+            if held.is_ok() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     async fn expire(&mut self) -> Result<(), RecoveryError> {
         let recovery = self.recovery.clone();
-        let _turn = recovery.point_turn.lock().await;
         let store = &recovery.tier.store;
         let interval_ms = recovery.interval_ms();
         let image = recovery.image();
