@@ -1,6 +1,11 @@
 //! A restore beside a cluster that is alive: the objection, and the way back.
 
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use strandline_broker::restore::{RestoreError, RestoreOptions, UndoReport, undo};
+use strandline_tests::allow_error;
+use strandline_wire::ErrorCode;
 
 use super::*;
 
@@ -65,6 +70,50 @@ async fn a_live_owner_is_seen_at_its_address_or_in_the_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_waits_for_the_next_restore_point_although_connections_are_refused() {
+    let interval = (INTERVAL, "15000");
+    let refusing = ("advertised.listeners", "PLAINTEXT://127.0.0.1:1");
+    let mut old = TestBroker::start_tiered(&[interval, refusing]).await;
+    take_point(&old.http_address()).await;
+    let error = error_of(&beside(&old, &[interval]).settings()).await;
+    assert!(error.contains("has just appeared"), "{error}");
+    old.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_cluster_deletes_no_records() {
+    allow_error("the cluster has lost its bucket prefix");
+    allow_error("the bucket prefix is not in use");
+    let mut old = TestBroker::start_tiered(&[OFTEN]).await;
+    let values = filled(&old, "t", &[], 10).await;
+    take_point(&old.http_address()).await;
+    run(&beside(&old, &[]).settings(), |options| {
+        options.is_forced = true;
+    })
+    .await
+    .unwrap();
+    let is_rejected = async |offset| {
+        let partition = DeleteRecordsPartition::default().with_offset(offset);
+        let topic = DeleteRecordsTopic::default()
+            .with_name(strandline_tests::topic_name("t"))
+            .with_partitions(vec![partition]);
+        let deletion = m::DeleteRecordsRequest::default().with_topics(vec![topic]);
+        let mut connection = Connection::open(&old.address()).await.unwrap();
+        let response = connection.call(ApiKey::DeleteRecords, 2, &deletion).await;
+        let response: m::DeleteRecordsResponse = response.unwrap();
+        let code = ErrorCode::from_code(response.topics[0].partitions[0].error_code);
+        code == Some(ErrorCode::NotEnoughReplicas)
+    };
+    eventually("the partition is fenced", || async {
+        is_rejected(0).await.then_some(())
+    })
+    .await;
+    assert!(is_rejected(5).await);
+    assert_eq!(values_of(&old, "t").await, values);
+    old.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_at_the_old_address_is_no_objection() {
     let mut old = TestBroker::start_tiered(&[ON_REQUEST]).await;
     take_point(&old.http_address()).await;
@@ -77,6 +126,8 @@ async fn another_cluster_at_the_old_address_is_no_objection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_fences_the_restored_cluster_and_the_old_one_resumes_with_all_records() {
+    allow_error("the cluster has lost its bucket prefix");
+    allow_error("the bucket prefix is not in use");
     let mut old = TestBroker::start_tiered(&[OFTEN]).await;
     let values = filled(&old, "t", &TIERED, 1000).await;
     offloaded(&mut old.client().await, "t").await;
@@ -179,6 +230,8 @@ async fn an_undo_needs_consent_after_a_record_or_the_end_of_the_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_undo_continues_and_only_the_first_record_needs_the_store() {
+    allow_error("the bucket prefix is not in use");
+    allow_error("the object store does not respond");
     let s3 = S3Server::start().await;
     let mut old = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
     let values = filled(&old, "t", &[], 10).await;

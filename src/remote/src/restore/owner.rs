@@ -24,9 +24,11 @@ const STAYS_OPEN: Duration = Duration::from_millis(500);
 
 /// A restore point may be late by one interval, within these limits.
 const LATE_MS: (i64, i64) = (2000, 15_000);
-/// The longest wait for the next restore point. Refused connections are good evidence already.
+/// The longest wait for the next restore point. Refused connections do not shorten it, because an
+/// advertised address such as `localhost` may mean another host here.
 const WAIT: Duration = Duration::from_secs(150);
-const WAIT_AFTER_REFUSALS: Duration = Duration::from_secs(15);
+/// A longer wait is announced.
+const SILENT_WAIT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 
 const ADVICE: &str =
@@ -94,13 +96,13 @@ impl Restore<'_> {
             return Ok(());
         };
         let mut due_in = self.next_point_in(&seen);
-        if due_in > if is_absent { WAIT_AFTER_REFUSALS } else { WAIT } {
+        if due_in > WAIT {
             warnings.extend((!is_absent).then(|| format!(
                 "cluster {owner} cannot be reached, and its next restore point is not due yet. Make sure that it has stopped"
             )));
             due_in = Duration::ZERO;
         }
-        if due_in > WAIT_AFTER_REFUSALS {
+        if due_in > SILENT_WAIT {
             tracing::warn!(
                 seconds = due_in.as_secs(),
                 "waiting whether the old cluster takes another restore point; --force does not wait"
