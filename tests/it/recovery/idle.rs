@@ -74,7 +74,11 @@ async fn an_idle_partition_takes_no_record_that_the_quorum_cannot_know_of() {
         cluster.stop(*id).await;
     }
     let refused = produce_idempotently(&cluster.address(leader), "down", 7, &[record("x")]).await;
-    assert!(refused.unwrap_err().is_retriable());
+    let refused = refused.unwrap_err();
+    assert!(refused.is_retriable());
+    let rule = "With restore points, the first write to an idle partition with one in-sync replica needs the active controller";
+    assert!(refused.to_string().contains(rule), "{refused}");
+    assert!(include_str!("../../../docs/RUNBOOKS.md").contains(rule));
     cluster.resume_together(&others).await;
     numbered::send(&cluster, "down", 0..1).await;
     assert_eq!(

@@ -102,7 +102,7 @@ impl Partition {
             {
                 return Err(PartitionError::Refused {
                     code: ErrorCode::NotEnoughReplicas,
-                    message: "the first write to an idle partition with one in-sync replica needs the active controller".into(),
+                    message: "no active controller responds. With restore points, the first write to an idle partition with one in-sync replica needs the active controller".into(),
                 });
             }
         }
