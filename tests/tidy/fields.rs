@@ -18,8 +18,8 @@ const HEAD: &str = "# Fields and variants of everything in CBOR. See fields.rs.\
 /// The type of a number that was given up.
 const GIVEN_UP: &str = "-";
 /// The highest released level, and the count of the numbers up to that level.
-const RELEASED_LEVEL: i16 = 3;
-const RELEASED_NUMBERS: usize = 917;
+const RELEASED_LEVEL: i16 = 4;
+const RELEASED_NUMBERS: usize = 1146;
 
 /// Crate, type or variant, and number.
 type Place = (String, String, u64);

@@ -96,7 +96,7 @@ pub const PAGES: i16 = 2;
 /// The level of release 0.1.2.
 pub const LEVEL_3: i16 = 3;
 
-/// The level for new formats (ADR 72).
+/// The level of release 0.1.3. A new format needs level 5 (ADR 72).
 pub const LEVEL_4: i16 = 4;
 
 /// The levels that this release supports.
