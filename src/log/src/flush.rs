@@ -3,19 +3,23 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::checkpoint::sync_directory;
 use crate::durability::Durable;
 use crate::error::LogError;
+use crate::file_systems::FileSystem;
+use crate::journal::is_journaled;
 use crate::segment::Segment;
+use crate::view::LogView;
 use crate::write_buffer::before_flush;
 
 /// On ext4, one `syncfs` is ten times faster than hundreds of `fdatasync`, but also writes the files
 /// of others. So no acknowledgement waits for one.
 const SYNC_WHOLE_FILE_SYSTEM_ABOVE: usize = 12;
+/// Segments that are flushed at the same time.
+const THREADS: usize = 12;
 /// Appended bytes above which a flush of the segment costs less than writing them twice.
 const JOURNALED_BYTES: u64 = 64 << 10;
 
@@ -83,35 +87,6 @@ impl SegmentFlush {
     }
 }
 
-/// The file system of a log directory.
-#[derive(Debug)]
-pub(crate) struct FileSystem {
-    directory: PathBuf,
-    /// `syncfs` reports the write-back errors since its descriptor was opened. Of earlier ones, it reports only those
-    /// that no other process has collected.
-    watching: Option<File>,
-}
-
-impl FileSystem {
-    /// Flushes through this value fail for every write-back error from now on.
-    pub fn watch(directory: &Path) -> Self {
-        Self {
-            directory: directory.to_path_buf(),
-            watching: File::open(directory).ok(),
-        }
-    }
-
-    /// Makes everything durable that was written to the file system.
-    pub fn sync(&self) -> Result<(), LogError> {
-        let sync = |handle: &File| strandline_platform::sync_tree(handle, &self.directory);
-        let synced = match &self.watching {
-            Some(handle) => sync(handle),
-            None => File::open(&self.directory).and_then(|handle| sync(&handle)),
-        };
-        synced.map_err(LogError::io(&self.directory))
-    }
-}
-
 /// Flushes every segment in `segments` (all of one log directory), and the directory entries of new ones.
 ///
 /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
@@ -123,17 +98,36 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
     if segments.len() <= SYNC_WHOLE_FILE_SYSTEM_ABOVE {
         flush_each(segments, segments.len(), |segment| flush_one(segment))?;
     } else {
-        for segment in segments {
+        let file_system = FileSystem::watch(directory);
+        let is_here = |segment: &&Arc<Segment>| file_system.has(segment.device());
+        let (here, elsewhere): (Vec<_>, Vec<_>) = segments.iter().partition(is_here);
+        for segment in &here {
             let written = segment.write_buffer_for_flush();
             written.map_err(LogError::io(&segment.log_path))?;
         }
-        FileSystem::watch(directory).sync()?;
-        for segment in segments {
+        file_system.sync()?;
+        for segment in here {
             segment.new_in_directory.store(false, Ordering::Release);
         }
+        flush_each(&elsewhere, THREADS, |segment| flush_one(segment))?;
     }
     flushes.into_iter().for_each(SegmentFlush::finish);
     Ok(())
+}
+
+/// Makes closed logs durable without the journal, and waits for no other log's bytes. Errors are as in
+/// [`flush_segments`].
+#[doc(hidden)]
+pub fn flush_logs(logs: &[Arc<LogView>]) -> Result<(), LogError> {
+    let mut segments = Vec::new();
+    for log in logs {
+        for (index, segment) in log.segments.iter().enumerate() {
+            if log.segment_end_offset(index) > log.flushed_offset || is_journaled(segment) {
+                segments.push(segment);
+            }
+        }
+    }
+    flush_each(&segments, THREADS, |segment| flush_one(segment))
 }
 
 impl Segment {
@@ -173,15 +167,17 @@ pub(crate) fn flush_each<T: Sync>(
 /// Flushes a segment, and its name if it is new.
 fn flush_one(segment: &Segment) -> Result<(), LogError> {
     segment.sync().map_err(LogError::io(&segment.log_path))?;
-    if segment.new_in_directory.swap(false, Ordering::AcqRel) {
+    if segment.new_in_directory.load(Ordering::Acquire) {
         let parent = segment.directory();
-        match sync_directory(parent) {
+        let handle = File::open(parent).map_err(before_flush);
+        match handle.and_then(|handle| handle.sync_all()) {
             // A partition that is removed or moved leaves its name, which need not be durable any more.
             Err(error)
                 if error.kind() == ErrorKind::NotFound
                     && segment.leaves_its_name.load(Ordering::Acquire) => {}
             synced => synced.map_err(LogError::io(parent))?,
         }
+        segment.new_in_directory.store(false, Ordering::Release);
     }
     Ok(())
 }

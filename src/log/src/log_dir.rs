@@ -21,8 +21,10 @@ use crate::checkpoint::{
 };
 use crate::directory_place::DirectoryPlace;
 use crate::durability::FileId;
+use crate::file_systems::file_systems;
 use crate::page_cache::{evict, flush_leftovers};
 use crate::partition_directory::PARTITION_METADATA;
+use crate::suspect_replicas::kept_journals;
 
 pub(crate) const META_PROPERTIES: &str = "meta.properties";
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -59,6 +61,7 @@ pub struct LogDir {
     lock: File,
     pub(crate) lock_id: FileId,
     place: DirectoryPlace,
+    corrupt_journals: Vec<PathBuf>,
 }
 
 /// Bytes that may still be appended before the reserve is touched.
@@ -175,7 +178,14 @@ impl LogDir {
             lock_id: FileId::of(&lock.metadata().map_err(io)?),
             lock,
             place: DirectoryPlace::of(path).map_err(io)?,
+            corrupt_journals: kept_journals(path).map_err(io)?,
         })
+    }
+
+    /// The files of corrupt flush journals that the directory had when it was opened.
+    #[doc(hidden)]
+    pub fn corrupt_journals(&self) -> &[PathBuf] {
+        &self.corrupt_journals
     }
 
     /// See [`DirectoryPlace::check`].
@@ -204,6 +214,16 @@ impl LogDir {
 
     /// Makes everything that was created in this directory durable.
     pub fn sync(&self) -> io::Result<()> {
+        for path in file_systems(&self.path)? {
+            strandline_platform::sync_tree(&File::open(&path)?, &path)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the partition directories durable that this process has created. Unlike [`LogDir::sync`], it
+    /// lists no directory: those partitions lie on the log directory's own file system.
+    #[doc(hidden)]
+    pub fn sync_new_partitions(&self) -> io::Result<()> {
         strandline_platform::sync_tree(&File::open(&self.path)?, &self.path)
     }
 

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -27,6 +28,7 @@ pub fn limit_open_files(most: usize) {
 pub(crate) struct PooledFile {
     pub path: PathBuf,
     pub id: FileId,
+    pub device: u64,
     slot: Arc<Slot>,
 }
 
@@ -60,7 +62,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl PooledFile {
     /// Takes a file that was opened at `path` for reading and writing.
     pub fn new(path: &Path, file: File) -> io::Result<Self> {
-        let id = FileId::of(&file.metadata()?);
+        let metadata = file.metadata()?;
         let slot = Arc::new(Slot {
             file: Mutex::new(Some(Arc::new(file))),
             was_used: AtomicBool::new(false),
@@ -70,7 +72,8 @@ impl PooledFile {
         note_open(&slot);
         Ok(Self {
             path: path.to_path_buf(),
-            id,
+            id: FileId::of(&metadata),
+            device: metadata.dev(),
             slot,
         })
     }
@@ -83,7 +86,8 @@ impl PooledFile {
             return Ok(file.clone());
         }
         let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
-        if FileId::of(&file.metadata()?) != self.id {
+        let metadata = file.metadata()?;
+        if FileId::of(&metadata) != self.id || metadata.dev() != self.device {
             return Err(io::ErrorKind::NotFound.into());
         }
         let file = Arc::new(file);

@@ -14,14 +14,19 @@ use std::path::Path;
 use strandline_platform::{open_direct, sync_tree};
 use tracing::warn;
 
+use crate::file_systems::file_systems;
+
 /// Direct reads are aligned to this, in the file and in memory.
 const PAGE_BYTES: u64 = 4096;
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// Flushes all that an earlier process left in the file system of `directory`.
+/// Flushes all that an earlier process left in the file systems of a log directory.
 pub(crate) fn flush_leftovers(directory: &Path) -> io::Result<()> {
-    let handle = File::open(directory)?;
-    past_earlier_error(directory, || sync_tree(&handle, directory))
+    for path in file_systems(directory)? {
+        let handle = File::open(&path)?;
+        past_earlier_error(&path, || sync_tree(&handle, &path))?;
+    }
+    Ok(())
 }
 
 /// Makes the bytes that `file` shows from `position` on durable. Compares them with a direct read, and writes only those

@@ -149,11 +149,16 @@ impl LogDir {
         fs::remove_file(path.join(REPLACES_ANOTHER))
     }
 
-    /// Removes directories that were set aside at or before `until_ms`; returns their paths.
-    pub fn remove_strays(&self, until_ms: TimestampMs) -> io::Result<Vec<PathBuf>> {
+    /// Removes directories that were set aside at or before `until_ms` and are not needed; returns their paths.
+    #[doc(hidden)]
+    pub fn remove_strays_except(
+        &self,
+        until_ms: TimestampMs,
+        is_needed: impl Fn(&Path) -> bool,
+    ) -> io::Result<Vec<PathBuf>> {
         let mut removed = Vec::new();
         for (since_ms, path) in self.stray_paths()? {
-            if since_ms <= until_ms && !is_foreign(&path) {
+            if since_ms <= until_ms && !is_needed(&path) && !is_foreign(&path) {
                 fs::remove_dir_all(&path)?;
                 removed.push(path);
             }
@@ -192,8 +197,16 @@ impl LogDir {
     }
 }
 
+/// `<topic>-<partition>`, which a rename may have continued behind a dot.
+pub(crate) fn is_of_partition(name: &str) -> bool {
+    name.split('-').skip(1).any(|part| {
+        let number = part.split('.').next().unwrap_or_default();
+        number.parse::<i32>().is_ok()
+    })
+}
+
 /// Partition and whether the directory is that of a move which has not ended; `None` where the name is no partition's.
-fn parse_name(name: &str) -> Option<(TopicPartition, bool)> {
+pub(crate) fn parse_name(name: &str) -> Option<(TopicPartition, bool)> {
     let is_future = name.ends_with(FUTURE_SUFFIX);
     let name = if is_future {
         name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?.0

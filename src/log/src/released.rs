@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use strandline_types::{TopicId, TopicPartition};
+use strandline_types::{TimestampMs, TopicId, TopicPartition};
 
 use crate::LogDir;
 
@@ -17,5 +17,10 @@ impl LogDir {
     /// As [`LogDir::create_replica`], without an assignment epoch.
     pub fn create_partition(&self, tp: &TopicPartition, id: TopicId) -> io::Result<PathBuf> {
         self.create_replica(tp, id, None)
+    }
+
+    /// Removes directories that were set aside at or before `until_ms`; returns their paths.
+    pub fn remove_strays(&self, until_ms: TimestampMs) -> io::Result<Vec<PathBuf>> {
+        self.remove_strays_except(until_ms, |_| false)
     }
 }

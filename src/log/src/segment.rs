@@ -224,6 +224,11 @@ impl Segment {
         self.log.id
     }
 
+    /// The file system of the log file.
+    pub(crate) fn device(&self) -> u64 {
+        self.log.device
+    }
+
     /// Keeps the log open although its name is about to go.
     pub(crate) fn keep_open(&self) -> Result<(), LogError> {
         self.leaves_its_name.store(true, Ordering::Release);

@@ -214,8 +214,8 @@ impl Segment {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-struct NotWritten(io::Error);
+#[error("{0}")]
+struct NotWritten(#[source] io::Error);
 
 /// Marks an error in front of a flush as one that [`LogError::postpones_flush`], if it may pass.
 pub(crate) fn before_flush(error: io::Error) -> io::Error {

@@ -1,15 +1,31 @@
-//! Reads a journal: the ranges of each file that no cut has withdrawn, and the names of the files.
+//! Reads a journal: the ranges of each file that no cut has withdrawn, the names of the files,
+//! and the places where frames are corrupt.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::frame::{self, Change, Entry, FRAME_HEADER_BYTES, Turn};
+use super::frame::{Change, Entry, FRAME_HEADER_BYTES};
 use super::name::{NAMES_FILE, SegmentName};
+use super::scan::Scan;
+use super::segment_file::segment_files;
 use super::{MOST_BYTES, NAMES};
 use crate::durability::FileId;
+
+/// A longer gap has more than one frame.
+const LONGEST_GAP_BYTES: u64 = 4 * MOST_BYTES;
+
+/// Bytes of the journal that were valid frames when their appends were acknowledged.
+#[derive(Debug)]
+struct Gap {
+    /// Index of the journal's file.
+    journal: usize,
+    position: u64,
+    /// `None` where no valid frame follows in the same file.
+    length: Option<u64>,
+}
 
 /// A range of a segment, and where the journal has its bytes.
 #[derive(Clone, Copy, Debug)]
@@ -34,32 +50,38 @@ pub(super) struct Contents {
     /// In the order in which they were written.
     pub ranges: HashMap<FileId, Vec<Range>>,
     pub names: HashMap<FileId, SegmentName>,
+    gaps: Vec<Gap>,
 }
 
 impl Contents {
     /// `None` where the directory has no journal.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let mut found = Vec::new();
-        for name in NAMES {
-            let file = match File::open(directory.join(name)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                opened => opened?,
-            };
-            let (turn, entries) = read_frames(&file)?;
-            found.push((turn, entries, name, file));
-        }
-        found.sort_by_key(|(turn, ..)| turn.generation);
-        let Some(needed_from) = found.iter().map(|(turn, ..)| turn.needed_from).max() else {
+        let scans = scan_files(directory)?;
+        let Some(newest) = scans.last().map(Scan::turn) else {
             return Ok(None);
         };
         let mut contents = Self::default();
-        for (journal, (turn, entries, name, file)) in found.into_iter().enumerate() {
-            contents.files.push((name, file));
+        let is_pair = scans.len() == NAMES.len();
+        for (journal, scan) in scans.into_iter().enumerate() {
+            let turn = scan.turn();
+            contents.files.push((scan.name, scan.file));
+            let mut position = 0;
             // A file that is not needed any more may be overwritten in part, and lack the cuts of its ranges.
-            if turn.generation >= needed_from {
-                for (start, entry) in entries {
+            let is_needed = turn.generation >= newest.needed_from;
+            for frame in scan.frames.into_iter().filter(|_| is_needed) {
+                if frame.bytes.start > position {
+                    contents.note_gap(journal, position, Some(frame.bytes.start - position));
+                }
+                position = frame.bytes.end;
+                let start = frame.bytes.start.saturating_add(FRAME_HEADER_BYTES as u64);
+                for entry in frame.entries {
                     contents.note(start, entry, journal)?;
                 }
+            }
+            // A turn begins only when the last frame of the turn before is durable.
+            let is_whole = is_needed && turn.has_ended();
+            if is_pair && journal == 0 && !newest.has_ended() && !is_whole {
+                contents.note_gap(journal, position, None);
             }
         }
         contents.ranges.retain(|_, ranges| !ranges.is_empty());
@@ -71,6 +93,23 @@ impl Contents {
         self.files.iter().map(|(name, _)| *name)
     }
 
+    /// The file and the position of the first corrupt frame.
+    pub fn corruption(&self) -> Option<(&'static str, u64)> {
+        let gap = self.gaps.first()?;
+        Some((self.files.get(gap.journal)?.0, gap.position))
+    }
+
+    /// The bytes of each corrupt place; `None` for one that cannot be a single frame.
+    pub fn corrupt_bytes(&self) -> impl Iterator<Item = Option<Vec<u8>>> {
+        self.gaps.iter().map(|gap| {
+            let length = gap.length.filter(|length| *length <= LONGEST_GAP_BYTES)?;
+            let mut bytes = vec![0; length as usize];
+            let (_, file) = self.files.get(gap.journal)?;
+            file.read_exact_at(&mut bytes, gap.position).ok()?;
+            Some(bytes)
+        })
+    }
+
     pub fn bytes(&self, range: &Range) -> io::Result<Vec<u8>> {
         let (_, file) = self
             .files
@@ -79,6 +118,14 @@ impl Contents {
         let mut bytes = vec![0; range.length.min(MOST_BYTES) as usize];
         file.read_exact_at(&mut bytes, range.at)?;
         Ok(bytes)
+    }
+
+    fn note_gap(&mut self, journal: usize, position: u64, length: Option<u64>) {
+        self.gaps.push(Gap {
+            journal,
+            position,
+            length,
+        });
     }
 
     fn note(&mut self, start: u64, entry: Entry, journal: usize) -> io::Result<()> {
@@ -97,7 +144,12 @@ impl Contents {
             at: start.saturating_add(at),
         };
         if entry.file != NAMES_FILE {
-            self.ranges.entry(entry.file).or_default().push(range);
+            let ranges = self.ranges.entry(entry.file).or_default();
+            if !self.gaps.is_empty() && ranges.last().is_some_and(|r| r.end() > range.position) {
+                // A corrupt frame had a cut. The segment was flushed then, so it needs no earlier range.
+                ranges.clear();
+            }
+            ranges.push(range);
         } else if let Some(name) = SegmentName::decode(&self.bytes(&range)?) {
             self.names.insert(name.file, name);
         }
@@ -105,33 +157,24 @@ impl Contents {
     }
 }
 
-/// The last turn that a file tells of, and its entries with the position of their frame's entries.
-fn read_frames(journal: &File) -> io::Result<(Turn, Vec<(u64, Entry)>)> {
-    let end = journal.metadata()?.len();
-    let (mut position, mut last, mut all) = (0u64, None::<Turn>, Vec::new());
-    let mut entries = Vec::new();
-    loop {
-        let mut header = [0; FRAME_HEADER_BYTES];
-        let start = position.saturating_add(FRAME_HEADER_BYTES as u64);
-        if start > end {
-            break;
+/// The files of the journal, the older one first.
+fn scan_files(directory: &Path) -> io::Result<Vec<Scan>> {
+    let mut scans = Vec::new();
+    for name in NAMES {
+        match File::open(directory.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            opened => scans.push(Scan::begin(name, opened?)?),
         }
-        journal.read_exact_at(&mut header, position)?;
-        let Some((of, length)) = frame::read_header(&header) else {
-            break;
-        };
-        let next = start.saturating_add(length);
-        if next > end || last.is_some_and(|last| last.generation != of.generation) {
-            break;
-        }
-        entries.resize(length as usize, 0);
-        journal.read_exact_at(&mut entries, start)?;
-        let Some(found) = frame::read_entries(&header, &entries) else {
-            break;
-        };
-        last = Some(of);
-        all.extend(found.into_iter().map(|entry| (start, entry)));
-        position = next;
     }
-    Ok((last.unwrap_or_default(), all))
+    if scans.is_empty() {
+        return Ok(scans);
+    }
+    let segments = segment_files(directory)?.into_iter().map(|file| file.id);
+    let known = segments.chain(scans.iter().flat_map(Scan::files));
+    let known: HashSet<_> = known.filter(|file| file.created_ns != 0).collect();
+    for scan in &mut scans {
+        scan.search(&known)?;
+    }
+    scans.sort_by_key(|scan| scan.turn().generation);
+    Ok(scans)
 }

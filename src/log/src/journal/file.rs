@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::checkpoint::sync_directory;
+use crate::write_buffer::before_flush;
 
 /// The alignment of positions, lengths and memory that direct I/O accepts on common disks.
 const BLOCK_BYTES: usize = 4096;
@@ -30,16 +30,14 @@ pub(super) struct JournalFile {
 }
 
 impl JournalFile {
-    /// Creates an empty file with a durable name.
-    pub fn create(directory: &Path, name: &str, limit: u64) -> io::Result<Self> {
-        let path = directory.join(name);
+    /// Creates an empty file. The caller makes its name durable.
+    pub fn create(path: &Path, limit: u64) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         let buffered = options.write(true).create(true).truncate(true);
-        let buffered = buffered.open(&path)?;
-        sync_directory(directory)?;
+        let buffered = buffered.open(path).map_err(before_flush)?;
         Ok(Self {
             buffered,
-            direct: strandline_platform::open_direct_for_writes(&path).ok(),
+            direct: strandline_platform::open_direct_for_writes(path).ok(),
             length: 0,
             limit,
             last_block: Vec::new(),
@@ -110,7 +108,7 @@ mod tests {
         const LIMIT: u64 = 1 << 20;
         for is_direct in [true, false] {
             let directory = tempfile::tempdir().unwrap();
-            let mut file = JournalFile::create(directory.path(), "j", LIMIT).unwrap();
+            let mut file = JournalFile::create(&directory.path().join("j"), LIMIT).unwrap();
             file.direct.take_if(|_| !is_direct);
             // The second turn writes over the first.
             for (turn, lengths) in [&[1, 4095, 4096, 33, 70_000, 700_000, 9][..], &[5000, 7]]
@@ -135,7 +133,7 @@ mod tests {
     #[test]
     fn few_appends_change_the_length_of_the_file() {
         let directory = tempfile::tempdir().unwrap();
-        let mut file = JournalFile::create(directory.path(), "j", u64::MAX).unwrap();
+        let mut file = JournalFile::create(&directory.path().join("j"), u64::MAX).unwrap();
         let mut lengths = std::collections::HashSet::new();
         for number in 0..200 {
             file.append(&[1; 5000], number * 5000).unwrap();

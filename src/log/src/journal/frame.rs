@@ -3,21 +3,24 @@
 //! A frame is `STRJRNL1`, generation u64, the lowest generation that is still needed u64, length of the entries u32, CRC-32C
 //! u32 of these 28 bytes and the CRC-32C of the entries; then the entries. An entry is inode u64, creation time in ns u64,
 //! position u64, length u32, and as many bytes of the file, which lie at that position.
-//! The length 0xffffffff has no bytes behind it: the file was truncated at the position. The first frame that is not whole, or has
-//! another generation than the first of its file, ends the journal. Entries for inode 0 hold names (`name.rs`).
+//! The length 0xffffffff has no bytes behind it: the file was truncated at the position. Entries for inode 0 hold names
+//! (`name.rs`). `scan.rs` decides where the frames of a file end.
 
 use std::io;
 
 use strandline_wire::batch::crc32c;
 
 use super::MOST_BYTES;
-use super::name::{NAMES_FILE, SegmentName};
+use super::name::{NAMES_FILE, SegmentName, decode_id};
 use crate::durability::FileId;
 use crate::segment::Segment;
 
 const MAGIC: [u8; 8] = *b"STRJRNL1";
 pub(super) const FRAME_HEADER_BYTES: usize = 32;
 const ENTRY_HEADER_BYTES: usize = 28;
+const FILE_ID_BYTES: usize = 16;
+/// The bytes of a frame that [`first_files`] reads.
+pub(super) const FRONT_BYTES: usize = FRAME_HEADER_BYTES + ENTRY_HEADER_BYTES + 2 * FILE_ID_BYTES;
 const CUT: u32 = u32::MAX;
 
 /// The change of a file that an entry records.
@@ -54,6 +57,13 @@ pub(super) struct Turn {
     pub generation: u64,
     /// The ranges of all earlier generations are in their segments.
     pub needed_from: u64,
+}
+
+impl Turn {
+    /// Whether this is the last frame of its turn, behind which the other file is written over.
+    pub fn has_ended(self) -> bool {
+        self.needed_from == self.generation
+    }
 }
 
 /// Builds one frame after the other in the same buffer.
@@ -153,6 +163,23 @@ pub(super) fn read_entries(found: &[u8; FRAME_HEADER_BYTES], entries: &[u8]) -> 
     if header(turn, entries) != *found {
         return None;
     }
+    split_entries(entries)
+}
+
+/// The files that the first entry of a frame names: its own, or the segment and the lock file of a
+/// name. Verifies nothing.
+pub(super) fn first_files(front: &[u8]) -> Vec<FileId> {
+    let id_at = |at: usize| Some(decode_id(front.get(at..)?)?.0);
+    let name = FRAME_HEADER_BYTES + ENTRY_HEADER_BYTES;
+    let files = match id_at(FRAME_HEADER_BYTES) {
+        Some(NAMES_FILE) => [id_at(name), id_at(name + FILE_ID_BYTES)],
+        own => [own, None],
+    };
+    files.into_iter().flatten().collect()
+}
+
+/// The entries of a frame, if their lengths add up.
+pub(super) fn split_entries(entries: &[u8]) -> Option<Vec<Entry>> {
     let mut all = Vec::new();
     let mut rest = entries;
     while !rest.is_empty() {

@@ -12,21 +12,29 @@
 //! one is written over only when all segments of which it has ranges were flushed behind its last range. Ranges are
 //! found by the identity of their file, so that renames do not matter, and in a copy of the directory by its name. A
 //! truncated segment gets a *cut* in the journal before anything is appended: otherwise old ranges would come back
-//! behind the truncation.
+//! behind the truncation. Segments on another file system stay out of the journal ([`crate::file_systems`]).
 
 #[cfg(test)]
 mod buffer_tests;
 mod contents;
 mod copied;
+#[cfg(test)]
+mod corruption_tests;
 mod file;
 mod frame;
+#[cfg(all(test, target_os = "linux"))]
+mod linked_tests;
+mod loss;
 mod moved;
 mod name;
 mod replay;
 #[cfg(test)]
 mod replay_tests;
+mod scan;
 mod segment_file;
 mod settling;
+#[cfg(test)]
+mod shortage_tests;
 #[cfg(test)]
 mod tests;
 
@@ -37,13 +45,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use crate::checkpoint::sync_directory;
 use crate::durability::FileId;
-use crate::error::{LogError, is_full};
-use crate::flush::{FileSystem, SegmentFlush};
+use crate::error::{LogError, is_full, same};
+use crate::file_systems::FileSystem;
+use crate::flush::SegmentFlush;
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
-use crate::write_buffer::WriteBuffers;
+use crate::write_buffer::{WriteBuffers, before_flush};
 use file::JournalFile;
 use frame::{FrameWriter, Turn};
 use name::{NAME_ENTRY_BYTES, SegmentName};
@@ -138,7 +146,15 @@ pub(crate) fn flush_truncation(segment: &Arc<Segment>) -> Result<(), LogError> {
     let Some(journal) = segment.durability.journal() else {
         return Ok(());
     };
-    let flushed = FlushJournal(journal).flush(std::slice::from_ref(segment));
+    let mut journal = FlushJournal(journal);
+    let segments = std::slice::from_ref(segment);
+    let flushed = match journal.flush(segments) {
+        // Without a journal, there is nothing to cut.
+        Err(error) if error.postpones_flush() => {
+            journal.clear().and_then(|()| journal.flush(segments))
+        }
+        flushed => flushed,
+    };
     flushed.map_err(|error| cut_is_missing(error, segment))
 }
 
@@ -158,18 +174,26 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
         return Ok(());
     };
     let (mut journal, id) = (journal.lock(), segment.file_id());
-    if !journal.segments.contains_key(&id) && !journal.earlier.contains(&id) {
+    if !journal.has_ranges(id) {
         return Ok(());
     }
     let turn = journal.frame_turn();
     journal.frame.begin(turn);
     journal.frame.cut(id, 0);
-    if journal.write()? {
-        Ok(())
-    } else {
-        let cleared = journal.clear();
-        cleared.map_err(|error| cut_is_missing(error, segment))
+    match journal.write() {
+        Ok(true) => Ok(()),
+        Err(error) if !error.postpones_flush() => Err(error),
+        _ => {
+            let cleared = journal.clear();
+            cleared.map_err(|error| cut_is_missing(error, segment))
+        }
     }
+}
+
+/// Whether a journal has ranges of `segment` that its own file may lack.
+pub(crate) fn is_journaled(segment: &Segment) -> bool {
+    let journal = segment.durability.journal().map(FlushJournal);
+    journal.is_some_and(|journal| journal.lock().has_ranges(segment.file_id()))
 }
 
 /// The state of a [`FlushJournal`]. The flusher shares it with owners that truncate a segment.
@@ -239,9 +263,30 @@ impl Journal {
         others.into_iter().try_for_each(SegmentFlush::run)
     }
 
+    fn has_ranges(&self, file: FileId) -> bool {
+        self.segments.contains_key(&file) || self.earlier.contains(&file)
+    }
+
+    fn has_files(&self) -> bool {
+        self.active.is_some() || self.other.is_some()
+    }
+
     fn commit(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
+        let committed = self.commit_frames(segments);
+        if committed.is_err() {
+            // The names may have been in the frame that was not written.
+            self.named.clear();
+        }
+        committed
+    }
+
+    fn commit_frames(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
         let (mut group, mut bytes, mut others) = (Vec::new(), 0u64, Vec::new());
         for flush in segments.iter().map(SegmentFlush::begin) {
+            if !self.file_system.has(flush.segment.device()) {
+                others.push(flush);
+                continue;
+            }
             let journaled = flush.journaled_bytes();
             bytes = bytes.saturating_add(journaled.unwrap_or(0));
             if bytes > MOST_BYTES {
@@ -279,7 +324,9 @@ impl Journal {
                     Ok(()) => journaled.push(f),
                     // The bytes went while they were read.
                     Err(_) if f.was_truncated() => others.push(f),
-                    Err(error) => return Err(LogError::io(&f.segment.log_path)(error)),
+                    Err(error) => {
+                        return Err(LogError::io(&f.segment.log_path)(before_flush(error)));
+                    }
                 }
             }
         } else {
@@ -288,11 +335,14 @@ impl Journal {
         for f in &others {
             let id = f.segment.file_id();
             let is_new = f.segment.new_in_directory.load(Ordering::Acquire);
-            if is_new && (self.segments.contains_key(&id) || self.earlier.contains(&id)) {
+            if is_new && self.has_ranges(id) {
                 // The file system gave a removed file's inode to this one within a tick of its clock.
                 self.named.remove(&id);
                 self.frame.cut(id, 0);
-            } else if let Some(cut) = f.began.cut.filter(|_| f.began.is_journaled) {
+            } else if let Some(cut) = f.began.cut
+                && f.began.is_journaled
+                && self.has_files()
+            {
                 self.frame.cut(id, cut);
             }
         }
@@ -402,11 +452,12 @@ impl Journal {
         let active = &mut self.active;
         let frame = self.frame.bytes();
         let mut writing = || {
-            let file = match active {
-                Some(file) => file,
-                None => active.insert(JournalFile::create(&self.directory, name, self.limit)?),
-            };
-            file.append(frame, self.position)
+            if let Some(file) = active {
+                return file.append(frame, self.position);
+            }
+            let file = JournalFile::create(&self.directory.join(name), self.limit)?;
+            self.file_system.sync_names()?;
+            active.insert(file).append(frame, self.position)
         };
         match writing() {
             Err(error) if is_full(&error) => return Ok(false),
@@ -431,7 +482,7 @@ impl Journal {
         self.named.clear();
         self.buffers.write_all()?;
         self.created = None;
-        if self.active.is_none() && self.other.is_none() {
+        if !self.has_files() {
             return Ok(());
         }
         self.file_system.sync()?;
@@ -442,17 +493,23 @@ impl Journal {
         self.earlier.clear();
         self.position = 0;
         self.generation += 1;
-        remove(&self.directory, names).map_err(LogError::io(&self.directory))
+        let removed = remove(&self.directory, &self.file_system, names);
+        // Nothing repeats the removal, and a later journal must not meet these files.
+        removed.map_err(|error| LogError::io(&self.directory)(same(&error)))
     }
 }
 
 /// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without
 /// the newer one, which has their cuts, its ranges would overwrite later records.
-fn remove(directory: &Path, names: impl IntoIterator<Item = &'static str>) -> io::Result<()> {
+fn remove(
+    directory: &Path,
+    file_system: &FileSystem,
+    names: impl IntoIterator<Item = &'static str>,
+) -> io::Result<()> {
     for name in names {
         match std::fs::remove_file(directory.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => sync_directory(directory)?,
+            _ => file_system.sync_names()?,
         }
     }
     Ok(())

@@ -72,7 +72,7 @@ impl SegmentName {
     }
 }
 
-fn decode_id(bytes: &[u8]) -> Option<(FileId, &[u8])> {
+pub(super) fn decode_id(bytes: &[u8]) -> Option<(FileId, &[u8])> {
     let (inode, rest) = bytes.split_first_chunk()?;
     let (created_ns, rest) = rest.split_first_chunk()?;
     let id = FileId {

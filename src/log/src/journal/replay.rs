@@ -3,14 +3,18 @@
 //! Every range is written, also where the segment seems to have it: the page cache may hold bytes that the disk lacks
 //! ([`crate::page_cache`]).
 //!
+//! A corrupt frame loses its ranges, and the later ranges of a segment that lacks them. Its partitions become suspect
+//! ([`crate::suspect_replicas`]), and the journal's files are renamed instead of removed.
+//!
 //! | step | a crash behind it leaves | the next start |
 //! |---|---|---|
+//! | suspect replicas are recorded | the whole journal | records them again |
 //! | ranges are written into the segments | the whole journal | writes them again |
 //! | the file system is flushed | the same | the same |
 //! | the older file of the journal is removed | the newer file, with all cuts of its ranges | writes these again |
 //! | the newer file is removed | no journal | opens the logs |
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -18,9 +22,16 @@ use std::path::Path;
 use strandline_types::Offset;
 
 use super::contents::{Contents, Range};
+use super::loss::affected_partitions;
+use super::name::partition_name;
 use super::segment_file::{SegmentFile, current_bytes, read_up_to, segment_files};
 use super::{copied, remove};
+use crate::file_systems::FileSystem;
 use crate::page_cache::redirty;
+use crate::suspect_replicas::{add_suspects, keep_journal};
+
+/// A log line names at most so many partitions.
+const LOGGED_PARTITIONS: usize = 20;
 
 /// Writes the ranges of the journal of `directory` into their segments, and removes the journal. No log of the directory
 /// may be open, and its file system was flushed. Returns the number of bytes that the segments lacked.
@@ -30,21 +41,53 @@ pub(crate) fn replay(directory: &Path) -> io::Result<u64> {
     };
     let files = segment_files(directory)?;
     let copies = copied::find_segments(directory, &journal, &files)?;
-    // Opened before the writes, so that it reports each of their errors.
-    let file_system = File::open(directory)?;
+    if let Some((file, position)) = journal.corruption() {
+        let affected = affected_partitions(&journal, &files);
+        let first = affected.iter().take(LOGGED_PARTITIONS);
+        let first: Vec<_> = first.map(ToString::to_string).collect();
+        tracing::error!(path = %directory.join(file).display(), position, replicas = affected.len(), ?first, "the flush journal is corrupt, and replicas may have lost acknowledged records; the journal is kept as corrupt-flush-journal-*");
+        add_suspects(directory, &affected)?;
+    }
+    // Watched before the writes, so that it reports each of their errors.
+    let file_system = FileSystem::watch(directory);
     let mut missing = 0;
     for file in &files {
-        if let Some(ranges) = journal.ranges.get(&file.id) {
-            missing += restore(&journal, file, ranges, Offset::MAX)?;
+        if let Some(ranges) = journal.ranges.get(&file.id)
+            && !is_lookalike(&journal, file, &files, &file_system)
+        {
+            missing += restore(&journal, file, ranges, Offset::MAX, &file_system)?;
         }
     }
     for (file, ranges) in copies {
         // Compaction may have split the segment under the same name.
-        missing += restore(&journal, file, ranges, file.end_offset)?;
+        missing += restore(&journal, file, ranges, file.end_offset, &file_system)?;
     }
-    strandline_platform::sync_tree(&file_system, directory)?;
-    remove(directory, journal.file_names())?;
+    file_system.sync_all()?;
+    if journal.corruption().is_some() {
+        keep_journal(directory, journal.file_names())?;
+    } else {
+        remove(directory, &file_system, journal.file_names())?;
+    }
     Ok(missing)
+}
+
+/// Whether `file` has the identity of a segment on another file system, to which the ranges belong.
+/// Journals of releases up to 0.1.3 have ranges of every file system.
+fn is_lookalike(
+    journal: &Contents,
+    file: &SegmentFile,
+    files: &[SegmentFile],
+    file_system: &FileSystem,
+) -> bool {
+    let is_twin = |other: &SegmentFile| other.device != file.device && other.id == file.id;
+    if !files.iter().any(is_twin) {
+        return false;
+    }
+    let Some(name) = journal.names.get(&file.id) else {
+        return !file_system.has(file.device);
+    };
+    let partition = file.path.parent().and_then(partition_name);
+    name.base_offset != file.base_offset || partition.as_ref() != Some(&name.partition)
 }
 
 /// Writes the batches below `end_offset`. Returns the number of bytes that the segment lacked.
@@ -53,6 +96,7 @@ fn restore(
     segment: &SegmentFile,
     ranges: &[Range],
     end_offset: Offset,
+    file_system: &FileSystem,
 ) -> io::Result<u64> {
     let file = OpenOptions::new()
         .read(true)
@@ -82,6 +126,9 @@ fn restore(
         if bytes.len() < length {
             break;
         }
+    }
+    if !file_system.has(segment.device) {
+        file.sync_data()?;
     }
     Ok(missing)
 }

@@ -18,17 +18,17 @@ use crate::segment::file_name;
 use crate::{LogDir, PartitionLog, check_moved_partitions, write_offset_checkpoint};
 
 /// Batches of each partition: the first is flushed in its segment, the others in the journal.
-const BATCHES: i64 = 6;
+pub(super) const BATCHES: i64 = 6;
 
 /// A log directory with two partitions that differ in nothing but their records.
-struct Crashed {
+pub(super) struct Crashed {
     directory: TempDir,
-    journal: FlushJournal,
-    logs: Vec<PartitionLog>,
+    pub journal: FlushJournal,
+    pub logs: Vec<PartitionLog>,
 }
 
 impl Crashed {
-    fn with(prepare: fn(&mut FlushJournal)) -> Self {
+    pub fn with(prepare: fn(&mut FlushJournal)) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let dir = LogDir::open(directory.path(), 1, None, 0).unwrap();
         let mut journal = FlushJournal::new(&dir, 1 << 20);
@@ -48,16 +48,16 @@ impl Crashed {
         crashed
     }
 
-    fn named() -> Self {
+    pub fn named() -> Self {
         Self::with(FlushJournal::name_segments)
     }
 
     /// As the first release writes its journal.
-    fn unnamed() -> Self {
+    pub fn unnamed() -> Self {
         Self::with(|_| ())
     }
 
-    fn write(&mut self, partition: usize, timestamp: i64) {
+    pub fn write(&mut self, partition: usize, timestamp: i64) {
         // No turn ends by time, however slow the machine is.
         self.journal.lock().began = Instant::now();
         let log = &mut self.logs[partition];
@@ -67,12 +67,17 @@ impl Crashed {
         log.mark_flushed(end);
     }
 
-    fn path(&self) -> &Path {
+    pub fn turn(&self) {
+        assert!(self.journal.lock().turn().unwrap());
+        self.journal.lock().settled().unwrap();
+    }
+
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
     /// A copy whose files are all younger than those of the original.
-    fn copy(&self) -> TempDir {
+    pub fn copy(&self) -> TempDir {
         let created = |path: &Path| FileId::of(&fs::metadata(path).unwrap()).created_ns;
         let newest = created(&segment(self.path(), 1));
         let directories = std::iter::repeat_with(|| tempfile::tempdir().unwrap());
@@ -101,19 +106,19 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-fn segment(directory: &Path, partition: i32) -> PathBuf {
+pub(super) fn segment(directory: &Path, partition: i32) -> PathBuf {
     file_name(&directory.join(format!("t-{partition}")), 0, "log")
 }
 
-fn records(directory: &Path) -> [Vec<u8>; 2] {
+pub(super) fn records(directory: &Path) -> [Vec<u8>; 2] {
     [0, 1].map(|partition| fs::read(segment(directory, partition)).unwrap())
 }
 
-fn batch_bytes(batches: u64) -> u64 {
+pub(super) fn batch_bytes(batches: u64) -> u64 {
     batch(1, 0).bytes.len() as u64 * batches
 }
 
-fn keep_batches(directory: &Path, partition: i32, batches: u64) {
+pub(super) fn keep_batches(directory: &Path, partition: i32, batches: u64) {
     let file = File::options()
         .write(true)
         .open(segment(directory, partition));
@@ -184,8 +189,7 @@ fn the_older_file_of_a_journal_is_removed_first() {
     for turns in 1..=2 {
         let mut crashed = Crashed::unnamed();
         for turn in 0..turns {
-            assert!(crashed.journal.lock().turn().unwrap());
-            crashed.journal.lock().settled().unwrap();
+            crashed.turn();
             crashed.write(0, 100 + turn);
         }
         let newer = NAMES[(1 + turns as usize) % 2];
@@ -204,8 +208,7 @@ fn a_copy_of_a_crashed_directory_opens_whole() {
     for turns in 0..3 {
         let mut crashed = Crashed::named();
         for turn in 0..turns {
-            assert!(crashed.journal.lock().turn().unwrap());
-            crashed.journal.lock().settled().unwrap();
+            crashed.turn();
             crashed.write(0, 100 + turn);
             crashed.write(1, 200 + turn);
         }

@@ -2,18 +2,20 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use strandline_types::Offset;
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches, verify_crc};
 
 use crate::durability::FileId;
+use crate::partition_directory::is_of_partition;
 
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     pub path: PathBuf,
     pub id: FileId,
+    pub device: u64,
     pub bytes: u64,
     pub base_offset: Offset,
     /// Where the next segment begins; [`Offset::MAX`] for the last one.
@@ -36,14 +38,6 @@ pub(super) fn segment_files(directory: &Path) -> io::Result<Vec<SegmentFile>> {
     Ok(all)
 }
 
-/// `<topic>-<partition>`, which a rename may have continued behind a dot.
-fn is_of_partition(name: &str) -> bool {
-    name.split('-').skip(1).any(|part| {
-        let number = part.split('.').next().unwrap_or_default();
-        number.parse::<i32>().is_ok()
-    })
-}
-
 fn segments_in(partition: &Path) -> io::Result<Vec<SegmentFile>> {
     let mut segments = Vec::new();
     for entry in fs::read_dir(partition)? {
@@ -56,6 +50,7 @@ fn segments_in(partition: &Path) -> io::Result<Vec<SegmentFile>> {
         segments.push(SegmentFile {
             path,
             id: FileId::of(&metadata),
+            device: metadata.dev(),
             bytes: metadata.len(),
             base_offset,
             end_offset: Offset::MAX,

@@ -91,6 +91,7 @@ impl World {
 
     fn open(directory: &Path) -> (FlushJournal, Vec<Partition>) {
         let dir = LogDir::open(directory, 1, None, 0).unwrap();
+        assert!(dir.corrupt_journals().is_empty(), "a false alarm");
         let partitions = (0..PARTITIONS).map(|number| {
             let path = directory.join(format!("t-{number}"));
             if !path.exists() {

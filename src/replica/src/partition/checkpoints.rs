@@ -22,6 +22,8 @@ pub(super) struct DirectoryCheckpoints {
     pub log_starts: OffsetCheckpoint,
     /// Up to where the log cleaner has come.
     pub cleaned: OffsetCheckpoint,
+    /// The replicas that may have lost records in a corrupt flush journal. The offsets are 0.
+    pub suspects: OffsetCheckpoint,
     /// The recovery points could not be read: those that are not here are not known.
     pub recovery_points_are_lost: bool,
 }
@@ -43,7 +45,13 @@ impl DirectoryCheckpoints {
                 OffsetCheckpoint::default()
             })
         };
+        let suspects = dir.read_suspect_replicas().unwrap_or_else(|error| {
+            lost("suspect replicas", &error);
+            let all = dir.partitions().unwrap_or_default().partitions.into_iter();
+            all.map(|found| (found.topic_partition, 0)).collect()
+        });
         Self {
+            suspects,
             recovery_points_are_lost: points.is_err(),
             recovery_points: points.unwrap_or_default(),
             high_watermarks: read("high watermarks", dir.read_high_watermarks()),
@@ -68,6 +76,7 @@ impl DirectoryCheckpoints {
             &self.high_watermarks,
             &self.log_starts,
             &self.cleaned,
+            &self.suspects,
         ];
         all.iter().any(|map| map.contains_key(tp))
     }
@@ -77,6 +86,7 @@ impl DirectoryCheckpoints {
         self.high_watermarks.remove(tp);
         self.log_starts.remove(tp);
         self.cleaned.remove(tp);
+        self.suspects.remove(tp);
     }
 
     /// Keeps the old entries of a partition that has no new ones.
@@ -92,6 +102,9 @@ impl DirectoryCheckpoints {
         if let Some(offset) = before.cleaned.get(tp) {
             self.cleaned.insert(tp.clone(), *offset);
         }
+        if before.suspects.contains_key(tp) {
+            self.suspects.insert(tp.clone(), 0);
+        }
     }
 
     fn note(&mut self, partition: &Partition, view: &LogView) {
@@ -105,6 +118,9 @@ impl DirectoryCheckpoints {
         if let Some(offset) = partition.cleaner_checkpoint() {
             self.cleaned.insert(tp.clone(), offset);
         }
+        if partition.lost_records.is_suspect() {
+            self.suspects.insert(tp.clone(), 0);
+        }
     }
 
     /// Lost recovery points are not overwritten by fewer: the next start must find that they are lost.
@@ -113,6 +129,7 @@ impl DirectoryCheckpoints {
             dir.write_recovery_points(&self.recovery_points)?;
         }
         dir.write_high_watermarks(&self.high_watermarks)?;
+        dir.write_suspect_replicas(&self.suspects)?;
         dir.write_log_starts(&self.log_starts)?;
         dir.write_cleaner_checkpoint(&self.cleaned)
     }

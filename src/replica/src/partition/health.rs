@@ -8,7 +8,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustix::io::Errno;
 use strandline_log::{DiskSpace, LogDir, LogError};
@@ -41,10 +41,16 @@ fn fault_of(error: &io::Error) -> Fault {
     }
 }
 
+/// The code of the operating system, also where a postponed flush has wrapped it.
+pub(super) fn errno_of(error: &io::Error) -> Option<Errno> {
+    let wrapped = || error.get_ref()?.source()?.downcast_ref::<io::Error>();
+    Errno::from_io_error(wrapped().unwrap_or(error))
+}
+
 /// Whether the same operation may succeed later, with more space, descriptors or memory.
 pub(super) fn is_shortage(error: &io::Error) -> bool {
     matches!(
-        Errno::from_io_error(error),
+        errno_of(error),
         Some(Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE | Errno::NOMEM)
     )
 }
@@ -67,6 +73,15 @@ struct Directory {
     full: AtomicBool,
     /// A flush has waited for file descriptors or memory.
     has_postponed: AtomicBool,
+    /// The files of corrupt flush journals, until an operator removes them.
+    corrupt_journals: Mutex<Vec<PathBuf>>,
+}
+
+impl Directory {
+    fn corrupt_journals(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        let journals = self.corrupt_journals.lock();
+        journals.unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Health {
@@ -78,6 +93,7 @@ impl Health {
             failed: AtomicBool::new(false),
             full: AtomicBool::new(!dir.space.has_room()),
             has_postponed: AtomicBool::new(false),
+            corrupt_journals: Mutex::new(dir.corrupt_journals().to_vec()),
         });
         Arc::new(Self {
             directories: directories.collect(),
@@ -101,6 +117,15 @@ impl Health {
     pub fn failure(&self, index: usize) -> Option<String> {
         let directory = self.directories.get(index)?;
         directory.failure.lock().expect("no holder panics").clone()
+    }
+
+    /// The files of corrupt flush journals that no operator has removed yet.
+    #[doc(hidden)]
+    pub fn corrupt_journals(&self) -> Vec<PathBuf> {
+        let directories = self.directories.iter();
+        directories
+            .flat_map(|d| d.corrupt_journals().clone())
+            .collect()
     }
 
     /// Returns when a directory has another standing, or had since this returned last.
@@ -194,6 +219,9 @@ impl Health {
             self.note_failed(directory, &format!("{}: {error}", dir.path.display()));
             return;
         }
+        let mut journals = directory.corrupt_journals().clone();
+        journals.retain(|path| path.try_exists().unwrap_or(true));
+        *directory.corrupt_journals() = journals;
         if !directory.space.has_room() {
             self.note_full(directory);
         } else if directory.space.has_room_again() && directory.full.swap(false, Ordering::AcqRel) {

@@ -5,32 +5,48 @@
 //! logs. So the replica follows as usual, but resigns from a clean election until it has the records again. The checkpoint
 //! keeps the old high watermark meanwhile, so the next start finds the loss again. A missing directory is the exception for a
 //! moment: its name leaves the checkpoints before the new directory is made, and returns with the next checkpoint.
+//!
+//! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its replicas are *suspect*,
+//! and resign in the same way until they have been in sync with a leader. A checkpoint of their own lists them meanwhile.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use strandline_types::Offset;
 
-/// The committed end that one replica has lost; 0 if it has lost nothing.
 #[derive(Debug, Default)]
-pub(super) struct LostRecords(AtomicI64);
+pub(super) struct LostRecords {
+    /// The committed end that the replica has lost; 0 if none is known.
+    committed_end: AtomicI64,
+    is_suspect: AtomicBool,
+}
 
 impl LostRecords {
     /// Compares a log that was just opened with its checkpointed high watermark. Returns whether records are missing.
     pub fn detect(&self, checkpointed: Offset, log_end_offset: Offset) -> bool {
         let is_short = log_end_offset < checkpointed;
         if is_short {
-            self.0.store(checkpointed, Ordering::Release);
+            self.committed_end.store(checkpointed, Ordering::Release);
         }
         is_short
     }
 
     /// The offset that the log must reach before the replica leads.
     pub fn committed_end(&self) -> Offset {
-        self.0.load(Ordering::Acquire)
+        self.committed_end.load(Ordering::Acquire)
+    }
+
+    pub fn suspect(&self) {
+        self.is_suspect.store(true, Ordering::Release);
+    }
+
+    /// Whether the log may lack acknowledged records, wherever it ends.
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Acquire)
     }
 
     /// The replica is in sync with a leader, or leads.
     pub fn forget(&self) {
-        self.0.store(0, Ordering::Release);
+        self.is_suspect.store(false, Ordering::Release);
+        self.committed_end.store(0, Ordering::Release);
     }
 }

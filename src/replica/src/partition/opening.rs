@@ -17,7 +17,7 @@ use strandline_types::{Offset, TopicId, TopicIdPartition, TopicPartition};
 use super::checkpoints::DirectoryCheckpoints;
 use super::failed::FailedReplica;
 use super::handle::Partition;
-use super::health::is_shortage;
+use super::health::{errno_of, is_shortage};
 use super::owned::OwnedPartition;
 use super::shard::ShardMessage;
 use super::table::PartitionManager;
@@ -45,6 +45,8 @@ pub(super) struct ToOpen {
     distrusts_gaps: bool,
     /// The high watermark that the last process has checkpointed, also where the directory is gone.
     pub committed_end: Offset,
+    /// The log may have lost records in a corrupt flush journal.
+    is_suspect: bool,
 }
 
 impl ToOpen {
@@ -161,6 +163,7 @@ impl PartitionManager {
             exact_log_start,
             distrusts_gaps: has_other_copy
                 || !config.cleanup_policy.compact && cleaned_offset.is_none(),
+            is_suspect: point_anywhere(|c| &c.suspects).is_some(),
             committed_end: missing.unwrap_or(options.high_watermark),
             topic_partition,
             topic_id: topic.id,
@@ -207,6 +210,10 @@ impl PartitionManager {
             let (committed_end, log_end_offset) = (wanted.committed_end, log.log_end_offset());
             if partition.lost_records.detect(committed_end, log_end_offset) {
                 tracing::warn!(partition = %partition.topic_partition, log_end_offset, committed_end, "the log ends below its checkpointed high watermark");
+            }
+            if wanted.is_suspect {
+                partition.lost_records.suspect();
+                tracing::warn!(partition = %partition.topic_partition, log_end_offset, "the log may have lost its last records in a corrupt flush journal");
             }
             for error in log
                 .view()
@@ -417,7 +424,7 @@ fn flush_opened(dir: &LogDir, opened: &[&Opened]) -> Result<(), LogError> {
     if !opened.iter().any(|o| o.wanted.is_new) {
         return Ok(());
     }
-    dir.sync().map_err(|source| LogError::Io {
+    dir.sync_new_partitions().map_err(|source| LogError::Io {
         path: dir.path.clone(),
         source,
     })
@@ -427,10 +434,7 @@ fn is_out_of_descriptors(error: &LogError) -> bool {
     let LogError::Io { source, .. } = error else {
         return false;
     };
-    matches!(
-        Errno::from_io_error(source),
-        Some(Errno::MFILE | Errno::NFILE)
-    )
+    matches!(errno_of(source), Some(Errno::MFILE | Errno::NFILE))
 }
 
 pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {

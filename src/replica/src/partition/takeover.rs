@@ -66,12 +66,20 @@ impl OwnedPartition {
             .log_end_offset()
             .max(remote_end)
             .max(tiering.log_start_offset);
-        if end >= committed_end || leadership.recovering || leadership.replicas.len() == 1 {
-            return self.handle.lost_records.forget();
+        // A start removes the replica from the ISR, so a larger ISR shows that it has caught up since.
+        let is_suspect = self.handle.lost_records.is_suspect() && leadership.isr.len() == 1;
+        let is_whole = end >= committed_end && !is_suspect;
+        if is_whole || leadership.recovering || leadership.replicas.len() == 1 {
+            self.handle.lost_records.forget();
+        } else if end < committed_end {
+            self.fail_replica(&format_args!(
+                "the committed records from offset {end} to {committed_end} are missing, and other replicas may have them"
+            ));
+        } else {
+            self.fail_replica(&format_args!(
+                "the flush journal was corrupt, so records from offset {end} on may be missing, and other replicas may have them"
+            ));
         }
-        self.fail_replica(&format_args!(
-            "the committed records from offset {end} to {committed_end} are missing, and other replicas may have them"
-        ));
     }
 
     pub(super) fn forget_takeover(&mut self) {

@@ -104,7 +104,14 @@ impl Balancer {
         let directories = absent
             .chain(unusable)
             .map(|(state, path)| format!("has the {state} log directory {}", path.display()));
-        directories.chain(corrupt).collect()
+        let journals = log_dirs.health.corrupt_journals();
+        let journal = journals.first().map(|first| {
+            format!(
+                "may have lost acknowledged records in the corrupt flush journal {}",
+                first.display()
+            )
+        });
+        directories.chain(corrupt).chain(journal).collect()
     }
 
     fn own_report(&self, request: &ReportRequest) -> BrokerReport {
