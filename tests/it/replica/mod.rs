@@ -2,6 +2,7 @@
 
 pub(crate) mod compaction;
 pub(crate) mod compaction_settings;
+mod corrupt_journal;
 mod corruption;
 pub(crate) mod directories;
 pub(crate) mod dying_directories;
@@ -13,4 +14,5 @@ pub(crate) mod producers;
 pub(crate) mod recovery;
 pub(crate) mod replica_life_cycle;
 pub(crate) mod stale_leaders;
+mod stray_directories;
 pub(crate) mod tombstones;

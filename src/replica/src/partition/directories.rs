@@ -225,12 +225,11 @@ impl PartitionManager {
         preferred.insert(tp, index);
     }
 
-    /// Removes directories that were set aside longer ago than `age_ms`, and before the logs of unsaved topics. Blocks.
+    /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved topics. Blocks.
     pub fn remove_strays(&self, age_ms: i64) {
-        let expired_ms = now_ms().saturating_sub(age_ms);
-        let until_ms = expired_ms.min(self.needed_since().saturating_sub(1));
+        let until_ms = now_ms().saturating_sub(age_ms);
         for (_, dir) in self.log_dirs.usable() {
-            match dir.remove_strays(until_ms) {
+            match dir.remove_strays_except(until_ms, |path| self.may_be_unsaved(path)) {
                 Ok(removed) => {
                     for path in removed {
                         tracing::info!(path = %path.display(), "a directory that was set aside is removed");

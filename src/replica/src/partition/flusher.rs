@@ -159,11 +159,6 @@ impl Flusher {
         }
     }
 
-    /// Completes the files of all segments. Returns whether that has succeeded. Blocks.
-    pub(super) fn write_buffers(&self) -> bool {
-        self.disk.write(|| self.journal.write_buffers()).is_ok()
-    }
-
     pub(super) fn sender(&self) -> Option<FlushQueue> {
         self.queue.lock().expect("no holder panics").clone()
     }

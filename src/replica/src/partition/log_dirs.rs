@@ -139,11 +139,6 @@ impl LogDirs {
         self.flushers[index].sender()
     }
 
-    /// Completes the segment files of a directory. Returns whether that has succeeded. Blocks.
-    pub(super) fn write_buffers(&self, index: usize) -> bool {
-        self.flushers.get(index).is_some_and(Flusher::write_buffers)
-    }
-
     /// Blocks.
     pub(crate) fn expire_journals(&self, retention: Duration) {
         for flusher in &self.flushers {

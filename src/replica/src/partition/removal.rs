@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use strandline_log::LogDir;
+use strandline_log::{LogDir, flush_logs};
 use strandline_node::runtime::clock::now_ms;
 use tokio::sync::oneshot;
 
@@ -110,6 +110,10 @@ fn unlink(directory: &Path, stopped: &AtomicBool) -> std::io::Result<()> {
             std::fs::remove_file(entry.path())?;
         }
     }
+    if directory.is_symlink() {
+        // The empty directory on the other disk is the operator's.
+        return std::fs::remove_file(directory);
+    }
     std::fs::remove_dir(directory)
 }
 
@@ -151,17 +155,15 @@ impl PartitionManager {
         }
         // The journal replays nothing into a directory that was renamed.
         let mut flushed = HashSet::new();
-        for (index, dir) in self.log_dirs.usable() {
-            let keeps = |(partition, _, disposal): &(Arc<Partition>, _, Disposal)| {
+        for (index, _) in self.log_dirs.usable() {
+            let kept = closed.iter().filter(|(partition, _, disposal)| {
                 *disposal == Disposal::KeepUnsaved && partition.log_dir() == index
-            };
-            if closed.iter().any(keeps) && self.log_dirs.write_buffers(index) {
-                match dir.sync() {
-                    Ok(()) => flushed.extend([index]),
-                    Err(error) => {
-                        self.log_dirs.health.report_io(&dir.path, &error);
-                    }
-                }
+            });
+            let logs: Vec<_> = kept.map(|(partition, ..)| partition.view()).collect();
+            match flush_logs(&logs) {
+                Ok(()) => flushed.extend([index]),
+                Err(error) if error.is_not_found() => {}
+                Err(error) => self.log_dirs.health.flush_failed(index, &error),
             }
         }
         let mut retired = Vec::new();
@@ -194,6 +196,18 @@ impl PartitionManager {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_linked_directory_loses_its_files_and_its_link() {
+        let parent = tempfile::tempdir().unwrap();
+        let target = parent.path().join("other-disk");
+        let link = parent.path().join("t-0.1-delete");
+        std::fs::create_dir(&target).unwrap();
+        std::fs::write(target.join("a"), "x").unwrap();
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        unlink(&link, &AtomicBool::new(false)).unwrap();
+        assert!(!link.is_symlink() && !target.join("a").exists());
+    }
 
     #[test]
     fn retired_directories_are_unlinked_and_a_stop_leaves_the_rest() {

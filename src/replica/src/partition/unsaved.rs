@@ -13,7 +13,7 @@ use strandline_metadata::recovery::UNSAVED_LIMIT_MS;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::tasks::Task;
-use strandline_types::{MonotonicMs, Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use strandline_types::{MonotonicMs, Offset, TopicIdPartition, TopicPartition};
 
 use super::handle::Partition;
 use super::opening::log_config;
@@ -25,8 +25,6 @@ const DELETED: &str = "topic-deleted";
 pub(super) struct UnsavedLog {
     log_dir: usize,
     path: PathBuf,
-    /// The time in the directory's name.
-    set_aside_ms: TimestampMs,
     /// The deletion, or the start of the process.
     since: MonotonicMs,
 }
@@ -44,28 +42,21 @@ impl PartitionManager {
     pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
         // Without the file, a log that a crash leaves behind expires like any other that is set aside.
         let _ = std::fs::write(path.join(DELETED), []);
-        // Locked first, so that `needed_since` cannot miss a log that has its new name.
+        // Locked first, so that `may_be_unsaved` cannot miss a log that has its new name.
         let mut unsaved = self.unsaved();
-        let set_aside_ms = now_ms();
         let log = UnsavedLog {
             log_dir: partition.log_dir(),
-            path: LogDir::quarantine(path, set_aside_ms)?,
-            set_aside_ms,
+            path: LogDir::quarantine(path, now_ms())?,
             since: monotonic(),
         };
         unsaved.insert(partition.id(), log);
         Ok(())
     }
 
-    /// A restore point may need the directories that were set aside from this time on. Blocks.
-    pub(super) fn needed_since(&self) -> TimestampMs {
+    /// Whether a restore point may need a directory that was set aside. Blocks.
+    pub(super) fn may_be_unsaved(&self, path: &Path) -> bool {
         // The first image tells which of an earlier process's logs are unsaved.
-        if self.applied_index() == 0 {
-            return TimestampMs::MIN;
-        }
-        let unsaved = self.unsaved();
-        let times = unsaved.values().map(|log| log.set_aside_ms);
-        times.fold(now_ms(), TimestampMs::min)
+        self.applied_index() == 0 || self.unsaved().values().any(|log| log.path == path)
     }
 
     /// Finds the logs that an earlier process or this start has set aside. Blocks.
@@ -81,14 +72,13 @@ impl PartitionManager {
         }
         // An older log is of an earlier assignment.
         found.sort();
-        for ((set_aside_ms, id, path), log_dir) in found {
+        for ((_, id, path), log_dir) in found {
             let is_deleted =
                 image.topic_by_id(id.topic_id).is_none() && path.join(DELETED).exists();
             if is_deleted || image.unsaved_topic(id.topic_id).is_some() {
                 let log = UnsavedLog {
                     log_dir,
                     path,
-                    set_aside_ms,
                     since: monotonic(),
                 };
                 self.unsaved().insert(id, log);

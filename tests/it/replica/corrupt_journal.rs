@@ -1,0 +1,145 @@
+//! A broker is killed, and one bit of its flush journal is wrong at the next start.
+
+use std::fs;
+use std::path::PathBuf;
+
+use strandline_tests::numbered::{expected, read, send};
+use strandline_tests::{TestCluster, allow_error};
+
+use crate::admin::monitoring::sample;
+use crate::*;
+
+const RECORDS: usize = 20;
+const REPORT: &str = "corrupt flush journal";
+
+/// A frame of the journal with an append, as `docs/FORMATS.md` describes it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Append {
+    generation: usize,
+    frame_end: usize,
+    journal: PathBuf,
+    segment_position: usize,
+    base_offset: usize,
+}
+
+fn appends(journal: &Path) -> Vec<Append> {
+    let bytes = fs::read(journal).unwrap_or_default();
+    let number = |at: usize, length: usize| {
+        let digits = bytes[at..at + length].iter();
+        digits.fold(0, |number, digit| number << 8 | usize::from(*digit))
+    };
+    let mut all = Vec::new();
+    let mut at = 0;
+    while bytes[at..].starts_with(b"STRJRNL1") && number(at + 8, 8) == number(8, 8) {
+        let frame_end = at + 32 + number(at + 24, 4);
+        let mut entry = at + 32;
+        if entry < frame_end && number(entry, 8) == 0 {
+            // The segment's name.
+            entry += 28 + number(entry + 24, 4);
+        }
+        if entry < frame_end {
+            all.push(Append {
+                generation: number(8, 8),
+                frame_end,
+                journal: journal.to_path_buf(),
+                segment_position: number(entry + 16, 8),
+                base_offset: number(entry + 28, 8),
+            });
+        }
+        at = frame_end;
+    }
+    all
+}
+
+/// Corrupts the last append but one, which the segment and the checkpoint do not have yet. Returns
+/// the number of records in front of it.
+fn corrupt_journal(node: &Path) -> usize {
+    allow_error("the flush journal is corrupt");
+    let log_dir = node.join("log");
+    let files = ["flush-journal-0", "flush-journal-1"].map(|name| log_dir.join(name));
+    let mut all: Vec<_> = files.iter().flat_map(|file| appends(file)).collect();
+    all.sort();
+    let append = &all[all.len() - 2];
+    let mut bytes = fs::read(&append.journal).unwrap();
+    bytes[append.frame_end - 1] ^= 1;
+    fs::write(&append.journal, bytes).unwrap();
+    let segment = log_dir.join(format!("t-0/{:020}.log", 0));
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes.truncate(append.segment_position);
+    fs::write(segment, bytes).unwrap();
+    fs::write(log_dir.join("replication-offset-checkpoint"), "0\n0\n").unwrap();
+    append.base_offset
+}
+
+async fn send_singly(cluster: &TestCluster) {
+    for number in 0..RECORDS {
+        send(cluster, "t", number..number + 1).await;
+    }
+}
+
+async fn is_reported(cluster: &TestCluster, id: i32) -> bool {
+    let status = cluster.http_get(id, "/cluster/status").await;
+    status.contains(REPORT)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_a_corrupt_journal_does_not_lead_until_it_has_its_records_again() {
+    let mut cluster = TestCluster::start_apart(3, &[]).await;
+    let last = cluster
+        .create_in_sync("t", &[("min.insync.replicas", "2")])
+        .await;
+    send_singly(&cluster).await;
+    cluster.stop_all_but(last, "t").await;
+    cluster.kill_all().await;
+    assert!(corrupt_journal(cluster.path(last)) < RECORDS);
+    cluster.resume_together(&cluster.controllers()).await;
+    allow_error("the flush journal was corrupt, so records from offset");
+    // The second start has no journal.
+    for _ in 0..2 {
+        cluster.resume(last).await;
+        eventually("the replica resigns", || async {
+            let page = cluster.http_get(last, "/metrics").await;
+            let offline = "kafka_server_replicamanager_offlinereplicacount";
+            (sample(&page, offline) == 1).then_some(())
+        })
+        .await;
+        assert!(is_reported(&cluster, last).await);
+        cluster.stop(last).await;
+    }
+    let others: Vec<_> = (1..=3).filter(|id| *id != last).collect();
+    cluster.resume_together(&others).await;
+    assert_eq!(read(&cluster, "t").await, expected(0..RECORDS));
+
+    cluster.resume(last).await;
+    cluster.wait_until_in_sync("t").await;
+    cluster.stop_all_but(last, "t").await;
+    assert_eq!(read(&cluster, "t").await, expected(0..RECORDS));
+    // The repair outlasts a restart.
+    cluster.stop(last).await;
+    cluster.resume(last).await;
+    assert_eq!(read(&cluster, "t").await, expected(0..RECORDS));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_replica_leads_and_the_loss_is_reported_until_the_journal_is_removed() {
+    let mut cluster = TestCluster::start(1, &[("default.replication.factor", "1")]).await;
+    let mut client = cluster.client(1).await;
+    client.create_topic("t", 1, &[]).await.unwrap();
+    send_singly(&cluster).await;
+    cluster.kill_all().await;
+    let left = corrupt_journal(cluster.path(1));
+    cluster.resume(1).await;
+    assert_eq!(read(&cluster, "t").await, expected(0..left));
+    assert!(is_reported(&cluster, 1).await);
+    for entry in fs::read_dir(cluster.path(1).join("log")).unwrap().flatten() {
+        if entry.file_name().to_string_lossy().starts_with("corrupt-") {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    eventually("the report ends", || async {
+        (!is_reported(&cluster, 1).await).then_some(())
+    })
+    .await;
+    cluster.stop_all().await;
+}
