@@ -16,7 +16,6 @@ use strandline_tiering::restore_point::{
 };
 
 use super::Record;
-use super::bucket::Found;
 use super::cluster::{Cluster, Partition, broker_id, siblings};
 use super::disk::Disk;
 
@@ -346,11 +345,9 @@ impl Cluster {
         };
         for (offset, id) in served.iter().flat_map(|served| served.range(start..)) {
             let found = if *offset < tail.start_offset {
-                match self.bucket.read(Some(&remote), &tail.epochs, *offset) {
-                    // A committed gap has given the records up, also if a later leader has them on its disk.
-                    Found::Gap if !self.scenario.is_clean => continue,
-                    found => found.record(),
-                }
+                self.bucket
+                    .read(Some(&remote), &tail.epochs, *offset)
+                    .record()
             } else {
                 self.points.tail_record(tail, *offset)
             };

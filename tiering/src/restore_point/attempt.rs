@@ -255,9 +255,14 @@ impl Capture {
         {
             return None;
         }
+        // A gap has no records, but a leader after a further unclean election may serve them from its disk.
+        let local_start = self.local_start_offset.max(log_start_offset);
+        let covered = remote.covered_until(local_start);
+        let mut entries = remote.readable();
+        let gap = entries.find(|entry| entry.is_gap() && entry.end_offset > local_start);
         Some(Tail {
             log_start_offset,
-            start_offset: remote.covered_until(self.local_start_offset.max(log_start_offset)),
+            start_offset: gap.map_or(covered, |gap| gap.base_offset.max(local_start).min(covered)),
             end_offset,
             epochs: self.epochs.clone(),
             open_producers: self.open_producers.clone(),

@@ -95,3 +95,34 @@ fn deleted_records_leave_bundles_that_are_older_than_every_restore_point() {
         "another topic in the bundle"
     );
 }
+
+#[test]
+fn a_tail_has_the_local_records_at_the_offsets_of_a_gap() {
+    use strandline_metadata::{ClusterImage, MetadataRecord};
+    use strandline_types::{Contents, LeaderEpoch};
+
+    use crate::planner::tests::remote_segment;
+    use crate::restore_point::Capture;
+
+    let mut gap = remote_segment(10, 20);
+    gap.contents = Contents::Gap;
+    let partition = gap.partition;
+    let mut image = ClusterImage::default();
+    for entry in [remote_segment(0, 10), gap, remote_segment(20, 30)] {
+        image.apply(MetadataRecord::RemoteSegment(entry));
+    }
+    let remote = image.remote_state(partition).unwrap();
+    for (local_start_offset, start_offset) in [(0, 10), (15, 15), (20, 30)] {
+        let capture = Capture {
+            local_start_offset,
+            log_end_offset: 40,
+            epochs: vec![EpochStart {
+                epoch: LeaderEpoch(0),
+                start_offset: 0,
+            }],
+            ..Capture::default()
+        };
+        let tail = capture.last_tail(remote, &Tail::default()).unwrap();
+        assert_eq!((tail.start_offset, tail.end_offset), (start_offset, 40));
+    }
+}
