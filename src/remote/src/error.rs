@@ -33,6 +33,7 @@ pub enum RemoteLogError {
     Corrupt(RemoteLogSegmentId, String),
     #[error("eviction needs strandline.version 4")]
     NoEviction,
+    #[doc(hidden)]
     #[error("nothing is evicted, because {0}")]
     EvictionBlocked(String),
     #[error("the controller has not recorded that the earlier records are only in the bucket")]

@@ -46,6 +46,7 @@ pub enum OwnershipError {
         reason: String,
     },
     /// No check has passed yet, for this reason.
+    #[doc(hidden)]
     #[error("{0}")]
     NotInUse(String),
     #[error(transparent)]
