@@ -9,13 +9,25 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::broker_errors::{ErrorWatch, abandon};
 use crate::kill::Moment;
 
-/// A running broker; its data outlives a restart.
+/// A running broker; its data outlives a restart. The drop fails the test if a broker has logged an
+/// ERROR that [`crate::allow_error`] has not named.
 pub struct TestBroker {
+    _errors: ErrorWatch,
     broker: Option<Server>,
     directory: TempDir,
     properties: Vec<(String, String)>,
+}
+
+impl Drop for TestBroker {
+    fn drop(&mut self) {
+        if self.broker.is_some() {
+            let empty = TempDir::new().expect("a directory");
+            abandon(std::mem::replace(&mut self.directory, empty));
+        }
+    }
 }
 
 impl TestBroker {
@@ -67,12 +79,12 @@ impl TestBroker {
     }
 
     fn prepare_in(directory: TempDir, properties: &[(&str, &str)]) -> Self {
-        crate::logs::show_logs();
         let owned = properties
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
             .collect();
         Self {
+            _errors: ErrorWatch::start(),
             broker: None,
             directory,
             properties: owned,

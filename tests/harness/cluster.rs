@@ -14,11 +14,13 @@ use strandline_wire::special_timestamp::LATEST;
 use strandline_wire::{ApiKey, StrBytes};
 use tempfile::TempDir;
 
+use crate::broker_errors::{ErrorWatch, abandon};
 use crate::kill::Moment;
 use crate::wait::eventually;
 
-/// A running cluster; a node that was stopped keeps its data.
+/// A running cluster; a node that was stopped keeps its data. Errors fail the test as with a [`crate::TestBroker`].
 pub struct TestCluster {
+    _errors: ErrorWatch,
     running: BTreeMap<i32, Server>,
     directories: BTreeMap<i32, TempDir>,
     address: Ipv4Addr,
@@ -68,6 +70,14 @@ fn own_address() -> Ipv4Addr {
     Ipv4Addr::new(127, high | 0x80, low, cluster)
 }
 
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        for id in self.running.keys() {
+            self.directories.remove(id).into_iter().for_each(abandon);
+        }
+    }
+}
+
 impl TestCluster {
     /// Starts `count` brokers that are controllers too.
     pub async fn start(count: i32, properties: &[(&str, &str)]) -> Self {
@@ -94,6 +104,11 @@ impl TestCluster {
         Self::prepare_with(count, properties, Layout::Combined)
     }
 
+    /// The same, each in a rack of its own.
+    pub fn prepare_in_racks(count: i32, properties: &[(&str, &str)]) -> Self {
+        Self::prepare_with(count, properties, Layout::Racks)
+    }
+
     /// `count` brokers and as many controllers, not started yet.
     pub fn prepare_apart(count: i32, properties: &[(&str, &str)]) -> Self {
         Self::prepare_with(count, properties, Layout::Apart)
@@ -107,7 +122,6 @@ impl TestCluster {
     }
 
     fn prepare_with(count: i32, properties: &[(&str, &str)], layout: Layout) -> Self {
-        crate::logs::show_logs();
         let mut ids: Vec<i32> = (1..=count).collect();
         if layout == Layout::Apart {
             ids.extend(FIRST_CONTROLLER..FIRST_CONTROLLER + count);
@@ -115,6 +129,7 @@ impl TestCluster {
         let owned = properties.iter();
         let owned = owned.map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
         Self {
+            _errors: ErrorWatch::start(),
             running: BTreeMap::new(),
             directories: ids
                 .iter()

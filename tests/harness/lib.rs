@@ -2,6 +2,7 @@
 //! demand.
 
 mod broker;
+mod broker_errors;
 mod cluster;
 mod forwarder;
 pub mod golden;
@@ -18,6 +19,7 @@ mod shared_tier;
 mod wait;
 
 pub use broker::{TestBroker, http_get};
+pub use broker_errors::allow_error;
 pub use cluster::{PartitionState, TestCluster};
 pub use forwarder::Forwarder;
 pub use isolation::in_own_process;

@@ -3,19 +3,28 @@
 use std::io::{self, Write};
 use std::sync::{Mutex, PoisonError};
 
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::{MakeWriterExt, TestWriter};
+
+use crate::broker_errors;
 
 /// Bytes that are kept; the oldest half goes when they are exceeded.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
 static KEPT: Mutex<String> = Mutex::new(String::new());
 
-#[derive(Clone, Copy)]
-struct Keep;
+#[derive(Clone, Copy, Default)]
+struct Keep {
+    is_error: bool,
+}
 
 impl Write for Keep {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        broker_errors::note_activity();
+        if self.is_error {
+            broker_errors::note_error(&String::from_utf8_lossy(line));
+        }
         let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.len() > MAX_KEPT_BYTES {
             let half = kept.len() / 2;
@@ -38,6 +47,13 @@ impl<'a> MakeWriter<'a> for Keep {
     fn make_writer(&'a self) -> Self {
         *self
     }
+
+    /// A broker's default filter hides the errors of openraft.
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Self {
+        Self {
+            is_error: *event.level() == Level::ERROR && !event.target().starts_with("openraft"),
+        }
+    }
 }
 
 /// Writes the log lines of servers to the output of the test that fails; `RUST_LOG` sets the level.
@@ -50,7 +66,7 @@ pub(crate) fn show_logs() {
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(false)
-        .with_writer(TestWriter::default().and(Keep))
+        .with_writer(TestWriter::default().and(Keep::default()))
         .try_init();
 }
 

@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod console;
 mod coordinators;
+mod expected_errors;
 mod limits;
 mod link;
 mod network;

@@ -74,6 +74,7 @@ async fn a_process_that_starts_answers_and_names_the_voters_that_it_misses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_named_with_what_helps() {
+    crate::expected_errors::allow_full_directory();
     let mut broker = TestBroker::start(&[]).await;
     assert!(reasons(&broker.http_get("/readyz").await).is_empty());
     broker.stop().await;

@@ -44,6 +44,8 @@ async fn position(address: &str) -> (i16, i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_whose_log_could_not_be_read_serves_when_it_can() {
+    crate::expected_errors::allow_corrupt_log();
+    strandline_tests::allow_error("a coordinator's state cannot be loaded");
     let mut broker = TestBroker::start(&[("offsets.topic.num.partitions", "1")]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();

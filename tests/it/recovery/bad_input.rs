@@ -1,7 +1,7 @@
 //! Restores from restore points that are incomplete, corrupt, archived or encrypted.
 
 use strandline_broker::restore::PointChoice;
-use strandline_tests::{Fault, SharedTier, TestCluster, allow_error, numbered};
+use strandline_tests::{Fault, SharedTier, TestCluster, numbered};
 
 use super::*;
 
@@ -57,7 +57,7 @@ async fn a_half_written_restore_point_is_skipped_and_a_lost_bundle_needs_consent
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_archived_object_is_no_loss_and_a_leader_continues_its_download() {
-    allow_error("its records were not restored from the restore point");
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let mut broker =
         lost_after_three_points(TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await).await;

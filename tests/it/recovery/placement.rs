@@ -87,6 +87,7 @@ async fn fewer_brokers_suffice_after_a_while_and_a_later_one_gets_its_share() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_replica_takes_over_from_a_leader_that_stops_during_its_download() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let mut old = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
     filled(&old, "t", &[], 0).await;

@@ -270,6 +270,7 @@ async fn one_broker_is_restored_on_three_and_three_on_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drill_writes_nothing_and_a_restore_fences_the_old_cluster() {
+    expected_errors::allow_lost_prefix();
     let s3 = S3Server::start().await;
     let mut old = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
     let values = filled(&old, "t", &TIERED, 1000).await;

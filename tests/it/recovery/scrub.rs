@@ -132,6 +132,7 @@ async fn without_a_copy_the_lost_offsets_are_named_and_the_background_scrub_coun
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bundles_and_segments_repair_each_other() {
+    expected_errors::allow_corrupt_log();
     let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
     take_point(&broker.http_address()).await;
     let values = filled(&broker, "t", &TIERED[1..2], 1000).await;

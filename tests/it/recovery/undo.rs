@@ -4,7 +4,6 @@ use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use strandline_broker::restore::{RestoreError, RestoreOptions, UndoReport, undo};
-use strandline_tests::allow_error;
 use strandline_wire::ErrorCode;
 
 use super::*;
@@ -82,8 +81,7 @@ async fn a_restore_waits_for_the_next_restore_point_although_connections_are_ref
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_cluster_deletes_no_records() {
-    allow_error("the cluster has lost its bucket prefix");
-    allow_error("the bucket prefix is not in use");
+    expected_errors::allow_lost_prefix();
     let mut old = TestBroker::start_tiered(&[OFTEN]).await;
     let values = filled(&old, "t", &[], 10).await;
     take_point(&old.http_address()).await;
@@ -126,8 +124,7 @@ async fn another_cluster_at_the_old_address_is_no_objection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_fences_the_restored_cluster_and_the_old_one_resumes_with_all_records() {
-    allow_error("the cluster has lost its bucket prefix");
-    allow_error("the bucket prefix is not in use");
+    expected_errors::allow_lost_prefix();
     let mut old = TestBroker::start_tiered(&[OFTEN]).await;
     let values = filled(&old, "t", &TIERED, 1000).await;
     offloaded(&mut old.client().await, "t").await;
@@ -195,6 +192,7 @@ async fn an_undo_fences_the_restored_cluster_and_the_old_one_resumes_with_all_re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_needs_consent_after_a_record_or_the_end_of_the_restore() {
+    expected_errors::allow_lost_prefix();
     for loss in ["has accepted records", "is finished"] {
         let mut old = TestBroker::start_tiered(&[ON_REQUEST]).await;
         let values = filled(&old, "t", &[], 10).await;
@@ -230,8 +228,8 @@ async fn an_undo_needs_consent_after_a_record_or_the_end_of_the_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_undo_continues_and_only_the_first_record_needs_the_store() {
-    allow_error("the bucket prefix is not in use");
-    allow_error("the object store does not respond");
+    expected_errors::allow_lost_prefix();
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let mut old = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
     let values = filled(&old, "t", &[], 10).await;

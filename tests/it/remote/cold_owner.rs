@@ -25,6 +25,7 @@ fn url_of(broker: &TestBroker) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_is_refused_and_touches_nothing() {
+    crate::expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &TIERED).await.unwrap();
@@ -55,6 +56,7 @@ async fn another_cluster_is_refused_and_touches_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_of_the_cluster_with_another_prefix_is_refused() {
+    crate::expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     broker.stop().await;
     let other = TestBroker::start_tiered(&[]).await;

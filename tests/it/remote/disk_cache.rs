@@ -45,6 +45,7 @@ async fn until_empty(broker: &TestBroker) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cache_gives_its_space_to_the_reserve_and_remote_reads_continue() {
+    crate::expected_errors::allow_full_directory();
     let (mut broker, mut client, values) = with_cached_chunks().await;
     let id = broker.settings().node_id.to_string();
     let mut connection = Connection::open(&broker.address()).await.unwrap();

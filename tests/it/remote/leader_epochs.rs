@@ -151,6 +151,7 @@ async fn a_follower_with_wrong_epochs_repairs_them_and_removes_its_copied_segmen
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clean_leader_whose_batches_contradict_the_remote_ones_resigns_and_keeps_both() {
+    expected_errors::allow_corrupt_log();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &TIERED[..2]).await.unwrap();

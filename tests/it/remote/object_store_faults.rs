@@ -24,6 +24,7 @@ async fn uploads_survive_errors_and_lost_answers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_fails_no_produce_and_deletes_nothing_and_is_visible() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let (mut broker, mut client) = tiered_on(&s3, &TIERED).await;
     s3.inject("PUT", "segments", u32::MAX, Fault::SlowDown);
@@ -275,6 +276,7 @@ async fn what_is_wrong_with_the_store_is_said_at_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_starts_with_the_broker_is_waited_for() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     s3.inject("PUT", "cold", 3, Fault::SlowDown);
     let (mut broker, mut client) = tiered_on(&s3, &TIERED).await;

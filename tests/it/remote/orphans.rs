@@ -72,6 +72,7 @@ async fn an_operator_deletes_old_orphans_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_orphan_is_deleted_from_a_prefix_that_another_quorum_has_taken() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let orphan = plant(&broker, 1, 2 * DAY);
     let id = uuid::Uuid::from_u128(1);

@@ -94,6 +94,7 @@ async fn alter_topic(address: &str, topic: &str, config: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_quorum_with_the_same_cluster_id_needs_another_prefix_or_an_adoption() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[CLUSTER_ID]).await;
     let old = offload(&broker, "old").await;
     broker.stop().await;
@@ -134,6 +135,7 @@ async fn a_new_quorum_with_the_same_cluster_id_needs_another_prefix_or_an_adopti
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_stopped_broker_starts_only_after_an_adoption() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let before = offload(&broker, "before").await;
     broker.stop().await;
@@ -164,6 +166,7 @@ async fn a_snapshot_of_a_stopped_broker_starts_only_after_an_adoption() {
 /// The broker does not start in between, so the generation is the same.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_running_broker_is_refused_after_further_uploads() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let before = offload(&broker, "before").await;
     let snapshot = Snapshot::of(&broker);
@@ -177,6 +180,7 @@ async fn a_snapshot_of_a_running_broker_is_refused_after_further_uploads() {
 /// The snapshot still names objects that are gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_running_broker_is_refused_after_deletions() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let kept = offload(&broker, "kept").await;
     let segments = broker.path().join("remote/segments");
@@ -195,6 +199,7 @@ async fn a_snapshot_of_a_running_broker_is_refused_after_deletions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_with_older_retention_settings_is_refused() {
+    expected_errors::allow_lost_prefix();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let values = offload(&broker, "t").await;
     let generation = broker.path().join("remote").join(GENERATION);
@@ -212,6 +217,7 @@ async fn a_snapshot_with_older_retention_settings_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_brokers_stop_uploading_when_one_finds_that_another_quorum_has_the_prefix() {
+    expected_errors::allow_lost_prefix();
     let tier = SharedTier::default();
     let mut cluster = TestCluster::start(3, &tier.properties(&[])).await;
     let leader = cluster.create_in_sync("t", &TIERED).await;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use strandline_tests::{Fault, allow_error, logged};
+use strandline_tests::{Fault, logged};
 
 use crate::admin::monitoring::sample;
 use crate::recovery::{ON_REQUEST, request};
@@ -19,6 +19,7 @@ async fn owns_prefix(broker: &TestBroker) -> bool {
 /// With `--nocapture` the test prints the times.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_and_a_restart_serve_records_before_a_slow_store_is_checked() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     s3.inject("*", "", u32::MAX, SLOW);
     let began = Instant::now();
@@ -50,6 +51,7 @@ async fn a_first_start_and_a_restart_serve_records_before_a_slow_store_is_checke
 /// Each failure outlasts the retries of the store's client.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_outlasts_a_store_that_fails_after_the_probe() {
+    expected_errors::allow_failing_store();
     let start = |part: &'static str| async move {
         let s3 = S3Server::start().await;
         s3.inject("GET", part, 6, Fault::SlowDown);
@@ -67,8 +69,8 @@ async fn a_first_start_outlasts_a_store_that_fails_after_the_probe() {
 /// The refusal comes after the start, so the broker runs with its old metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_broker_that_serves_before_its_refusal_deletes_nothing() {
-    allow_error("the bucket prefix is not in use");
-    allow_error("the object store does not respond");
+    expected_errors::allow_failing_store();
+    expected_errors::allow_lost_prefix();
     let s3 = S3Server::start().await;
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[]).await;
     let values = offload(&broker, "t").await;
@@ -106,7 +108,7 @@ async fn a_rolled_back_broker_that_serves_before_its_refusal_deletes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_during_an_outage_every_report_names_the_outage() {
-    allow_error("the object store does not respond");
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
     let values = offload(&broker, "t").await;

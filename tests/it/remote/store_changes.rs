@@ -151,6 +151,7 @@ async fn a_new_prefix_is_stored_as_written_even_if_a_policy_allows_nothing_else(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_under_an_encoded_prefix_opens_and_grows_there_even_after_a_start_without_the_store() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let properties = [(URL, "s3://cold/team~1"), NO_CACHE[0], NO_CACHE[1]];
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &properties).await;
@@ -183,6 +184,7 @@ async fn data_under_an_encoded_prefix_opens_and_grows_there_even_after_a_start_w
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_outlasts_the_rotation_of_its_keys() {
+    expected_errors::allow_failing_store();
     let (s3, directory) = (S3Server::start().await, tempfile::tempdir().unwrap());
     let file = directory.path().join("keys");
     std::fs::write(&file, "id=revoked\n").unwrap();

@@ -93,6 +93,7 @@ async fn keys_of_a_megabyte_are_cleaned_by_threads_that_share_one_rate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_round_ends_when_the_disk_fills_and_leaves_the_log_as_it_was() {
+    expected_errors::allow_full_directory();
     let broker =
         TestBroker::start(&[OFTEN, ("log.cleaner.io.max.bytes.per.second", "1000000")]).await;
     let mut client = broker.client().await;

@@ -46,6 +46,7 @@ async fn wait_for_repair((file, intact): &(PathBuf, Vec<u8>)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_or_a_restore_point_makes_a_leader_hand_over_and_repair_the_segment() {
+    crate::expected_errors::allow_corrupt_log();
     let tier = strandline_tests::SharedTier::default();
     for properties in [Vec::new(), tier.properties(&[ON_REQUEST])] {
         let mut cluster = TestCluster::start(3, &properties).await;
@@ -91,6 +92,7 @@ async fn a_fetch_or_a_restore_point_makes_a_leader_hand_over_and_repair_the_segm
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_only_replica_repairs_records_offsets_and_lengths_from_the_bucket() {
+    crate::expected_errors::allow_corrupt_log();
     let mut broker = TestBroker::start_tiered(&[]).await;
     let written = filled(&broker, "t", &TIERED[..2], 500).await;
     wait_for_offset(&broker, "t", LATEST_TIERED, 449).await;
@@ -118,6 +120,7 @@ async fn an_only_replica_repairs_records_offsets_and_lengths_from_the_bucket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_without_a_copy_is_reported_and_the_other_records_stay() {
+    crate::expected_errors::allow_corrupt_log();
     let mut broker = TestBroker::start(&[]).await;
     let written = filled(&broker, "t", &[TIERED[1]], 500).await;
     broker.stop().await;
@@ -155,6 +158,7 @@ fn cut(node: &Path) -> (PathBuf, Vec<u8>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_is_cut_while_the_broker_runs_is_repaired() {
+    crate::expected_errors::allow_corrupt_log();
     let broker = TestBroker::start_tiered(&[]).await;
     let written = filled(&broker, "t", &TIERED[..2], 500).await;
     wait_for_offset(&broker, "t", LATEST_TIERED, 449).await;
@@ -166,6 +170,7 @@ async fn a_file_that_is_cut_while_the_broker_runs_is_repaired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_records_are_neither_skipped_nor_uploaded_while_another_replica_may_have_them() {
+    crate::expected_errors::allow_corrupt_log();
     let tier = strandline_tests::SharedTier::default();
     let mut cluster = TestCluster::start(3, &tier.properties(&[])).await;
     let leader = cluster.create_in_sync("t", &[TIERED[1]]).await;
@@ -215,6 +220,7 @@ async fn missing_records_are_neither_skipped_nor_uploaded_while_another_replica_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_pass_a_gap_that_no_copy_fills() {
+    crate::expected_errors::allow_corrupt_log();
     let mut broker = TestBroker::start(&[]).await;
     filled(&broker, "t", &[TIERED[1]], 500).await;
     broker.stop().await;
@@ -248,6 +254,7 @@ async fn elect_preferred(cluster: &TestCluster) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cut_segment_of_a_compacted_log_hands_over_after_every_election() {
+    crate::expected_errors::allow_corrupt_log();
     let mut cluster = TestCluster::start(3, &[("log.cleaner.enable", "false")]).await;
     let leader = cluster.create_in_sync("t", &[TIERED[1]]).await;
     let written = produce(&mut cluster.client(leader).await, "t", 500, 200).await;
@@ -277,6 +284,7 @@ async fn a_cut_segment_of_a_compacted_log_hands_over_after_every_election() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gap_that_all_live_replicas_of_a_compacted_log_have_is_passed() {
+    crate::expected_errors::allow_corrupt_log();
     let mut cluster = TestCluster::start_apart(3, &[("log.cleaner.enable", "false")]).await;
     let leader = cluster.create_in_sync("t", &[TIERED[1]]).await;
     let written = produce(&mut cluster.client(leader).await, "t", 500, 200).await;
@@ -311,6 +319,7 @@ async fn a_gap_that_all_live_replicas_of_a_compacted_log_have_is_passed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_segment_that_is_removed_with_its_indexes_stays_on_the_other_replicas() {
+    crate::expected_errors::allow_corrupt_log();
     let mut cluster = TestCluster::start(3, &[]).await;
     let leader = cluster.create_in_sync("t", &[TIERED[1]]).await;
     let written = produce(&mut cluster.client(leader).await, "t", 500, 200).await;
@@ -344,6 +353,7 @@ async fn a_first_segment_that_is_removed_with_its_indexes_stays_on_the_other_rep
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_rejects_cached_bytes_makes_the_leader_repair_them() {
+    crate::expected_errors::allow_corrupt_log();
     // A byte of the records, and one of the leader epoch.
     for byte in [100, 13] {
         let mut cluster = TestCluster::start(3, &[]).await;

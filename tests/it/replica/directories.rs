@@ -160,6 +160,7 @@ async fn deleted_records_leave_the_flush_journal_and_others_survive_its_expiry()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_is_damaged_below_its_recovery_point_stays_offline_and_others_are_served() {
+    expected_errors::allow_corrupt_log();
     // A start would repair the batch from the flush journal.
     let mut broker = TestBroker::start(&[("strandline.log.dir.journal.bytes", "0")]).await;
     let mut client = broker.client().await;

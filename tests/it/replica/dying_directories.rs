@@ -139,16 +139,19 @@ async fn a_leader_loses_its_directory(fault: Fault) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_is_not_there_any_more_is_offline() {
+    crate::expected_errors::allow_failed_directory();
     a_leader_loses_its_directory(Fault::Gone).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_in_which_no_segment_can_be_begun_is_offline() {
+    crate::expected_errors::allow_failed_directory();
     a_leader_loses_its_directory(Fault::Roll).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_in_which_no_checkpoint_can_be_written_is_offline() {
+    crate::expected_errors::allow_failed_directory();
     a_leader_loses_its_directory(Fault::Checkpoint).await;
 }
 
@@ -165,6 +168,7 @@ async fn set_reserve(cluster: &TestCluster, id: i32, bytes: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_leader_and_a_full_follower_step_aside_and_come_back_when_there_is_room() {
+    crate::expected_errors::allow_full_directory();
     let cluster = TestCluster::start_with_disks(3, &SMALL).await;
     let mut client = cluster.client(1).await;
     client.create_topic(TOPIC, 1, &[]).await.unwrap();
@@ -200,6 +204,7 @@ async fn a_full_leader_and_a_full_follower_step_aside_and_come_back_when_there_i
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disks_everywhere_leave_a_leader_that_serves_reads() {
+    crate::expected_errors::allow_full_directory();
     let cluster = TestCluster::start_with_disks(3, &SMALL).await;
     let mut client = cluster.client(1).await;
     let alone = [("min.insync.replicas", "1")];

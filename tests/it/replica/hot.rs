@@ -67,6 +67,7 @@ async fn retention_removes_whole_segments() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_produces_and_keeps_reads() {
+    expected_errors::allow_full_directory();
     let mut broker = TestBroker::start(&[]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();
@@ -156,6 +157,7 @@ async fn a_long_poll_answers_as_soon_as_there_is_something() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_bit_on_the_disk_is_an_error_and_never_data() {
+    expected_errors::allow_corrupt_log();
     // The system's temporary directory may be a tmpfs, whose pages cannot be evicted.
     let disk = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut broker = TestBroker::start(&[("log.dirs", disk.path().to_str().unwrap())]).await;

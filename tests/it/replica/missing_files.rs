@@ -6,6 +6,7 @@ use crate::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_directory_was_removed_resigns_and_its_neighbours_go_on() {
+    expected_errors::allow_failed_directory();
     let mut cluster = TestCluster::start(3, &[]).await;
     let leader = cluster.create_in_sync("t", &TIERED[1..2]).await;
     let other_leader = cluster.create_in_sync("other", &[]).await;
@@ -45,6 +46,7 @@ async fn a_replica_whose_directory_was_removed_resigns_and_its_neighbours_go_on(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_leader_does_not_lead_again_without_its_committed_records() {
+    expected_errors::allow_failed_directory();
     let losses: [fn(&Path); 2] = [
         |directory| std::fs::remove_dir_all(directory).unwrap(),
         |directory| std::fs::write(directory.join(format!("{:020}.log", 0)), "").unwrap(),

@@ -148,6 +148,7 @@ async fn only_its_own_replicas_are_missing(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_lay_in_a_directory_that_was_removed_returns_with_it() {
+    expected_errors::allow_failed_directory();
     let (mut broker, wanted) = filled(&["a", "b", "c"], &TOPICS).await;
     broker.set_property("log.dirs", &list(&broker, &["a", "b"]));
     let gone = broker.path().join("c");
@@ -176,6 +177,7 @@ async fn described(broker: &TestBroker, dir: &Path) -> Option<i16> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_starts_without_a_directory_that_cannot_be_opened() {
+    expected_errors::allow_failed_directory();
     let (mut broker, wanted) = filled(&["a", "b", "c"], &TOPICS).await;
     let dir = broker.path().join("c");
     let aside = dir.with_extension("aside");

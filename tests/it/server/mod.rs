@@ -5,6 +5,7 @@ pub(crate) mod dynamic_settings;
 pub(crate) mod frozen_formats;
 pub(crate) mod kills;
 pub(crate) mod levels;
+mod logged_errors;
 pub(crate) mod migration;
 pub(crate) mod restore;
 pub(crate) mod stops;

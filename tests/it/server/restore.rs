@@ -243,6 +243,7 @@ async fn exactly_the_offsets_without_an_intact_log_object_are_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_store_stops_the_restore_and_the_same_command_resumes() {
+    expected_errors::allow_failing_store();
     let s3 = S3Server::start().await;
     let mut broker = lost(TestBroker::start_on_s3(&s3.endpoint(), &[]).await).await;
     let puts = s3.count("PUT", "");
@@ -293,6 +294,7 @@ async fn a_failing_store_stops_the_restore_and_the_same_command_resumes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_cluster_owns_the_prefix_after_any_number_of_restores() {
+    expected_errors::allow_lost_prefix();
     let tier = SharedTier::default();
     let prepare = || TestBroker::prepare(&tier.properties(&[]));
     assert!(

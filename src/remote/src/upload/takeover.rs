@@ -80,6 +80,17 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
         let quorum = &reconciler.node.quorum;
         if let RemoteLogError::Commit(SubmitError::Refused(Refusal::Fenced(_))) = &error {
             tracing::info!(partition = %partition.topic_partition, %error, "the metadata changed during a takeover");
+        } else if matches!(
+            error,
+            RemoteLogError::Commit(SubmitError::Unavailable(_))
+                | RemoteLogError::Stopping
+                | RemoteLogError::Deleted
+                | RemoteLogError::NotFlushed
+                | RemoteLogError::Overtaken
+                | RemoteLogError::Partition(_)
+                | RemoteLogError::Task(_)
+        ) {
+            tracing::warn!(partition = %partition.topic_partition, %error, "a takeover was interrupted, and is repeated");
         } else if quorum.image().pending_tail(partition.id()).is_some() {
             tracing::error!(partition = %partition.topic_partition, %error, "the partition has no leader yet: its records were not restored from the restore point");
         } else {
