@@ -472,6 +472,7 @@ async fn a_store_for_relay_objects_can_be_removed_as_the_manual_says() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_relay_object_is_deleted_from_a_prefix_that_another_quorum_has_taken() {
+    expected_errors::allow_lost_prefix();
     let settings = [
         ("broker.rack", "a"),
         ("log.retention.check.interval.ms", "200"),
@@ -522,4 +523,31 @@ async fn each_new_reason_of_a_store_failure_is_logged() {
         .await
         .unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_store_holds_back_no_relay_object_of_another() {
+    let s3 = S3Server::start().await;
+    s3.inject("GET", "relay", u32::MAX, Fault::Forbidden);
+    let directory = tempfile::TempDir::new().unwrap();
+    let place = format!("file://{}", directory.path().display());
+    let settings = [
+        ("broker.rack", "a"),
+        ("log.retention.check.interval.ms", "200"),
+        ("remote.log.manager.task.interval.ms", "200"),
+        ("strandline.remote.store.fast.url", &place),
+    ];
+    let broker = TestBroker::start_on_s3(&s3.endpoint(), &settings).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[RELAYED]).await.unwrap();
+    let name = uuid::Uuid::from_u128(1).simple().to_string();
+    let object = directory.path().join("relay").join(name);
+    std::fs::create_dir_all(object.parent().unwrap()).unwrap();
+    let file = std::fs::File::create(&object).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    eventually("the object is deleted", || async {
+        (!object.exists()).then_some(())
+    })
+    .await;
+    assert!(s3.count("GET", "relay") > 0);
 }

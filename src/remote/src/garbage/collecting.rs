@@ -107,26 +107,27 @@ impl GarbageCollection {
         let limit = SystemTime::now()
             .checked_sub(RELAY_OBJECT_AGE)
             .unwrap_or(SystemTime::UNIX_EPOCH);
-        let deleting = async {
-            let mut had_any = false;
-            for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
-                // No snapshot of the quorum names these objects, so no new generation is needed.
-                let confirm = async move {
-                    let checked = recheck(store, id, &node.quorum, Purpose::Verify).await;
-                    checked
-                        .map(drop)
-                        .map_err(|error| CollectError::Ownership(error.into()))
-                };
-                had_any |= delete_relay_objects(store, limit, Box::pin(confirm)).await?;
-            }
-            Ok(had_any)
-        };
-        // A large backlog continues in the next round.
-        let deleted = timeout(PURGE_TIMEOUT, deleting).await.unwrap_or(Ok(true));
+        let mut deletions = Vec::new();
+        for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
+            // No snapshot of the quorum names these objects, so no new generation is needed.
+            let confirm = async move {
+                let checked = recheck(store, id, &node.quorum, Purpose::Verify).await;
+                checked
+                    .map(drop)
+                    .map_err(|error| CollectError::Ownership(error.into()))
+            };
+            let deleting = delete_relay_objects(store, limit, Box::pin(confirm));
+            // A large backlog continues in the next round.
+            deletions
+                .push(async move { timeout(PURGE_TIMEOUT, deleting).await.unwrap_or(Ok(true)) });
+        }
+        // Side by side, so that a store that fails or hangs holds back no other.
+        let deleted = futures::future::join_all(deletions).await;
+        let are_empty = deleted.iter().all(|had_any| matches!(had_any, Ok(false)));
         tier.relay
             .may_have_objects
-            .store(!matches!(deleted, Ok(false)), Ordering::Relaxed);
-        deleted.map(drop)
+            .store(!are_empty, Ordering::Relaxed);
+        deleted.into_iter().try_for_each(|result| result.map(drop))
     }
 }
 
