@@ -21,6 +21,7 @@ use crate::clone::pins::PointPins;
 use crate::restore::progress::FirstWrite;
 use crate::restore_point::participant::Session;
 use crate::restore_point::stale_runs::Comparisons;
+use crate::restore_point::unsaved_topics::UnsavedSince;
 use crate::scrub::Scrubber;
 use crate::usage::history::UsageSamples;
 use crate::{RecoveryError, Tier, ensure, lock, recheck};
@@ -45,6 +46,7 @@ pub struct Recovery {
     pub(crate) usage_samples: Mutex<UsageSamples>,
     /// When restore points were last seen to be disabled, or the process started.
     pub(crate) enabled_since: Mutex<Instant>,
+    pub(crate) unsaved_since: Mutex<UnsavedSince>,
 }
 
 impl Recovery {
@@ -68,6 +70,7 @@ impl Recovery {
             first_write: FirstWrite::default(),
             pins: PointPins::default(),
             enabled_since: Mutex::new(Instant::now()),
+            unsaved_since: Mutex::default(),
         })
     }
 

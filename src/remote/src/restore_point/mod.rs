@@ -23,4 +23,4 @@ pub(crate) mod stale_runs;
 pub(crate) mod tail_bundles;
 pub(crate) mod tail_upload;
 pub(crate) mod taking;
-mod unsaved_topics;
+pub(crate) mod unsaved_topics;

@@ -1,7 +1,7 @@
 //! Adds the last records of deleted topics to a restore point, and then lets their logs go (ADR 77).
 
-use std::collections::BTreeMap;
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use strandline_metadata::config::{TopicConfig, keys};
 use strandline_metadata::recovery::{UNSAVED_LIMIT_MS, UnsavedTopic};
@@ -14,7 +14,28 @@ use tokio::task::block_in_place;
 use super::participant::capture;
 use super::stale_runs::stale_runs;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
-use crate::{Recovery, RecoveryError};
+use crate::{Recovery, RecoveryError, lock};
+
+/// When this process has first ended a restore point with each topic unsaved. The times of restore
+/// points are the wall clock's, whose step must not drop the last records of a topic early.
+#[derive(Default)]
+pub(crate) struct UnsavedSince(BTreeMap<TopicId, Instant>);
+
+impl UnsavedSince {
+    /// Notes the topics that are unsaved now. Returns those that have been so for longer than `limit`.
+    fn overdue(
+        &mut self,
+        topics: impl Iterator<Item = TopicId>,
+        now: Instant,
+        limit: Duration,
+    ) -> BTreeSet<TopicId> {
+        let since = |id| (id, self.0.get(&id).copied().unwrap_or(now));
+        self.0 = topics.map(since).collect();
+        let overdue = self.0.iter();
+        let overdue = overdue.filter(|(_, since)| now.saturating_duration_since(**since) > limit);
+        overdue.map(|(id, _)| *id).collect()
+    }
+}
 
 impl Recovery {
     /// Completes the `earlier` tails from the logs that this broker has kept.
@@ -90,10 +111,11 @@ impl Recovery {
         let retention_ms = config.number_of(keys::STRANDLINE_REMOTE_RESTORE_POINT_RETENTION_MS);
         // The first attempt must not have expired by then.
         let limit_ms = UNSAVED_LIMIT_MS.min(retention_ms / 2);
+        let limit = Duration::from_millis(limit_ms.max(0) as u64);
+        let topics = image.unsaved_topics().map(|topic| topic.id);
+        let overdue = lock(&self.unsaved_since).overdue(topics, Instant::now(), limit);
         let is_over = |topic: &&UnsavedTopic| {
-            let mut attempts = image.recovery().points();
-            let first = attempts.find(|attempt| attempt.id > topic.after_point);
-            first.is_some_and(|first| point.key.time_ms.saturating_sub(first.time_ms) > limit_ms)
+            overdue.contains(&topic.id)
                 || topic
                     .holders()
                     .all(|(id, _)| !point.unavailable.contains(&id))
@@ -111,5 +133,26 @@ impl Recovery {
     pub(crate) async fn forget_unsaved(&self, topics: Vec<TopicId>) -> Result<(), RecoveryError> {
         let command = CommandExtension::ForgetUnsavedTopics;
         Ok(self.node.quorum.submit_in_parts(&topics, command).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_is_overdue_only_after_the_limit_on_the_monotonic_clock() {
+        let [a, b] = [1, 2].map(|number| TopicId(uuid::Uuid::from_u128(number)));
+        let began = Instant::now();
+        let mut since = UnsavedSince::default();
+        let mut overdue = |topics: &[TopicId], seconds| {
+            let now = began + Duration::from_secs(seconds);
+            Vec::from_iter(since.overdue(topics.iter().copied(), now, Duration::from_secs(10)))
+        };
+        assert_eq!(overdue(&[a], 0), []);
+        assert_eq!(overdue(&[a, b], 10), []);
+        assert_eq!(overdue(&[a, b], 11), [a]);
+        assert_eq!(overdue(&[b], 21), [b]);
+        assert_eq!(since.0.len(), 1);
     }
 }
