@@ -9,7 +9,7 @@
 //! | `transactions` | an aborted, a committed and an open transaction |
 //! | `deleted` | a topic that only an older restore point has |
 
-use super::{FOREVER, RECORDS, SIZE, archive, groups, tar};
+use super::{FOREVER, RECORDS, groups, unpack, values};
 use crate::coordinators::transactions::{committed_values, decided, producer};
 use crate::recovery::scrub::scrub;
 use crate::recovery::{ON_REQUEST, RETENTION, finish, listed, offset_of, post, values_of};
@@ -37,13 +37,9 @@ pub fn live_records() -> Vec<String> {
     (0..200).map(|key| format!("k{key}=v{key}")).collect()
 }
 
-fn values(count: usize) -> Vec<Bytes> {
-    (0..count).map(|number| value_of(number, SIZE)).collect()
-}
-
-fn unpack() -> TestBroker {
+pub fn prepare(level: i16) -> TestBroker {
     let broker = TestBroker::prepare_tiered(&PROPERTIES);
-    tar(&["-xzf"], &archive(3), broker.path());
+    unpack(level, broker.path());
     for folder in ["restore-points", "bundles", "segments/shared"] {
         assert!(!listed(&broker, folder).is_empty(), "{folder}");
     }
@@ -77,17 +73,33 @@ async fn check_compaction_continues(broker: &TestBroker) {
     becomes(broker, "compacted", &live_records()[1..]).await;
 }
 
+/// Starts the broker on its disk, and checks everything in the table above.
+pub async fn open(broker: &mut TestBroker) {
+    serve(broker, "t").await;
+    groups::check_members(&broker.address()).await;
+    check_contents(broker).await;
+    let all = [values(BEFORE_POINT), values(AFTER_POINT)].concat();
+    assert!(values_of(broker, "local").await == all);
+    post(broker, "/tier/undelete?topic=deleted").await;
+    assert!(values_of(broker, "deleted").await == values(30));
+    check_compaction_continues(broker).await;
+}
+
+/// The same after the loss of the disk.
+pub async fn restore(broker: &mut TestBroker) {
+    lose_disk(broker);
+    run(&broker.settings(), |_| {}).await.unwrap();
+    serve(broker, "t").await;
+    check_contents(broker).await;
+    assert!(values_of(broker, "local").await == values(BEFORE_POINT));
+    finish(broker).await;
+    check_compaction_continues(broker).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_broker_of_level_3_opens_whole() {
-    let mut broker = unpack();
-    serve(&mut broker, "t").await;
-    groups::check_members(&broker.address()).await;
-    check_contents(&broker).await;
-    let all = [values(BEFORE_POINT), values(AFTER_POINT)].concat();
-    assert!(values_of(&broker, "local").await == all);
-    post(&broker, "/tier/undelete?topic=deleted").await;
-    assert!(values_of(&broker, "deleted").await == values(30));
-    check_compaction_continues(&broker).await;
+    let mut broker = prepare(3);
+    open(&mut broker).await;
     let relayed = [("strandline.relay.enable", "true")];
     let created = broker
         .client()
@@ -105,13 +117,7 @@ async fn a_killed_broker_of_level_3_opens_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_of_level_3_restores_its_last_restore_point() {
-    let mut broker = unpack();
-    lose_disk(&broker);
-    run(&broker.settings(), |_| {}).await.unwrap();
-    serve(&mut broker, "t").await;
-    check_contents(&broker).await;
-    assert!(values_of(&broker, "local").await == values(BEFORE_POINT));
-    finish(&broker).await;
-    check_compaction_continues(&broker).await;
+    let mut broker = prepare(3);
+    restore(&mut broker).await;
     broker.stop().await;
 }

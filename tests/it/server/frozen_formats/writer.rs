@@ -1,66 +1,23 @@
-//! Writes the archive that `level_3` describes, with the binary of a release:
+//! Writes the archive that `level_3` and `level_4` describe. This command also writes those of
+//! `branches` and `three_brokers`, with the binary of a release:
 //!
 //! `STRANDLINE_FREEZE=$(tests/harness/release VERSION) cargo test --workspace --test it freeze_a -- --ignored`
 
-use std::net::TcpListener;
-
 use strandline_client::{ClientOptions, Cluster, commit_offsets};
-use strandline_tests::http_get;
 
 use super::level_3::{AFTER_POINT, BEFORE_POINT, PROPERTIES, SLOW_RECORDS, live_records};
-use super::{POSITION, RECORDS, SIZE, archive, groups, tar};
+use super::released_broker::ReleasedBroker;
+use super::{KEPT, POSITION, RECORDS, SIZE, groups, level_4, pack};
 use crate::cluster::three_brokers::set_configs;
 use crate::coordinators::transactions::{producer, record};
+use crate::link::SERVERS;
 use crate::recovery::{TOPIC_RESOURCE, request, take_point};
 use crate::remote::compaction::{COMPACT, keyed};
 use crate::remote::manifest_pages::{TINY_SEGMENTS, objects};
 use crate::replica::compaction::read_keys;
 use crate::*;
 
-const KEPT: (&str, &str) = ("retention.ms", "-1");
-
-/// A process that gets SIGKILL when this value is dropped.
-struct ReleasedBroker {
-    _process: strandline_tests::BrokerProcess,
-    address: String,
-    http: String,
-}
-
 impl ReleasedBroker {
-    /// Runs the binary with the directories and properties of `prepared`.
-    fn start(binary: &str, prepared: &mut TestBroker) -> Self {
-        let [address, http] = [(); 2]
-            .map(|()| TcpListener::bind("127.0.0.1:0").unwrap())
-            .map(|listener| listener.local_addr().unwrap().to_string());
-        prepared.set_property("listeners", &format!("PLAINTEXT://{address}"));
-        prepared.set_property("strandline.http.listener", &http);
-        let properties = prepared.settings().properties;
-        let lines = properties
-            .iter()
-            .map(|(key, value)| format!("{key}={value}\n"));
-        let file = prepared.path().join("server.properties");
-        std::fs::write(&file, lines.collect::<String>()).unwrap();
-        let log = tempfile::NamedTempFile::new().unwrap();
-        Self {
-            _process: strandline_tests::BrokerProcess::server(binary, file, log.path()).unwrap(),
-            address,
-            http,
-        }
-    }
-
-    async fn client(&self) -> Client {
-        eventually("the broker listens", || async {
-            Client::connect(&self.address).await.ok()
-        })
-        .await
-    }
-
-    async fn fill(&self, topic: &str, configs: &[(&str, &str)], count: usize) {
-        let mut client = self.client().await;
-        client.create_topic(topic, 1, configs).await.unwrap();
-        produce(&mut client, topic, count, SIZE).await;
-    }
-
     async fn wait_until_remote(&self, topic: &str, end_offset: usize) {
         eventually("the records are only in the bucket", || async {
             let local = self
@@ -123,15 +80,13 @@ impl ReleasedBroker {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes an archive, once for each released level"]
 async fn freeze_a_release() {
-    let binary = std::env::var("STRANDLINE_FREEZE").expect("STRANDLINE_FREEZE names a binary");
+    let mut prepared_source = TestBroker::prepare(&[]);
+    let source = ReleasedBroker::start(&mut prepared_source);
     let mut prepared = TestBroker::prepare_tiered(&PROPERTIES);
-    let broker = ReleasedBroker::start(&binary, &mut prepared);
+    prepared.set_property(SERVERS, &source.address);
+    let broker = ReleasedBroker::start(&mut prepared);
     broker.fill("t", &TINY_SEGMENTS, RECORDS).await;
-    let status = http_get(&broker.http, "/upgrade/status").await;
-    let status: strandline_broker::UpgradeStatus = serde_json::from_str(&status).unwrap();
-    let archive = archive(status.level);
-    assert!(!archive.exists(), "{} never changes", archive.display());
-
+    let level = broker.level().await;
     broker.wait_until_remote("t", RECORDS - 10).await;
     eventually("a page", || async { objects(&prepared, "page").pop() }).await;
     let slow = [
@@ -160,10 +115,15 @@ async fn freeze_a_release() {
     commit_offsets(&cluster, "g", ("", -1), &offsets)
         .await
         .unwrap();
+    level_4::write(&broker, &source).await;
     groups::write(&broker.address).await;
     broker.write_transactions().await;
     take_point(&broker.http).await;
     produce(&mut broker.client().await, "local", AFTER_POINT, SIZE).await;
     drop(broker);
-    tar(&["-czf"], &archive, prepared.path());
+    drop(source);
+    level_4::check_journal(&prepared);
+    let source_log = prepared_source.path().join("log");
+    std::fs::rename(source_log, prepared.path().join("source")).unwrap();
+    pack(level, prepared.path(), &["log", "remote", "source"]);
 }
