@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use strandline_tests::BrokerProcess;
+use strandline_tests::{BrokerProcess, eventually_blocking};
 
 type Names = BTreeSet<String>;
 
@@ -89,7 +89,9 @@ fn add_fields(names: &mut Names, path: &str, value: &Value) {
                 .iter()
                 .filter(|(name, _)| name.parse::<u64>().is_err())
             {
-                let path = format!("{path}.{name}");
+                // The name of the demo's topic ends with the time.
+                let is_demo = name.starts_with("strandline-demo-");
+                let path = format!("{path}.{}", if is_demo { "TOPIC" } else { name });
                 add_fields(names, &path, field);
                 names.insert(path);
             }
@@ -130,6 +132,15 @@ fn add_chart_values(names: &mut Names) {
     }
 }
 
+/// A scrape lacks the metrics of unused features. A test generates this page from one that has them.
+fn add_documented_metrics(names: &mut Names) {
+    let page = fs::read_to_string(repository().join("docs/METRICS.md")).unwrap();
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<_> = row.split('|').map(|c| c.trim_matches([' ', '`'])).collect();
+        names.insert(format!("metric {} {}", cells[1], cells[2]));
+    }
+}
+
 /// `strandline dev`, with a topic that has remote segments and a consumer group.
 struct Broker<'a> {
     binary: &'a Path,
@@ -139,14 +150,18 @@ struct Broker<'a> {
 }
 
 impl<'a> Broker<'a> {
-    fn start(binary: &'a Path, data: &Path) -> Self {
-        let (process, [bootstrap, http]) = BrokerProcess::dev(binary, data, &[]);
-        let broker = Self {
+    fn empty(binary: &'a Path, data: &Path, flags: &[&str]) -> Self {
+        let (process, [bootstrap, http]) = BrokerProcess::dev(binary, data, flags);
+        Self {
             binary,
             _process: process,
             bootstrap,
             http,
-        };
+        }
+    }
+
+    fn start(binary: &'a Path, data: &Path) -> Self {
+        let broker = Self::empty(binary, data, &[]);
         broker.run(&format!(
             "demo --bytes 4000000 --bootstrap {}",
             broker.bootstrap
@@ -236,10 +251,37 @@ impl<'a> Broker<'a> {
             "tier scrub",
             "tier clone --topic t --to copy",
             "tier restore --finish",
+            "cluster can-stop 1",
         ] {
-            let value = serde_json::from_str(&self.run(&format!("{command} --json"))).unwrap();
-            add_fields(names, &format!("json strandline {command} "), &value);
+            self.add_json(names, command);
         }
+        self.run_tool("kafka-topics --delete --topic copy");
+        self.add_json(names, "tier undelete --topic copy");
+    }
+
+    fn add_json(&self, names: &mut Names, command: &str) {
+        let value = serde_json::from_str(&self.run(&format!("{command} --json"))).unwrap();
+        add_fields(names, &format!("json strandline {command} "), &value);
+    }
+
+    /// A second broker mirrors `t`.
+    fn add_link_commands(&self, names: &mut Names, data: &Path) {
+        let servers = format!("strandline.link.old.bootstrap.servers={}", self.bootstrap);
+        let target = Self::empty(self.binary, data, &["--override", &servers]);
+        target.add_json(names, "link create old --topics t --dry-run");
+        target.add_json(names, "link create old --topics t");
+        eventually_blocking("the link shows a mirror and a group", || {
+            let links: Value = serde_json::from_str(&target.request("GET /links").1).ok()?;
+            let is_copied = links[0]["mirrors"][0]["lag"] == 0 && links[0]["groups"][0].is_object();
+            (is_copied && links[0]["problems"][0].is_null()).then_some(())
+        });
+        target.add_json(names, "link status old");
+        let mut later = Names::new();
+        for action in ["verify", "acls", "pause", "resume", "promote", "delete"] {
+            target.add_json(&mut later, &format!("link {action} old"));
+        }
+        // The list of groups is empty for a moment after each change.
+        names.extend(later.into_iter().filter(|name| !name.contains("groups[]")));
     }
 }
 
@@ -249,7 +291,11 @@ fn add_bucket_commands(names: &mut Names, binary: &Path, data: &Path) {
     let data = data.display();
     let store = format!("--override=strandline.remote.store.url=file://{data}/remote");
     let empty = format!("--override=log.dirs={data}/restored");
-    for command in ["tier measure", "tier restore --dry-run --read-only"] {
+    for command in [
+        "tier measure",
+        "tier restore --dry-run --read-only",
+        "tier drill",
+    ] {
         let mut arguments: Vec<_> = command.split(' ').collect();
         arguments.extend([config.to_str().unwrap(), &store, &empty, "--json"]);
         let value = serde_json::from_str(&output(binary, &arguments)).unwrap();
@@ -264,12 +310,14 @@ fn surface(binary: &Path, released: &Names) -> Names {
     add_aliases(&mut names, binary, released);
     add_terraform_variables(&mut names, "terraform");
     add_chart_values(&mut names);
+    add_documented_metrics(&mut names);
     let data = scratch.path().join("data");
     let broker = Broker::start(binary, &data);
     add_bucket_commands(&mut names, binary, &data);
     broker.add_settings(&mut names);
     broker.add_routes(&mut names, released);
     broker.add_json_commands(&mut names);
+    broker.add_link_commands(&mut names, &scratch.path().join("mirror"));
     names
 }
 
