@@ -1,6 +1,6 @@
 //! A public function has a caller in production: a rule that only tests call does not hold. The compiler reports
 //! private functions without a caller; a public function of a library may have its caller anywhere, so names are
-//! compared.
+//! compared. The functions of a crate's `released.rs` need no caller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,8 @@ const LISTING: Listing = Listing {
     file: "callers.tsv",
     head: "# Public functions that production code does not call, and what they are for. See callers.rs.\n\
            # crate, type, function, reason.\n",
-    advice: "A public function that nothing in production calls: give the function its caller, or remove the function; \
-             list only what exists for tests of other crates.",
+    advice: "A public function that nothing in production calls: give the function its caller, remove the function, or move it to \
+             the crate's released.rs if a release has exported it; list only what exists for tests of other crates.",
     debt: 0,
 };
 
@@ -33,7 +33,9 @@ fn a_public_function_has_a_caller_in_production() {
             type_: "-".into(),
             found: &mut defined,
         };
-        definitions.visit_file(&file.tree);
+        if !file.is_released_names() {
+            definitions.visit_file(&file.tree);
+        }
         for item in file
             .tree
             .items

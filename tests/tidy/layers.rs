@@ -31,12 +31,13 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// For each layer the layers that it needs, with a file in which it does.
 type Arrows<'f> = BTreeMap<&'f str, BTreeMap<String, &'f str>>;
 
-/// The layer of a file, and how deep its module lies below the crate's root.
+/// The layer of a file, and how deep its module lies below the crate's root. The root and its
+/// released names belong to no layer.
 fn layer_of(path: &str) -> Option<(&str, usize)> {
     let inside = path.split_once("/src/")?.1.strip_suffix(".rs")?;
     let module = inside.strip_suffix("/mod").unwrap_or(inside);
     let layer = module.split('/').next()?;
-    (layer != "lib").then(|| (layer, module.split('/').count()))
+    (!["lib", "released"].contains(&layer)).then(|| (layer, module.split('/').count()))
 }
 
 fn arrows(files: &[SourceFile]) -> Arrows<'_> {

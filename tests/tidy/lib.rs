@@ -3,6 +3,7 @@
 //!
 //! * [`panics`]: an expression that can end the process has a listed reason why nothing from outside reaches it.
 //! * [`callers`]: a public function has a caller in production.
+//! * [`exports`]: a documented export is listed on purpose, and old names are in `released.rs`.
 //! * [`arrows`]: crates depend on each other as listed, and pure crates cannot do I/O.
 //! * [`layers`]: a layer of the server uses only the layers below it.
 //! * [`borrows`]: the lock of a watch channel is not held while other expressions run.
@@ -28,6 +29,8 @@ mod borrows;
 mod callers;
 #[cfg(test)]
 mod comparisons;
+#[cfg(test)]
+mod exports;
 #[cfg(test)]
 mod fields;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //!
 //! Found by syntax, so by name: the macros, the methods of the standard library, of `bytes`, `tokio` and `rand` that
 //! panic on a bad argument, index expressions, divisions by a variable, arithmetic on instants and durations, `RefCell`.
+//! A debug assertion is exempt with its arguments, because a release build does not run it.
 //! Not found: overflow of integers, which wraps in a release build; sizes of allocations, which have limits of their own;
 //! recursion; a call that blocks inside of an async function, which is a question of the caller and not of any value. A
 //! string literal as an index is a field of a JSON value, which is null where there is none. A lock that is poisoned is one kind for the whole house: a release aborts at the first panic, so no thread
@@ -33,9 +34,6 @@ const MACROS: &[&str] = &[
     "assert",
     "assert_eq",
     "assert_ne",
-    "debug_assert",
-    "debug_assert_eq",
-    "debug_assert_ne",
     "unreachable",
     "panic",
     "todo",
@@ -129,6 +127,25 @@ fn a_panic_ends_the_process_in_a_release() {
     assert!(release.contains("panic = \"abort\""), "{release}");
 }
 
+#[test]
+fn a_debug_assertion_needs_no_line_and_an_assertion_does() {
+    let text = "fn f() { debug_assert_eq!(a[0], b.unwrap()); assert!(c[1]); }";
+    let file = SourceFile {
+        package: "a".into(),
+        path: "a.rs".into(),
+        tree: syn::parse_file(text).unwrap(),
+    };
+    let mut found = Vec::new();
+    let mut rule = Panics {
+        file: &file,
+        times: &Times::default(),
+        found: &mut found,
+    };
+    walk(&file.tree, &mut rule);
+    let found: Vec<_> = found.iter().map(|each| &*each.site.expression).collect();
+    assert_eq!(found, ["assert!(c[1])", "c[1]"]);
+}
+
 struct Panics<'f> {
     file: &'f SourceFile,
     times: &'f Times,
@@ -174,6 +191,11 @@ impl Panics<'_> {
 }
 
 impl Rule for Panics<'_> {
+    fn skips(&self, call: &Macro) -> bool {
+        let name = call.path.segments.last().map(|s| s.ident.to_string());
+        name.is_some_and(|name| name.starts_with("debug_assert"))
+    }
+
     fn expression(&mut self, expression: &Expr, function: &str) {
         let dangerous = match expression {
             Expr::Index(index) => !is_full_range(&index.index) && !is_field_of_json(&index.index),

@@ -13,6 +13,13 @@ pub struct SourceFile {
     pub tree: syn::File,
 }
 
+impl SourceFile {
+    /// Whether this is the file in which a crate keeps its old names and wrappers.
+    pub fn is_released_names(&self) -> bool {
+        self.path.ends_with("/src/released.rs")
+    }
+}
+
 pub fn repository() -> PathBuf {
     let tidy = Path::new(env!("CARGO_MANIFEST_DIR"));
     tidy.ancestors().nth(2).unwrap_or(tidy).to_path_buf()

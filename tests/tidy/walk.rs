@@ -12,6 +12,10 @@ use crate::source::is_test;
 
 /// The view of a rule: an expression or a macro, and the function around it.
 pub trait Rule {
+    /// Whether the rule ignores a macro with its arguments.
+    fn skips(&self, _call: &Macro) -> bool {
+        false
+    }
     fn expression(&mut self, _expression: &Expr, _function: &str) {}
     fn macro_call(&mut self, _call: &Macro, _function: &str) {}
     /// A name of a method that is called inside of a macro whose syntax is its own, such as `select!`.
@@ -150,6 +154,9 @@ impl<'ast> Visit<'ast> for Walker<'_> {
     }
 
     fn visit_macro(&mut self, call: &'ast Macro) {
+        if self.rule.skips(call) {
+            return;
+        }
         let function = self.function.clone();
         self.rule.macro_call(call, &function);
         self.tokens(call.tokens.clone());

@@ -46,6 +46,7 @@ impl LeaderEpochs {
             epoch,
             start_offset,
         });
+        debug_assert!(self.is_ascending(), "{self:?}");
         true
     }
 
@@ -79,6 +80,12 @@ impl LeaderEpochs {
         });
         let is_later = |e: &&EpochStart| e.start_offset >= batch.end && e.epoch > epoch;
         self.entries.extend(known.iter().filter(is_later));
+        debug_assert!(self.is_ascending(), "{self:?}");
+    }
+
+    fn is_ascending(&self) -> bool {
+        self.entries
+            .is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset <= b.start_offset)
     }
 
     /// Lets the first epoch start at `start_offset` at the latest.

@@ -181,6 +181,9 @@ impl PartitionLog {
 
     /// The picture for readers.
     pub fn view(&self) -> LogView {
+        debug_assert!(self.log_start_offset <= self.log_end_offset);
+        debug_assert!(self.high_watermark <= self.log_end_offset);
+        debug_assert!(self.flushed_offset <= self.log_end_offset);
         LogView {
             segments: self.shared_segments.clone(),
             log_start_offset: self.log_start_offset,
