@@ -118,8 +118,8 @@ async fn every_administrative_api_leaves_a_line_without_an_authorizer_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_audit_log_that_fails_holds_up_no_request_and_counts_the_lines_that_it_drops() {
-    strandline_tests::allow_error("the audit log");
     const DENIALS: u64 = 20_000;
+    strandline_tests::allow_error("the audit log");
     let parent = TempDir::new().unwrap();
     let path = parent.path().join("absent/audit.log");
     let mut broker = start_with_users(&[
