@@ -6,8 +6,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    BrokerEpoch, BrokerId, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
-    RemoteLogSegmentState, TopicId, TopicIdPartition,
+    BrokerEpoch, BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentId,
+    RemoteLogSegmentMetadata, RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
@@ -140,6 +140,7 @@ pub struct ClusterImage {
     features: BTreeMap<String, i16>,
     /// Replicas that lost everything and have not been in sync since.
     lost: Arc<BTreeMap<TopicIdPartition, Vec<BrokerId>>>,
+    pub(crate) diverging_elections: OrdMap<TopicIdPartition, LeaderEpoch>,
     pub next_producer_id: i64,
     /// Index of the last applied entry of the quorum's log.
     pub applied_index: u64,
@@ -393,14 +394,15 @@ impl ClusterImage {
                 partition,
                 state,
             } => {
+                let id = TopicIdPartition {
+                    topic_id,
+                    partition,
+                };
+                self.note_election(id, &state);
                 if let Some(name) = self.topic_names.get(&topic_id)
                     && let Some(topic) = self.topics.get_mut(name)
                 {
                     let partitions = &mut Arc::make_mut(topic).partitions;
-                    let id = TopicIdPartition {
-                        topic_id,
-                        partition,
-                    };
                     forget_lost(&mut self.lost, id, &state);
                     partitions.insert(partition, Arc::new(state));
                 }
@@ -502,6 +504,8 @@ impl ClusterImage {
             } => {
                 if let Some(log) = self.remote.get_mut(&partition) {
                     Arc::make_mut(log).note_unclean_election(leader_epoch);
+                } else if self.partition(partition).is_some() {
+                    self.diverging_elections.insert(partition, leader_epoch);
                 }
             }
             MetadataRecord::Tiering { partition, state } => {
@@ -528,7 +532,14 @@ impl ClusterImage {
         let Some(name) = self.topic_names.remove(&id) else {
             return;
         };
-        self.topics.remove(&name);
+        if let Some(topic) = self.topics.remove(&name) {
+            for &partition in topic.partitions.keys() {
+                self.diverging_elections.remove(&TopicIdPartition {
+                    topic_id: id,
+                    partition,
+                });
+            }
+        }
         self.links.mirrors.remove(&id);
         if !self.lost.is_empty() {
             Arc::make_mut(&mut self.lost).retain(|tp, _| tp.topic_id != id);

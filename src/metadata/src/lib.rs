@@ -26,6 +26,7 @@ mod restored;
 mod security;
 mod snapshot;
 mod superset;
+mod unclean_elections;
 
 /// The name of the quorum's log: of its topic for Kafka's tools, and of its directory.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -156,6 +156,7 @@ pub enum MetadataRecord {
     #[n(21)]
     RemoveDelegationToken(#[n(0)] String),
     /// A partition with remote segments has elected a leader that may lack committed records.
+    /// A snapshot also has this record before the remote segments, for any partition.
     #[n(22)]
     UncleanElection {
         #[n(0)]

@@ -160,7 +160,8 @@ impl ClusterImage {
 
     /// The records that lead from an empty image to this one.
     pub fn all_records(&self) -> impl Iterator<Item = ClusterRecord> {
-        self.records_with(self.segment_records())
+        let elections = self.diverging_election_records();
+        self.records_with(elections.chain(self.segment_records()))
     }
 
     /// The records that follow [`Self::segment_records`].

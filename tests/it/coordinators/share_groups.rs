@@ -10,6 +10,7 @@ use strandline_wire::{ErrorCode, text};
 
 use super::transactions::{producer, record};
 use crate::cluster::three_brokers::set_configs;
+use crate::remote::cold_lineage::elect_uncleanly;
 use crate::replica::compaction::{EAGER, OFTEN, read_keys};
 use crate::*;
 
@@ -433,4 +434,53 @@ async fn a_last_attempt_follows_when_the_member_has_ended_its_other_one() {
     }
     last_attempts.sort();
     assert_eq!(last_attempts, ["a", "b"]);
+}
+
+/// Accepts the records up to `last` with a new member.
+async fn consumed(cluster: &TestCluster, last: i64) -> Vec<Bytes> {
+    let mut member = member(&cluster.bootstrap());
+    let accepted = values(accept_until(&mut member, last).await);
+    member.close().await.unwrap();
+    accepted
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_second_unclean_election_brings_back_are_delivered() {
+    // The third broker keeps the state of the group.
+    let alone = [
+        ("min.insync.replicas", "1"),
+        ("share.coordinator.state.topic.min.isr", "1"),
+    ];
+    let mut cluster = TestCluster::start_apart(3, &alone).await;
+    let assignment = "--create --topic t --replica-assignment 1:2";
+    assert!(run_tool(&cluster.address(3), "kafka-topics", assignment).await);
+    configure(&cluster.address(3), &[EARLIEST_FIRST]).await;
+    cluster
+        .wait_for("t", "two in sync", |p| p.isr.len() == 2)
+        .await;
+    let mut client = cluster.client(1).await;
+    let kept = produce(&mut client, "t", 10, 20).await;
+    assert_eq!(consumed(&cluster, 9).await, kept);
+    cluster.stop(2).await;
+    let returning = produce(&mut client, "t", 30, 21).await;
+
+    let replace_leader = async |cluster: &mut TestCluster, old, new| {
+        cluster.stop(old).await;
+        cluster.resume(new).await;
+        assert_eq!(elect_uncleanly(cluster).await, new);
+    };
+    replace_leader(&mut cluster, 1, 2).await;
+    let other = produce(&mut cluster.client(2).await, "t", 20, 22).await;
+    assert_eq!(consumed(&cluster, 29).await, other);
+    replace_leader(&mut cluster, 2, 1).await;
+
+    let image = cluster.quorum(3).image();
+    let snapshot = strandline_metadata::encode_image(&image);
+    assert!(strandline_metadata::decode_image(&snapshot).unwrap() == *image);
+    eventually("the lag counts the records that are back", || async {
+        (progress(&cluster.address(3)).await.first()?.1 == 40).then_some(())
+    })
+    .await;
+    assert_eq!(consumed(&cluster, 39).await, [kept, returning].concat());
+    cluster.stop_all().await;
 }

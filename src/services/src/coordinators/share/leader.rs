@@ -12,11 +12,12 @@ use strandline_coordinator::share::{
 };
 use strandline_node::runtime::clock::monotonic;
 use strandline_replica::partition::Partition;
-use strandline_types::{EpochStart, LeaderEpoch, MonotonicMs, Offset};
+use strandline_types::{LeaderEpoch, MonotonicMs, Offset};
 use strandline_wire::ErrorCode;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
+use super::lineage::lineage;
 use super::{ShareService, dead_letters, lock};
 
 /// Between checks that the broker still leads and that the share partition is still used.
@@ -24,8 +25,6 @@ const CHECK_INTERVAL_MS: i64 = 5000;
 /// An idle share partition leaves the memory when no request has used it for this long.
 const UNUSED_MS: i64 = 60_000;
 const RETRY: Duration = Duration::from_millis(200);
-/// The latest epochs of the log that a read sends to the share coordinator.
-const SENT_EPOCHS: usize = 200;
 
 pub struct LedShare {
     pub(super) key: ShareKey,
@@ -185,7 +184,9 @@ async fn serve(
     memory: Reservation,
 ) -> Result<(), ErrorCode> {
     let leader_epoch = led.leader_epoch.0;
-    let read = ShareCommand::read(leader_epoch, log_epochs(partition, led.leader_epoch));
+    let quorum = &service.states.node.quorum;
+    let epochs = lineage(&quorum.image(), partition, led.leader_epoch);
+    let read = ShareCommand::read(leader_epoch, epochs);
     let stored = service.states.execute(&led.key, read).await?;
     let mut share = SharePartition::new(&stored, leader_epoch, memory);
     share.keep_dead_records();
@@ -195,19 +196,6 @@ async fn serve(
         served = write_changes(service, led, partition) => served,
         failed = dead_letters::write_all(service, led, partition) => failed,
     }
-}
-
-fn log_epochs(partition: &Partition, leader_epoch: LeaderEpoch) -> Vec<EpochStart> {
-    let view = partition.view();
-    let end = EpochStart {
-        epoch: LeaderEpoch(leader_epoch.0.saturating_add(1)),
-        start_offset: view.log_end_offset,
-    };
-    let entries = view.epochs.entries();
-    let latest = entries
-        .iter()
-        .skip(entries.len().saturating_sub(SENT_EPOCHS));
-    latest.copied().chain([end]).collect()
 }
 
 async fn write_changes(

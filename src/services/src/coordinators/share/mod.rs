@@ -5,6 +5,7 @@
 //! |---|---|
 //! | this one | sessions; finds or starts the share partition of a group |
 //! | `leader` | one share partition, with the task that loads it, writes it and expires its locks |
+//! | `lineage` | the offsets at which the logs of earlier leaders may differ from this one |
 //! | `dead_letters` | the loop of that task that has dead letters written |
 //! | `last_attempts` | keeps the last attempts of two records apart |
 //! | `turns` | limits the requests in flight for each topic or broker |
@@ -16,6 +17,7 @@ mod cleanup;
 mod dead_letters;
 mod last_attempts;
 mod leader;
+mod lineage;
 mod machine;
 mod peer;
 mod remote;

@@ -12,6 +12,7 @@ use strandline_replica::partition::PartitionManager;
 use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
+use super::lineage::lineage;
 use super::{LedShare, ShareService, lock};
 
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -87,13 +88,10 @@ impl ShareRequest {
             }
             Self::EpochEnds(wanted) => {
                 let ends = wanted.into_iter().map(|(id, epoch)| {
-                    let view = led(id)?.view();
-                    let later = view
-                        .epochs
-                        .entries()
-                        .iter()
-                        .find(|entry| entry.epoch > epoch);
-                    Some(later.map_or(view.log_end_offset, |entry| entry.start_offset))
+                    let partition = led(id)?;
+                    let epochs = lineage(&image, &partition, partition.leader_epoch());
+                    let later = epochs.iter().find(|entry| entry.epoch > epoch);
+                    later.or(epochs.last()).map(|entry| entry.start_offset)
                 });
                 return Ok(ShareResponse::EpochEnds(ends.collect()));
             }
