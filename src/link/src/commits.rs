@@ -2,7 +2,7 @@
 //! directions. Any other only moves forwards, and only after a change at the source, so a commit or
 //! a reset in this cluster lasts.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use minicbor::{Decode, Encode};
 use strandline_coordinator::{
@@ -40,7 +40,7 @@ pub struct CopyOffsets {
     pub(crate) waiting: Vec<TopicPartition>,
 }
 
-/// As [`CopyOffsets`], for the start offsets of a share group. None of them counts as copied.
+/// As [`CopyOffsets`], for the start offsets of a share group. They only move forwards.
 #[derive(Encode, Decode)]
 pub struct CopyShareOffsets(#[n(0)] pub(crate) CopyOffsets);
 
@@ -103,6 +103,14 @@ fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>) -> String {
 impl CopyShareOffsets {
     pub fn group(&self) -> &str {
         &self.0.group
+    }
+
+    /// Lets all offsets follow the source that no administrator has reset in this cluster.
+    #[doc(hidden)]
+    pub fn follow_except(&mut self, image: &ClusterImage, reset: &BTreeSet<TopicIdPartition>) {
+        for one in &mut self.0.offsets {
+            one.is_changed |= one.place(image).is_some_and(|id| !reset.contains(&id));
+        }
     }
 
     /// The offsets to set in a group that has `own`, and the response if that succeeds.

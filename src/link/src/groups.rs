@@ -235,15 +235,9 @@ async fn copy_group(
         }
         let offset = at.min(end);
         let last = seen.copied.get(&partition);
-        // A share group's coordinator cannot tell a copy from a reset, so it is told of every step.
-        let (step, if_unknown) = if listed.is_share_group {
-            (offset, true)
-        } else {
-            (at, false)
-        };
-        copied.push((partition.clone(), step));
+        copied.push((partition.clone(), at));
         offsets.push(CopiedOffset {
-            is_changed: last.map_or(if_unknown, |last| *last != step),
+            is_changed: last.is_some_and(|last| *last != at),
             partition,
             offset,
             metadata,

@@ -216,3 +216,58 @@ async fn an_offset_in_an_open_transaction_holds_a_promotion_back() {
     shows(&target.http_address(), "/mirrors/0/state", "promoted").await;
     is_at(&target, "a", 95).await;
 }
+
+async fn reset_share_group(broker: &TestBroker, topic: &'static str, start_offset: i64) {
+    use m::alter_share_group_offsets_request as alter;
+    let partition =
+        alter::AlterShareGroupOffsetsRequestPartition::default().with_start_offset(start_offset);
+    let topic = alter::AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(m::TopicName(topic.into()))
+        .with_partitions(vec![partition]);
+    let request = m::AlterShareGroupOffsetsRequest::default()
+        .with_group_id(m::GroupId("queue".into()))
+        .with_topics(vec![topic]);
+    eventually("the share group is reset", || async {
+        let client = client_of(broker);
+        let altered = client.call_coordinator("queue", &request, |r| r.error_code);
+        let code = altered.await.ok()?.responses.first()?.partitions[0].error_code;
+        (code == 0).then_some(())
+    })
+    .await;
+}
+
+async fn share_group_is_at(broker: &TestBroker, expected: [i64; 2]) {
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![RequestedOffsets {
+            group_id: "queue".into(),
+            topics: None,
+        }],
+    };
+    eventually(&format!("the share group is at {expected:?}"), || async {
+        let client = client_of(broker);
+        let response = client.call_coordinator("queue", &request, |_| 0).await;
+        let mut topics = response.ok()?.groups.pop()?.topics;
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        let starts = topics.iter().map(|topic| topic.partitions[0].start_offset);
+        starts.eq(expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reset_of_a_share_group_outlasts_a_restart() {
+    let (source, mut target) = linked().await;
+    for topic in ["a", "b"] {
+        reset_share_group(&source, topic, 80).await;
+    }
+    share_group_is_at(&target, [80, 80]).await;
+    reset_share_group(&target, "a", 5).await;
+    target.kill().await;
+    reset_share_group(&source, "b", 90).await;
+    target.resume().await;
+    share_group_is_at(&target, [5, 90]).await;
+    let http = target.http_address();
+    shows(&http, "/groups/1/state", "reset in this cluster").await;
+    reset_share_group(&source, "a", 95).await;
+    share_group_is_at(&target, [95, 90]).await;
+}

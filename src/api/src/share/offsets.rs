@@ -36,6 +36,32 @@ use strandline_services::coordinators::end_offsets;
 
 /// The size of a partition in a response.
 const PARTITION_BYTES: usize = 32;
+/// In a mirror, a state epoch that is a multiple of this marks an administrator's reset, which a
+/// link must not undo.
+const RESET_EPOCH_STEP: i32 = 1024;
+
+/// The author of new start offsets.
+#[derive(Clone, Copy)]
+enum Author {
+    Administrator,
+    Link,
+}
+
+fn is_reset(state_epoch: i32) -> bool {
+    state_epoch > 0 && state_epoch % RESET_EPOCH_STEP == 0
+}
+
+fn next_state_epoch(image: &ClusterImage, topic: TopicId, author: Author, epoch: i32) -> i32 {
+    let mirror = image.links().mirror(topic);
+    let step = match author {
+        Author::Administrator if mirror.is_some_and(|mirror| mirror.is_read_only()) => {
+            RESET_EPOCH_STEP - epoch.rem_euclid(RESET_EPOCH_STEP)
+        }
+        Author::Link if is_reset(epoch.saturating_add(1)) => 2,
+        Author::Administrator | Author::Link => 1,
+    };
+    epoch.saturating_add(step)
+}
 
 fn check_group(services: &Services, group: &str) -> Result<(), GroupError> {
     check_enabled(services)?;
@@ -219,7 +245,13 @@ pub async fn alter_share_group_offsets(
         topics.push((topic.topic_name, id, partitions));
     }
     let response = m::AlterShareGroupOffsetsResponse::default();
-    let results = match alter(&call.services, &request.group_id, offsets).await {
+    let altering = alter(
+        &call.services,
+        &request.group_id,
+        offsets,
+        Author::Administrator,
+    );
+    let results = match altering.await {
         Ok(results) => results,
         Err(error) => return response.with_group_error(error),
     };
@@ -243,11 +275,12 @@ pub async fn alter_share_group_offsets(
 /// Sets the start offsets that a link has read at its source.
 pub async fn copy_share_offsets(
     services: &Services,
-    request: CopyShareOffsets,
+    mut request: CopyShareOffsets,
 ) -> Result<String, String> {
-    let (group, image) = (request.group(), services.node.quorum.image());
+    let group = &request.group().to_owned();
+    let image = services.node.quorum.image();
     let copied = async {
-        let id = group.to_owned();
+        let id = group.clone();
         let query = move |c: &GroupCoordinator| c.share_partitions(&id);
         let known = services
             .groups
@@ -258,15 +291,17 @@ pub async fn copy_share_offsets(
             .into_iter()
             .flatten()
             .map(|each| (each, StateCommand::Summary));
-        let states = on_coordinators(services, group, summaries.collect())
-            .await
-            .into_iter();
-        let own = states.map(|(partition, state)| Ok((partition, state?.start_offset)));
-        let mut own: BTreeMap<_, _> = own.collect::<Result<_, ErrorCode>>()?;
-        own.retain(|_, offset| *offset >= 0);
+        let mut own = BTreeMap::new();
+        let mut reset = BTreeSet::new();
+        for (partition, state) in on_coordinators(services, group, summaries.collect()).await {
+            let state = state?;
+            own.extend((state.start_offset >= 0).then_some((partition, state.start_offset)));
+            reset.extend(is_reset(state.state_epoch).then_some(partition));
+        }
+        request.follow_except(&image, &reset);
         let (due, state) = request.plan(&image, &own);
         if !due.is_empty() {
-            let results = alter(services, group, due)
+            let results = alter(services, group, due, Author::Link)
                 .await
                 .map_err(|error| error.code)?;
             results
@@ -278,11 +313,12 @@ pub async fn copy_share_offsets(
     copied.await.or_else(CopyShareOffsets::rejected)
 }
 
-/// Each new offset gets the next state epoch, which fences a leader that still has the old state.
+/// Each new offset gets a higher state epoch, which fences a leader that still has the old state.
 async fn alter(
     services: &Services,
     group: &str,
     offsets: BTreeMap<TopicIdPartition, i64>,
+    author: Author,
 ) -> Result<BTreeMap<TopicIdPartition, StateResult>, GroupError> {
     check_group(services, group)?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
@@ -296,9 +332,11 @@ async fn alter(
         .iter()
         .map(|partition| (*partition, StateCommand::Summary));
     let summaries = step(summaries.collect()).await;
+    let image = services.node.quorum.image();
     let commands = summaries.iter().zip(offsets.values()).filter_map(
         |((partition, summary), &start_offset)| {
-            let state_epoch = summary.as_ref().ok()?.state_epoch.saturating_add(1);
+            let epoch = summary.as_ref().ok()?.state_epoch;
+            let state_epoch = next_state_epoch(&image, partition.topic_id, author, epoch);
             let state = InitializeState {
                 partition: 0,
                 state_epoch,
