@@ -237,14 +237,25 @@ async fn step(
     slot.lose_leader(fault.to_string(), RETRY);
     if is_final {
         let name = &slot.partition.topic_partition;
-        links
-            .fail(
-                mirror.topic_id,
-                &name.topic,
-                format!("partition {}: {fault}", name.partition),
-            )
-            .await;
+        let mut reason = format!("partition {}: {fault}", name.partition);
+        if matches!(fault, Fault::Outdated(_)) {
+            reason += &known_lag(mirror.caught_up_ms, slot.progress.caught_up_ms, asked_ms);
+        }
+        links.fail(mirror.topic_id, &name.topic, reason).await;
     }
+}
+
+/// A leader that has never been caught up knows only an upper bound of the lag.
+fn known_lag(committed_ms: i64, own_ms: i64, asked_ms: i64) -> String {
+    let lag_ms = asked_ms.saturating_sub(committed_ms.max(own_ms));
+    let doubt = if own_ms == 0 {
+        ". The real lag may have been shorter: after a restart, an election or a pause, a leader knows only the last committed time"
+    } else {
+        ""
+    };
+    format!(
+        ". The mirror is last known to have been caught up {lag_ms} ms ago, which is longer than delete.retention.ms{doubt}"
+    )
 }
 
 async fn copy(

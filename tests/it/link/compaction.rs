@@ -145,3 +145,27 @@ async fn the_lag_of_a_paused_mirror_counts_from_its_pause() {
     assert_eq!(request(&http, pause, "").await.0, 200);
     assert!(caught_up_ms() >= Some(written_ms));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_after_a_restart_says_that_the_lag_is_not_known() {
+    allow_error("a mirror has failed");
+    let source = start_source(&[CLEANS_OFTEN]).await;
+    filled(&source, "t", &[], 0).await;
+    write(&source, "first", Some("stays")).await;
+    let mut target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 1).await;
+    target.stop().await;
+    set(&source, TOPIC_RESOURCE, "t", &COMPACT).await;
+    write(&source, "other", Some("replaced")).await;
+    wait_until_removed(&source, 1).await;
+    target.resume().await;
+    for part in [
+        "has compacted records from offset 1 on",
+        "unknown whether tombstones",
+        "last known to have been caught up",
+        "The real lag may have been shorter",
+    ] {
+        shows(&target.http_address(), "/mirrors/0/problem", part).await;
+    }
+}

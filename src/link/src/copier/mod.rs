@@ -25,7 +25,7 @@ pub(crate) enum Fault {
     #[error("the source ends at offset {0} and the mirror at {1}; the source was truncated")]
     Truncated(Offset, Offset),
     #[error(
-        "the copy was behind for longer than delete.retention.ms, so compaction may have removed tombstones or markers from offset {0} on"
+        "the source has compacted records from offset {0} on before they were copied, and it is unknown whether tombstones or markers were among them"
     )]
     Outdated(Offset),
 }
