@@ -18,7 +18,11 @@ pub fn tiered(endpoint: &str) -> String {
 
 /// The output of `check` and of `debug bundle`, and the bundle.
 fn reports(node: &Node) -> String {
-    let mut text = node.check().unwrap_or_else(|error| error);
+    node.check().unwrap_or_else(|error| error) + &bundle(node)
+}
+
+fn bundle(node: &Node) -> String {
+    let mut text = String::new();
     match node.run(&["debug", "bundle", "server.properties", "--output", "bundle"]) {
         Ok(output) => text += &output,
         Err(error) => {
@@ -77,6 +81,36 @@ fn no_mistake_in_a_file_shows_a_secret() {
         let text = reports(&node);
         assert!(!text.contains(MARK), "{file}: {text}");
     }
+}
+
+#[test]
+fn a_joined_assignment_is_hidden_whatever_its_key() {
+    let node = Node::new();
+    for before in ["broker.rack=a", "listeners=A://:1,", "num.io.threads=1"] {
+        for line in [
+            "ssl.key.qwertz=",
+            "ssl.key.pasword:",
+            "kennwort = a,",
+            "#x.y ",
+            "sasl.login=Module \\\n ",
+        ] {
+            node.configure(&format!("{before}\\\n{line}{MARK}"));
+            let text = bundle(&node).to_lowercase();
+            assert!(!text.contains(&MARK.to_lowercase()), "{line}: {text}");
+        }
+    }
+}
+
+#[test]
+fn a_list_on_several_lines_keeps_its_effect() {
+    let node = Node::new();
+    let host = &node.host;
+    let listeners = |name| format!("listeners=PLAINTEXT://{host}:9092,\\\n  {name}://{host}:9093");
+    node.configure(&listeners("CONTROLLER"));
+    node.check().unwrap();
+    node.configure(&listeners("PLAINTEXT"));
+    let error = node.check().unwrap_err();
+    assert!(error.contains("PLAINTEXT"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,6 +16,7 @@ use strandline_metadata::config::broker_defs;
 use strandline_types::redact_setting;
 
 use super::check::{HIDDEN, may_hold_secret};
+use super::joined_lines::JoinedLines;
 use crate::http_get::Pages;
 
 const READINESS: &str = "/readyz";
@@ -55,16 +56,22 @@ pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
     );
     let mut files = Vec::new();
     let mut missing = Vec::new();
+    let joined = config.as_deref().map(JoinedLines::of_file);
+    let joined = joined.unwrap_or_default();
     if let Some(config) = config {
         // The error may quote a line with a secret, so it goes to the terminal only.
         match Properties::load(Some(&config), super::environment(), &[]) {
             Ok(properties) => {
-                files.push(("server.properties".to_owned(), redacted(&properties)));
+                files.push((
+                    "server.properties".to_owned(),
+                    redacted(&properties, &joined),
+                ));
                 if let Err(error) = pages.default_to_node(&properties) {
-                    eprintln!("warning: {error}");
+                    eprintln!("warning: {}", joined.hide(&error));
                 }
             }
             Err(error) => {
+                let error = joined.hide(&error.to_string());
                 eprintln!("warning: the bundle has no properties: {error}");
                 missing.push("the properties file is invalid or unreadable".to_owned());
             }
@@ -87,7 +94,7 @@ pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
                 }
             };
             let _ = writeln!(summary, "node-{number}: {address}{route}: status {status}");
-            files.push((format!("node-{number}/{file}"), body));
+            files.push((format!("node-{number}/{file}"), joined.hide_in_state(&body)));
             match status {
                 200 => has_content = true,
                 // The response has the reasons why the node is not ready.
@@ -128,7 +135,7 @@ pub async fn run(arguments: DebugBundle, version: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn redacted(properties: &Properties) -> String {
+fn redacted(properties: &Properties, joined: &JoinedLines) -> String {
     let mut text = String::new();
     for (key, (value, source)) in &properties.values {
         let of_listener = key
@@ -140,6 +147,7 @@ fn redacted(properties: &Properties) -> String {
             || redact_setting(key, value) != *value;
         let is_open = broker_defs().any(|def| def.name == name && !def.sensitive)
             && !may_hold_secret(value)
+            && !joined.are_in(value)
             && !has_login;
         // A wrapped line can turn a part of a secret into a key.
         let is_key = key.contains('.')

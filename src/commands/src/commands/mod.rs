@@ -8,6 +8,7 @@ pub mod demo;
 pub mod dev;
 pub mod health;
 pub mod help_files;
+mod joined_lines;
 pub mod link;
 mod restore_report;
 pub mod server;
