@@ -52,11 +52,16 @@ impl Comparison {
         }
     }
 
+    /// Takes a record of the source without a comparison.
+    pub fn pass(&mut self, source: &Item) {
+        self.source_has_gap |= source.offset > self.source_offset;
+        self.source_offset = source.offset.saturating_add(1);
+    }
+
     /// Takes the records of both sides at the next offset that either has.
     pub fn add(&mut self, source: Option<Item>, mirror: Option<Item>) -> Result<(), String> {
         if let Some(item) = &source {
-            self.source_has_gap |= item.offset > self.source_offset;
-            self.source_offset = item.offset.saturating_add(1);
+            self.pass(item);
         }
         match (source, mirror) {
             (Some(theirs), Some(own)) if theirs == own => {

@@ -16,10 +16,11 @@ use strandline_client::{AbortedTransactions, check};
 use strandline_metadata::TopicImage;
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::link::Mirror;
+use strandline_replica::BrokerConnections;
 use strandline_types::{BrokerId, Offset, TopicPartition};
 use strandline_wire::batch::{Records, TimestampType, split_batches, verify_crc};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
-use strandline_wire::text;
+use strandline_wire::{ApiKey, text};
 
 use crate::comparison::{Comparison, Item, Unmatched};
 use crate::slot::lag_limit_ms;
@@ -34,6 +35,8 @@ const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_VERSION: i16 = 12;
 /// After so many empty responses, no record follows.
 const EMPTY_FETCHES: usize = 10;
+/// In the error of a forwarded fetch whose response is too large for a request between brokers.
+const TOO_LARGE: &str = "bytes exceeds the limit";
 
 /// Sends a fetch of this version to a broker, in the name of the operator.
 pub type LocalFetch<'a> = dyn Fn(BrokerId, i16, m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
@@ -53,13 +56,15 @@ pub struct VerifiedTopic {
     pub faults: Vec<String>,
 }
 
+type Fetch<'a> =
+    dyn Fn(m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>> + Send + Sync + 'a;
+
 struct Reader<'a> {
-    fetch: Box<
-        dyn Fn(m::FetchRequest) -> BoxFuture<'a, Result<m::FetchResponse, String>>
-            + Send
-            + Sync
-            + 'a,
-    >,
+    fetch: &'a Fetch<'a>,
+    /// For the reader of a mirror. The source's batches tell where an unreadable batch ends.
+    source: Option<&'a Fetch<'a>>,
+    /// The batches that were too large to be read, in order.
+    skipped: Vec<Range<Offset>>,
     partition: &'a TopicPartition,
     offsets: Range<Offset>,
     items: VecDeque<Item>,
@@ -70,6 +75,7 @@ struct Reader<'a> {
 struct Verification<'a> {
     source: &'a Source,
     local: &'a LocalFetch<'a>,
+    connections: &'a BrokerConnections,
     metadata: SourceMetadata,
     progress: Progress,
     starts: SourceEnds,
@@ -117,6 +123,7 @@ impl Links {
                     .await,
                 source: &source,
                 local: &|broker, version, request| local(broker, version, request),
+                connections: &self.connections,
                 metadata,
                 progress,
             };
@@ -143,30 +150,55 @@ impl Verification<'_> {
         }
         let comparisons = partitions_of(topic).map(|name| async move {
             let compared = self.partition(mirror, topic, &name).await;
-            compared.map_err(|fault| format!("{name}: {fault}"))
+            (name, compared)
         });
         let mut comparisons =
             stream::iter(comparisons.collect::<Vec<_>>()).buffered(CONCURRENT_PARTITIONS);
-        while let Some(compared) = comparisons.next().await {
-            match compared {
-                Ok((equal, uncompared)) => {
+        while let Some((name, compared)) = comparisons.next().await {
+            let fault = match compared {
+                Ok((equal, uncompared, omission)) => {
                     verified.equal_records += equal;
                     verified.uncompared_offsets =
                         verified.uncompared_offsets.saturating_add(uncompared);
+                    omission
                 }
-                Err(fault) => verified.faults.push(fault),
-            }
+                Err(fault) => Some(fault),
+            };
+            let named = fault.map(|fault| format!("{name}: {fault}"));
+            verified.faults.extend(named);
         }
         verified
     }
 
-    /// Returns the numbers of equal records and of uncompared offsets.
+    /// A response that is too large to be forwarded proves that the operator may read the mirror, so
+    /// the broker then fetches in its own name. That needs its own right to read.
+    async fn fetch_mirror(
+        &self,
+        leader: BrokerId,
+        request: m::FetchRequest,
+    ) -> Result<m::FetchResponse, String> {
+        let too_large = match (self.local)(leader, FETCH_VERSION, request.clone()).await {
+            Err(problem) if problem.contains(TOO_LARGE) => problem,
+            forwarded => return forwarded,
+        };
+        let api = (ApiKey::Fetch, FETCH_VERSION);
+        let direct = self
+            .connections
+            .call(leader, api, &request, REQUEST_TIMEOUT);
+        let has_records = |response: &m::FetchResponse| {
+            let mut partitions = response.responses.iter().flat_map(|t| &t.partitions);
+            partitions.any(|data| data.records.as_ref().is_some_and(|all| !all.is_empty()))
+        };
+        direct.await.ok().filter(has_records).ok_or(too_large)
+    }
+
+    /// Returns the numbers of equal records and of uncompared offsets, and the fault about skipped batches.
     async fn partition(
         &self,
         mirror: &Mirror,
         topic: &TopicImage,
         name: &TopicPartition,
-    ) -> Result<(u64, i64), String> {
+    ) -> Result<(u64, i64, Option<String>), String> {
         self.metadata
             .topic(&topic.name)?
             .replaces(mirror)
@@ -197,17 +229,8 @@ impl Verification<'_> {
             ));
         }
         let offsets = start.max(own.log_start_offset).min(copied_end)..copied_end;
-        let reader = |fetch| Reader {
-            fetch,
-            partition: name,
-            offsets: offsets.clone(),
-            items: VecDeque::new(),
-            covered_end_offset: offsets.start,
-        };
-        let mut mirror_reader = reader(Box::new(move |request| {
-            (self.local)(leader, FETCH_VERSION, request)
-        }));
-        let mut source_reader = reader(Box::new(move |request| {
+        let fetch_mirror: &Fetch = &move |request| Box::pin(self.fetch_mirror(leader, request));
+        let fetch_source: &Fetch = &move |request| {
             Box::pin(async move {
                 let channel = self.source.cluster.broker(theirs).await.map_err(describe)?;
                 let version = channel.version_of::<m::FetchRequest>().map_err(describe)?;
@@ -216,7 +239,10 @@ impl Verification<'_> {
                     .await
                     .map_err(describe)
             })
-        }));
+        };
+        let mut source_reader = Reader::new(fetch_source, None, name, offsets.clone());
+        let mut mirror_reader =
+            Reader::new(fetch_mirror, Some(fetch_source), name, offsets.clone());
         let comparison = if self.is_compacted || lag_limit_ms(mirror).is_some() {
             Comparison::of_compacted()
         } else {
@@ -224,7 +250,9 @@ impl Verification<'_> {
         };
         let (equal, mut unmatched) =
             compare(&mut source_reader, &mut mirror_reader, comparison).await?;
-        let compared = (copied_end - start.max(offsets.start)).max(0) - unmatched.len() as i64;
+        let compared = (copied_end - start.max(offsets.start)).max(0)
+            - unmatched.len() as i64
+            - mirror_reader.skipped_offsets();
         if !unmatched.is_empty() {
             // A later record of the same key lets one side compact earlier.
             let leaders = self
@@ -244,11 +272,18 @@ impl Verification<'_> {
                 .forget_keys(copied_end..own.high_watermark, &mut unmatched)
                 .await?;
         }
-        match unmatched.values().min() {
+        // A skipped batch may have the last value of any earlier key.
+        let skipped_end = mirror_reader.skipped.last().map_or(0, |last| last.end);
+        let known = unmatched.values().filter(|offset| **offset >= skipped_end);
+        match known.min() {
             Some(offset) => Err(format!(
                 "the last value of the key at offset {offset} differs"
             )),
-            None => Ok((equal, end.saturating_sub(start) - compared)),
+            None => Ok((
+                equal,
+                end.saturating_sub(start) - compared,
+                mirror_reader.omission(leader),
+            )),
         }
     }
 }
@@ -272,11 +307,83 @@ async fn compare<'a>(
         };
         let [theirs, own] = [&mut *source, &mut *mirror]
             .map(|reader| reader.items.pop_front_if(|item| item.offset == offset));
-        comparison.add(theirs, own)?;
+        match theirs {
+            Some(item) if own.is_none() && mirror.has_skipped(offset) => comparison.pass(&item),
+            theirs => comparison.add(theirs, own)?,
+        }
     }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(
+        fetch: &'a Fetch<'a>,
+        source: Option<&'a Fetch<'a>>,
+        partition: &'a TopicPartition,
+        offsets: Range<Offset>,
+    ) -> Self {
+        Self {
+            fetch,
+            source,
+            skipped: Vec::new(),
+            partition,
+            covered_end_offset: offsets.start,
+            offsets,
+            items: VecDeque::new(),
+        }
+    }
+
+    fn has_skipped(&self, offset: Offset) -> bool {
+        let position = self.skipped.partition_point(|run| run.end <= offset);
+        let run = self.skipped.get(position);
+        run.is_some_and(|run| run.contains(&offset))
+    }
+
+    fn skipped_offsets(&self) -> i64 {
+        self.skipped.iter().map(|run| run.end - run.start).sum()
+    }
+
+    fn omission(&self, leader: BrokerId) -> Option<String> {
+        Some(format!(
+            "{} offset(s) between {} and {} were not compared, because their batches are too large to be forwarded \
+             (above 64 MiB), and this broker could not fetch them itself; run the command on broker {leader}",
+            self.skipped_offsets(),
+            self.skipped.first()?.start,
+            self.skipped.last()?.end - 1,
+        ))
+    }
+
+    /// Passes the batch at the fetch offset. The source has the same batch, or a gap in its place.
+    async fn skip(&mut self, source: &Fetch<'a>) -> Result<(), String> {
+        let start = self.offsets.start;
+        let response = source(self.request()).await?;
+        let records = partition_data(response)?.records.unwrap_or_default();
+        let mut headers = split_batches(&records).flatten().map(|(_, header)| header);
+        let end = match headers.find(|header| header.end_offset() > start) {
+            Some(header) if header.base_offset > start => header.base_offset,
+            Some(header) => header.end_offset(),
+            None => self.offsets.end,
+        };
+        self.offsets.start = end.min(self.offsets.end);
+        self.skipped.push(start..self.offsets.start);
+        Ok(())
+    }
+
+    fn request(&self) -> m::FetchRequest {
+        let partition = FetchPartition::default()
+            .with_partition(self.partition.partition)
+            .with_fetch_offset(self.offsets.start)
+            .with_partition_max_bytes(FETCH_BYTES);
+        let topic = FetchTopic::default()
+            .with_topic(m::TopicName(text(&*self.partition.topic)))
+            .with_partitions(vec![partition]);
+        m::FetchRequest::default()
+            .with_max_wait_ms(500)
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_BYTES)
+            .with_isolation_level(1)
+            .with_topics(vec![topic])
+    }
+
     async fn forget_keys(
         &mut self,
         offsets: Range<Offset>,
@@ -296,30 +403,18 @@ impl Reader<'_> {
     async fn fill(&mut self) -> Result<(), String> {
         let mut empty_fetches = 0;
         while self.items.is_empty() && !self.offsets.is_empty() && empty_fetches < EMPTY_FETCHES {
-            let partition = FetchPartition::default()
-                .with_partition(self.partition.partition)
-                .with_fetch_offset(self.offsets.start)
-                .with_partition_max_bytes(FETCH_BYTES);
-            let topic = FetchTopic::default()
-                .with_topic(m::TopicName(text(&*self.partition.topic)))
-                .with_partitions(vec![partition]);
-            let request = m::FetchRequest::default()
-                .with_max_wait_ms(500)
-                .with_min_bytes(1)
-                .with_max_bytes(FETCH_BYTES)
-                .with_isolation_level(1)
-                .with_topics(vec![topic]);
-            let response = (self.fetch)(request).await?;
+            let response = match ((self.fetch)(self.request()).await, self.source) {
+                (Err(problem), Some(source)) if problem.contains(TOO_LARGE) => {
+                    let skipped = self.skip(source).await;
+                    skipped.map_err(|problem| format!("the source: {problem}"))?;
+                    continue;
+                }
+                (response, _) => response?,
+            };
             let throttled =
                 Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
             tokio::time::sleep(throttled.min(REQUEST_TIMEOUT)).await;
-            let data = response
-                .responses
-                .into_iter()
-                .flat_map(|topic| topic.partitions)
-                .next();
-            let data = data.unwrap_or_default();
-            check("Fetch", response.error_code.max(data.error_code), None).map_err(describe)?;
+            let data = partition_data(response)?;
             let offsets = self.offsets.clone();
             let decoded = tokio::task::spawn_blocking(move || decode(data, offsets)).await;
             let (items, next) = decoded.map_err(|error| error.to_string())??;
@@ -333,6 +428,13 @@ impl Reader<'_> {
         }
         Ok(())
     }
+}
+
+fn partition_data(response: m::FetchResponse) -> Result<PartitionData, String> {
+    let mut partitions = response.responses.into_iter().flat_map(|t| t.partitions);
+    let data = partitions.next().unwrap_or_default();
+    check("Fetch", response.error_code.max(data.error_code), None).map_err(describe)?;
+    Ok(data)
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -380,4 +482,43 @@ fn decode(data: PartitionData, offsets: Range<Offset>) -> Result<(VecDeque<Item>
         next = next.max(header.end_offset());
     }
     Ok((items, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
+    use strandline_replica::peer::PeerError;
+    use strandline_wire::batch::{BatchBuilder, RecordToWrite};
+    use strandline_wire::compression::Compression;
+
+    use super::*;
+
+    /// Each batch has two records.
+    fn respond(request: &m::FetchRequest, is_mirror: bool) -> Result<m::FetchResponse, String> {
+        let base_offset = request.topics[0].partitions[0].fetch_offset / 2 * 2;
+        if is_mirror && base_offset == 2 {
+            return Err(PeerError::TooLarge(2, 1).to_string());
+        }
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&RecordToWrite::default());
+        builder.push(&RecordToWrite::default());
+        let mut batch = builder.build().to_vec();
+        batch[..8].copy_from_slice(&base_offset.to_be_bytes());
+        let data = PartitionData::default().with_records(Some(batch.into()));
+        let topic = FetchableTopicResponse::default().with_partitions(vec![data]);
+        Ok(m::FetchResponse::default().with_responses(vec![topic]))
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_large_batch_is_named_and_the_rest_is_compared() {
+        let name = TopicPartition::new("t", 0);
+        let theirs: &Fetch = &|request| Box::pin(async move { respond(&request, false) });
+        let own: &Fetch = &|request| Box::pin(async move { respond(&request, true) });
+        let mut source = Reader::new(theirs, None, &name, 0..8);
+        let mut mirror = Reader::new(own, Some(theirs), &name, 0..8);
+        let compared = compare(&mut source, &mut mirror, Comparison::new(0)).await;
+        assert_eq!(compared, Ok((6, Unmatched::new())));
+        let omission = mirror.omission(BrokerId(7)).unwrap();
+        assert!(omission.starts_with("2 offset(s) between 2 and 3 were not compared"));
+    }
 }

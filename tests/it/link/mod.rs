@@ -3,6 +3,7 @@
 mod compaction;
 mod faults;
 mod groups;
+mod large_batches;
 mod migration;
 
 use std::time::Duration;
