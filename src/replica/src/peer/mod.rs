@@ -28,6 +28,8 @@ const MAX_BYTES: usize = 64 << 20;
 /// A request may have one CBOR item for so many bytes of its limit. An item of one byte can take
 /// dozens of bytes in memory.
 const BYTES_PER_ITEM: usize = 4;
+/// Enough for a broker's report on 300 000 partitions. A kind with larger requests has their limit.
+const MAX_RESPONSE_ITEMS: usize = 1 << 22;
 /// A broker works on a request no longer than this, whatever its deadline.
 const MAX_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -61,7 +63,7 @@ pub enum PeerError {
     #[error("{0}")]
     Failed(String),
     #[doc(hidden)]
-    #[error("a request has more than {0} elements")]
+    #[error("a message has more than {0} elements")]
     TooManyItems(usize),
 }
 
@@ -132,6 +134,11 @@ fn within_limit<B: AsRef<[u8]>>(bytes: B, limit: usize) -> Result<B, PeerError> 
         .ok_or(PeerError::TooLarge(length, limit))
 }
 
+fn decode_response<R: PeerRequest>(body: &[u8]) -> Result<R::Response, PeerError> {
+    check_items(body, MAX_RESPONSE_ITEMS.max(R::MAX_BYTES / BYTES_PER_ITEM))?;
+    Ok(minicbor::decode(body)?)
+}
+
 /// Counts the values, arrays and maps of a body at every depth, and allocates nothing.
 fn check_items(body: &[u8], limit: usize) -> Result<(), PeerError> {
     let mut decoder = Decoder::new(body);
@@ -166,7 +173,7 @@ impl BrokerConnections {
         let response =
             tokio::time::timeout(deadline, Box::pin(self.deliver(broker, message))).await;
         let body = response.map_err(|_| PeerError::TimedOut(deadline))??;
-        Ok(minicbor::decode(&body)?)
+        decode_response::<R>(&body)
     }
 
     async fn deliver(&self, broker: BrokerId, message: Message) -> Result<Vec<u8>, PeerError> {
@@ -273,5 +280,18 @@ mod tests {
             served(most + 1).await,
             Err(PeerError::TooManyItems(_))
         ));
+    }
+
+    impl PeerRequest for bool {
+        const KIND: u16 = 0;
+        type Response = Vec<bool>;
+    }
+
+    #[test]
+    fn a_response_of_countless_small_entries_is_not_decoded() {
+        let decoded = |count| decode_response::<bool>(&to_bytes(&vec![true; count]));
+        let most = MAX_RESPONSE_ITEMS - 1;
+        assert_eq!(decoded(most).unwrap().len(), most);
+        assert!(matches!(decoded(most + 1), Err(PeerError::TooManyItems(_))));
     }
 }
