@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::Links;
 use crate::copier::{Copier, Tail, is_placeholder};
 use crate::source::{SourceLeader, TopicSettings};
+use crate::status::shortened_line;
 
 /// Beside the reserve of a log directory.
 const MIN_FREE_BYTES: u64 = 32 << 20;
@@ -93,7 +94,7 @@ impl Slot {
     /// The source may change while nothing is fetched.
     pub fn defer(&mut self, problem: String, pause: Duration) {
         self.copier.iter_mut().for_each(Copier::doubt);
-        self.progress.problem = Some(problem);
+        self.progress.problem = Some(shortened_line(problem));
         self.deferred = Some((Instant::now(), pause));
     }
 

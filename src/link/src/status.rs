@@ -18,6 +18,7 @@ use crate::{LinkError, Links, lock};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
+const MAX_LINE_BYTES: usize = 2 << 10;
 const MAX_GROUP_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -109,7 +110,28 @@ pub struct SyncReport {
     pub(crate) needs_new_client: bool,
 }
 
+/// The source decides how long its errors and names are.
+pub(crate) fn shortened_line(mut line: String) -> String {
+    if line.len() > MAX_LINE_BYTES {
+        line.truncate(line.floor_char_boundary(MAX_LINE_BYTES));
+        line.push('…');
+    }
+    line
+}
+
 impl SyncReport {
+    /// Notes that the source cannot be read. Returns the reported problem if it is new.
+    pub(crate) fn interrupt(&mut self, reason: &str) -> Option<&str> {
+        let problem = shortened_line(format!(
+            "the source cannot be read, so the lag may be out of date: {reason}"
+        ));
+        let is_new = self.problems.first() != Some(&problem);
+        self.problems = vec![problem];
+        self.seconds_left = None;
+        self.groups.clear();
+        self.problems.first().map(String::as_str).filter(|_| is_new)
+    }
+
     /// The source decides how many topics and groups there are, and how long their names are.
     pub(crate) fn shortened(mut self) -> Self {
         fn keep<T>(list: &mut Vec<T>, mut room: usize, bytes: impl Fn(&T) -> usize) -> usize {
@@ -120,6 +142,7 @@ impl SyncReport {
             });
             count - list.len()
         }
+        self.promotion_obstacle = self.promotion_obstacle.map(shortened_line);
         let problems = keep(&mut self.problems, MAX_PROBLEM_BYTES, String::len);
         let groups = keep(&mut self.groups, MAX_GROUP_BYTES, |one| {
             one.group.len() + one.state.len()
@@ -372,5 +395,15 @@ mod tests {
                 "2 more group(s) are not shown"
             ]
         );
+    }
+
+    #[test]
+    fn the_line_of_an_interrupted_link_has_a_limit_and_is_logged_once() {
+        let mut report = SyncReport::default();
+        let reason = "€".repeat(1 << 20);
+        let line = report.interrupt(&reason).unwrap().to_owned();
+        assert!(line.ends_with("€…") && line.len() <= MAX_LINE_BYTES + "…".len());
+        assert_eq!(report.interrupt(&reason), None);
+        assert_eq!(report.problems, [line]);
     }
 }

@@ -123,15 +123,10 @@ impl Synchroniser {
         match result {
             Ok(()) => *known = report.shortened(),
             Err(problem) => {
-                let problem =
-                    format!("the source cannot be read, so the lag may be out of date: {problem}");
-                if known.problems.first() != Some(&problem) {
+                if let Some(problem) = known.interrupt(&problem) {
                     tracing::warn!(link = self.name, problem, "a link is interrupted");
                 }
                 self.promotion = Promotion::default();
-                known.problems = vec![problem];
-                known.seconds_left = None;
-                known.groups.clear();
             }
         }
     }
