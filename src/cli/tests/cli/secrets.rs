@@ -95,7 +95,7 @@ fn a_joined_assignment_is_hidden_whatever_its_key() {
             "sasl.login=Module \\\n ",
         ] {
             node.configure(&format!("{before}\\\n{line}{MARK}"));
-            let text = bundle(&node).to_lowercase();
+            let text = reports(&node).to_lowercase();
             assert!(!text.contains(&MARK.to_lowercase()), "{line}: {text}");
         }
     }

@@ -13,16 +13,35 @@ use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::redact_setting;
 
+use super::joined_lines::JoinedLines;
+
 pub(super) const HIDDEN: &str = "[hidden]";
 
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
+    let joined = JoinedLines::of_file(config);
+    let checked = check(config, overrides, &joined).await;
+    let found = match checked.map_err(|error| joined.hide(&error))? {
+        0 => None,
+        1 => Some("1 warning".to_owned()),
+        count => Some(format!("{count} warnings")),
+    };
+    match found {
+        None => println!("ok"),
+        Some(found) if strict => return Err(format!("{found} (--strict)")),
+        Some(found) => println!("ok, but {found}"),
+    }
+    Ok(())
+}
+
+/// Returns the number of warnings.
+async fn check(config: &Path, overrides: &[String], joined: &JoinedLines) -> Result<usize, String> {
     let properties = super::load_properties(config, overrides)?;
     let settings = super::resolve(&properties, config)?;
-    print_values(&properties, &settings);
+    print_values(&properties, &settings, joined);
     println!("resources: {}", super::resources());
     for line in check_start(&settings).map_err(|e| e.to_string())? {
-        println!("{line}");
+        println!("{}", joined.hide(&line));
     }
     PriceSheet::of_broker(&settings.file())?;
     let security = security_warnings(&settings);
@@ -49,7 +68,7 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
                 checked.await.map_err(|e| e.of_any_store(id).to_string())?;
                 let prepared = store.prepare().await;
                 prepared.map_err(|e| e.of_any_store(id).to_string())?;
-                let place = store.place();
+                let place = joined.hide(store.place());
                 if store.deletes.are_denied() {
                     println!("tiered storage: {place} supports put, get, ranged get and list");
                     warnings.push(format!(
@@ -68,19 +87,9 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
     warnings.extend(settings.address_warning());
     warnings.extend(security.into_iter().map(|warning| warning.text));
     for warning in &warnings {
-        println!("warning: {warning}");
+        println!("warning: {}", joined.hide(warning));
     }
-    let found = match warnings.len() {
-        0 => None,
-        1 => Some("1 warning".to_owned()),
-        count => Some(format!("{count} warnings")),
-    };
-    match found {
-        None => println!("ok"),
-        Some(found) if strict => return Err(format!("{found} (--strict)")),
-        Some(found) => println!("ok, but {found}"),
-    }
-    Ok(())
+    Ok(warnings.len())
 }
 
 /// Reports the owner of the prefix, and whether the log directories belong to the same cluster.
@@ -122,7 +131,7 @@ fn founds_alone(settings: &Settings) -> bool {
     settings.founds_quorum && settings.voters.len() <= 1 && !adopts
 }
 
-fn print_values(properties: &Properties, settings: &Settings) {
+fn print_values(properties: &Properties, settings: &Settings, joined: &JoinedLines) {
     let scaled = memory_defaults(&properties.to_map(), strandline_platform::memory_limit());
     for entry in settings.file().describe_all() {
         let source = match properties.values.get(&entry.def.name) {
@@ -135,7 +144,7 @@ fn print_values(properties: &Properties, settings: &Settings) {
         };
         let value = match entry.value {
             Some(_) if entry.def.sensitive => HIDDEN.to_owned(),
-            Some(value) if may_hold_secret(&value) => HIDDEN.to_owned(),
+            Some(value) if may_hold_secret(&value) || joined.are_in(&value) => HIDDEN.to_owned(),
             Some(value) => redact_setting(&entry.def.name, &value),
             None => "null".to_owned(),
         };
