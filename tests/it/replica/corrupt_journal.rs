@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use strandline_tests::numbered::{expected, read, send};
 use strandline_tests::{TestCluster, allow_error};
 
-use crate::admin::monitoring::sample;
+use crate::cluster::three_brokers::set_configs;
+use crate::recovery::TOPIC_RESOURCE;
 use crate::*;
 
 const RECORDS: usize = 20;
@@ -82,6 +83,58 @@ async fn is_reported(cluster: &TestCluster, id: i32) -> bool {
     status.contains(REPORT)
 }
 
+async fn start_and_see_it_wait(cluster: &mut TestCluster, id: i32) {
+    cluster.resume(id).await;
+    eventually("the replica waits for the others", || async {
+        let status = cluster.http_get(id, "/cluster/status").await;
+        status.contains("such as t-0, only when").then_some(())
+    })
+    .await;
+    let mut client = cluster.client(id).await;
+    assert!(client.list_offset("t", 0, LATEST).await.is_err());
+}
+
+/// The returned broker has written alone, and is down with a corrupt journal. Also returns the
+/// number of records that it has left.
+async fn crash_ahead_of_the_others(configs: &[(&str, &str)]) -> (TestCluster, i32, usize) {
+    let mut cluster = TestCluster::start_apart(3, &[]).await;
+    let last = cluster.create_in_sync("t", configs).await;
+    cluster.stop_all_but(last, "t").await;
+    send_singly(&cluster).await;
+    cluster.kill_all().await;
+    let left = corrupt_journal(cluster.path(last));
+    assert!(left > 0);
+    cluster.resume_together(&cluster.controllers()).await;
+    (cluster, last, left)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_journal_hands_no_partition_to_replicas_that_are_behind() {
+    for unclean in ["false", "true"] {
+        let configs = [("unclean.leader.election.enable", unclean)];
+        let (mut cluster, last, left) = crash_ahead_of_the_others(&configs).await;
+        cluster.resume(last).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != last).collect();
+        cluster.resume_together(&others).await;
+        cluster.wait_until_in_sync("t").await;
+        cluster.stop_all_but(others[0], "t").await;
+        assert_eq!(read(&cluster, "t").await, expected(0..left));
+        cluster.stop_all().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unclean_elections_end_the_wait_for_replicas_that_are_gone() {
+    let (mut cluster, last, left) = crash_ahead_of_the_others(&[]).await;
+    cluster.set_properties(last, &[("replica.lag.time.max.ms", "1000")]);
+    start_and_see_it_wait(&mut cluster, last).await;
+    let unclean = [("unclean.leader.election.enable", "true")];
+    let mut connection = cluster.connection(last).await;
+    set_configs(&mut connection, TOPIC_RESOURCE, "t", &unclean).await;
+    assert_eq!(read(&cluster, "t").await, expected(0..left));
+    cluster.stop_all().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_a_corrupt_journal_does_not_lead_until_it_has_its_records_again() {
     let mut cluster = TestCluster::start_apart(3, &[]).await;
@@ -93,23 +146,17 @@ async fn a_replica_with_a_corrupt_journal_does_not_lead_until_it_has_its_records
     cluster.kill_all().await;
     assert!(corrupt_journal(cluster.path(last)) < RECORDS);
     cluster.resume_together(&cluster.controllers()).await;
-    allow_error("the flush journal was corrupt, so records from offset");
+    allow_error("is known to have the records from offset");
     // The second start has no journal.
-    for _ in 0..2 {
-        cluster.resume(last).await;
-        eventually("the replica resigns", || async {
-            let page = cluster.http_get(last, "/metrics").await;
-            let offline = "kafka_server_replicamanager_offlinereplicacount";
-            (sample(&page, offline) == 1).then_some(())
-        })
-        .await;
-        assert!(is_reported(&cluster, last).await);
-        cluster.stop(last).await;
-    }
+    start_and_see_it_wait(&mut cluster, last).await;
+    cluster.stop(last).await;
+    start_and_see_it_wait(&mut cluster, last).await;
+    assert!(is_reported(&cluster, last).await);
     let others: Vec<_> = (1..=3).filter(|id| *id != last).collect();
     cluster.resume_together(&others).await;
     assert_eq!(read(&cluster, "t").await, expected(0..RECORDS));
 
+    cluster.stop(last).await;
     cluster.resume(last).await;
     cluster.wait_until_in_sync("t").await;
     cluster.stop_all_but(last, "t").await;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use strandline_log::LogView;
 use strandline_replica::partition::{Partition, Role};
 use strandline_replica::{Freshness, LeaderClaim};
-use strandline_types::BrokerId;
 use strandline_types::acl::AclOperation;
+use strandline_types::{BrokerId, LeaderEpoch};
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::{FetchPartition, FetchPartitionResponse};
 
@@ -151,10 +151,20 @@ fn readable(
         Reader::Follower { .. } => role.is_leader && wanted.current_leader_epoch >= 0,
     };
     if may_read {
-        Ok((partition, role))
-    } else {
-        Err(ErrorCode::NotLeaderOrFollower)
+        return Ok((partition, role));
     }
+    if let Reader::Follower { id, .. } = reader
+        && let Some(state) = call.image().partition(partition.id())
+        && state.replicas.contains(id)
+    {
+        partition.note_rejected_fetch(
+            *id,
+            LeaderEpoch(wanted.current_leader_epoch),
+            LeaderEpoch(wanted.last_fetched_epoch),
+            wanted.fetch_offset,
+        );
+    }
+    Err(ErrorCode::NotLeaderOrFollower)
 }
 
 /// The metadata names this broker as the leader, though it may have stepped aside.
@@ -204,7 +214,7 @@ fn history(view: &LogView, wanted: &FetchPartition) -> History {
     if wanted.last_fetched_epoch < 0 {
         return History::Shared;
     }
-    let last = strandline_types::LeaderEpoch(wanted.last_fetched_epoch);
+    let last = LeaderEpoch(wanted.last_fetched_epoch);
     match view.epochs.end_offset_for(last, view.log_end_offset) {
         None => History::Unknown,
         Some((epoch, end)) if epoch < last || end < wanted.fetch_offset => {

@@ -30,7 +30,7 @@ impl OwnedPartition {
         if look.has_level_3 {
             self.checkpoint_transaction_indexes();
         }
-        let changed = self.look_at_followers(look);
+        let changed = self.review_probation(look) | self.look_at_followers(look);
         let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
             && self.log.config.flush_ms < i64::MAX;
         changed | may_flush | self.roll_if_overdue(look.now)

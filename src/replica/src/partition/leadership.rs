@@ -93,6 +93,7 @@ impl OwnedPartition {
                 self.fail_waiting(&not_leader());
                 self.aside = false;
                 self.forget_takeover();
+                self.end_probation();
                 self.stop_leading();
                 if is_mutant(Mutant::TruncateToHighWatermark)
                     && self.handle.leader_epoch() != leader_epoch

@@ -6,18 +6,32 @@
 //! keeps the old high watermark meanwhile, so the next start finds the loss again. A missing directory is the exception for a
 //! moment: its name leaves the checkpoints before the new directory is made, and returns with the next checkpoint.
 //!
-//! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its replicas are *suspect*,
-//! and resign in the same way until they have been in sync with a leader. A checkpoint of their own lists them meanwhile.
+//! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its replicas are *suspect*
+//! until they have been in sync with a leader or have passed their `probation`. A checkpoint of their own lists them meanwhile.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use strandline_types::Offset;
+use strandline_types::{BrokerId, LeaderEpoch, Offset};
+
+/// The last leader epoch and the end offset of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LogEnd {
+    pub epoch: Option<LeaderEpoch>,
+    pub offset: Offset,
+}
+
+/// The end of each follower's log, with the leader epoch of the fetch that has shown it.
+type FollowerEnds = BTreeMap<BrokerId, (LeaderEpoch, LogEnd)>;
 
 #[derive(Debug, Default)]
 pub(super) struct LostRecords {
     /// The committed end that the replica has lost; 0 if none is known.
     committed_end: AtomicI64,
     is_suspect: AtomicBool,
+    /// `Some` during a probation.
+    follower_ends: Mutex<Option<FollowerEnds>>,
 }
 
 impl LostRecords {
@@ -42,6 +56,34 @@ impl LostRecords {
     /// Whether the log may lack acknowledged records, wherever it ends.
     pub fn is_suspect(&self) -> bool {
         self.is_suspect.load(Ordering::Acquire)
+    }
+
+    fn follower_ends(&self) -> MutexGuard<'_, Option<FollowerEnds>> {
+        let ends = self.follower_ends.lock();
+        ends.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn begin_comparison(&self) {
+        *self.follower_ends() = Some(FollowerEnds::new());
+    }
+
+    pub fn end_comparison(&self) {
+        *self.follower_ends() = None;
+    }
+
+    pub fn compares_logs(&self) -> bool {
+        self.follower_ends().is_some()
+    }
+
+    pub fn note_end(&self, follower: BrokerId, leader_epoch: LeaderEpoch, end: LogEnd) {
+        if let Some(ends) = &mut *self.follower_ends() {
+            ends.insert(follower, (leader_epoch, end));
+        }
+    }
+
+    pub fn end_of(&self, follower: BrokerId, leader_epoch: LeaderEpoch) -> Option<LogEnd> {
+        let (noted_in, end) = *self.follower_ends().as_ref()?.get(&follower)?;
+        (noted_in == leader_epoch).then_some(end)
     }
 
     /// The replica is in sync with a leader, or leads.

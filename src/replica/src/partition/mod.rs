@@ -28,6 +28,7 @@ mod open_transactions;
 mod opening;
 mod owned;
 mod owner;
+mod probation;
 mod read;
 mod refusals;
 mod relocate;

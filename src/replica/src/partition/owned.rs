@@ -25,6 +25,7 @@ use super::gathered::Gathered;
 use super::handle::{Acks, AppendReply, FetchedRecords, Partition, PartitionError};
 use super::leadership::{Followed, IsrRequest, ReplicaState};
 use super::owner::WeakOwner;
+use super::probation::Probation;
 
 /// A partition in the hands of its owner.
 pub struct OwnedPartition {
@@ -38,6 +39,7 @@ pub struct OwnedPartition {
     pub(super) aside: bool,
     /// A leadership that begins when log and cold tier are one log: see [`OwnedPartition::take_over`].
     pub(super) takeover: Option<Leadership>,
+    pub(super) probation: Option<Probation>,
     /// The queue of wishes about the ISR; each partition has at most one under way.
     pub(super) isr_requests: mpsc::UnboundedSender<IsrRequest>,
     flusher: FlushQueue,
@@ -75,6 +77,7 @@ impl OwnedPartition {
             led_since: Instant::now(),
             aside: false,
             takeover: None,
+            probation: None,
             isr_requests,
             flusher,
             generation: 0,

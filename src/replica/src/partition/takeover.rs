@@ -28,14 +28,17 @@ impl Partition {
 impl OwnedPartition {
     /// Leads, unless the cold tier says otherwise. `remote` is of the image that named this broker the leader.
     pub(super) fn take_over(&mut self, leadership: Leadership, remote: Option<&RemoteLogImage>) {
-        self.resign_if_records_are_lost(&leadership, remote);
+        self.end_probation();
+        if !self.needs_probation(&leadership) {
+            self.resign_if_records_are_lost(&leadership, remote);
+        }
         if !self.handle.is_offline() {
             let none = RemoteLogImage::default();
             let is_tiered = self.handle.config().remote_storage_enable;
             let decision = self.decide_takeover(&leadership, remote.unwrap_or(&none), is_tiered);
             if matches!(decision, Ok(Takeover::Lead { .. })) && !self.handle.is_offline() {
                 self.forget_takeover();
-                return self.lead(leadership);
+                return self.lead_unless_suspect(leadership);
             }
         }
         self.stop_leading();
@@ -66,20 +69,12 @@ impl OwnedPartition {
             .log_end_offset()
             .max(remote_end)
             .max(tiering.log_start_offset);
-        // A start removes the replica from the ISR, so a larger ISR shows that it has caught up since.
-        let is_suspect = self.handle.lost_records.is_suspect() && leadership.isr.len() == 1;
-        let is_whole = end >= committed_end && !is_suspect;
-        if is_whole || leadership.recovering || leadership.replicas.len() == 1 {
-            self.handle.lost_records.forget();
-        } else if end < committed_end {
-            self.fail_replica(&format_args!(
-                "the committed records from offset {end} to {committed_end} are missing, and other replicas may have them"
-            ));
-        } else {
-            self.fail_replica(&format_args!(
-                "the flush journal was corrupt, so records from offset {end} on may be missing, and other replicas may have them"
-            ));
+        if end >= committed_end || leadership.recovering || leadership.replicas.len() == 1 {
+            return self.handle.lost_records.forget();
         }
+        self.fail_replica(&format_args!(
+            "the committed records from offset {end} to {committed_end} are missing, and other replicas may have them"
+        ));
     }
 
     pub(super) fn forget_takeover(&mut self) {
@@ -108,7 +103,7 @@ impl OwnedPartition {
         match decision {
             Takeover::Lead { .. } => {
                 self.forget_takeover();
-                self.lead(leadership);
+                self.lead_unless_suspect(leadership);
             }
             Takeover::Resign { offset } => {
                 self.forget_takeover();

@@ -111,7 +111,17 @@ impl Balancer {
                 first.display()
             )
         });
-        directories.chain(corrupt).chain(journal).collect()
+        let mut waiting = self.partitions.all();
+        waiting.retain(|partition| partition.awaits_other_replicas());
+        let waiting = waiting.first().map(|first| {
+            format!(
+                "serves {} partition(s), such as {}, only when all their replicas are up, because its flush journal was corrupt",
+                waiting.len(),
+                first.topic_partition
+            )
+        });
+        let others = [corrupt, journal, waiting].into_iter().flatten();
+        directories.chain(others).collect()
     }
 
     fn own_report(&self, request: &ReportRequest) -> BrokerReport {
