@@ -549,5 +549,8 @@ async fn a_failing_store_holds_back_no_relay_object_of_another() {
         (!object.exists()).then_some(())
     })
     .await;
-    assert!(s3.count("GET", "relay") > 0);
+    eventually("the listing of the other store fails", || async {
+        strandline_tests::logged(&["relay objects: AccessDenied"]).pop()
+    })
+    .await;
 }
