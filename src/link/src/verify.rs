@@ -171,7 +171,7 @@ impl Verification<'_> {
     }
 
     /// A response that is too large to be forwarded proves that the operator may read the mirror, so
-    /// the broker then fetches in its own name. That needs its own right to read.
+    /// the broker then fetches in its own name. The broker needs its own right to read.
     async fn fetch_mirror(
         &self,
         leader: BrokerId,

@@ -9,8 +9,8 @@ use crate::features::{LEVEL_4, STRANDLINE_VERSION};
 use crate::{ClusterImage, MetadataRecord, PartitionImage};
 
 impl ClusterImage {
-    /// The leader epoch of the last unclean election of another replica than the last leader. That
-    /// replica may have records at offsets which earlier leaders have given to other records.
+    /// The leader epoch of the last unclean election of another replica than the last leader. The
+    /// elected replica may have records at offsets which earlier leaders have given to other records.
     #[doc(hidden)]
     pub fn last_diverging_election(&self, partition: TopicIdPartition) -> Option<LeaderEpoch> {
         self.diverging_elections.get(&partition).copied()
