@@ -13,9 +13,7 @@ use strandline_tiering::marker::read_marker;
 use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::redact_setting;
 
-use super::joined_lines::JoinedLines;
-
-pub(super) const HIDDEN: &str = "[hidden]";
+use super::joined_lines::{HIDDEN, JoinedLines};
 
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {

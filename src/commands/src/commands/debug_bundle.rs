@@ -15,8 +15,8 @@ use strandline_broker::settings::Properties;
 use strandline_metadata::config::broker_defs;
 use strandline_types::redact_setting;
 
-use super::check::{HIDDEN, may_hold_secret};
-use super::joined_lines::JoinedLines;
+use super::check::may_hold_secret;
+use super::joined_lines::{HIDDEN, JoinedLines};
 use crate::http_get::Pages;
 
 const READINESS: &str = "/readyz";

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use strandline_metadata::config::{ConfigDef, broker_or_listener_def};
 
-use super::check::HIDDEN;
-
+/// Stands for a value that a report must not show.
+pub(super) const HIDDEN: &str = "[hidden]";
 const SEPARATORS: [char; 5] = ['=', ':', ' ', '\t', '\u{c}'];
 /// The words of a list of listeners' protocols.
 const PROTOCOL_WORDS: [&str; 3] = ["plaintext", "ssl", "sasl"];
