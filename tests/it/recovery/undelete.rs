@@ -246,7 +246,7 @@ async fn the_reads_of_an_undelete_do_not_grow_with_earlier_deletions() {
     }
     let young = filled(&broker, "replaced", &[], 3).await;
     let mut warnings = Vec::new();
-    for (topic, values, points) in [("old", old, 2), ("replaced", young, 8)] {
+    for (topic, values, points) in [("old", old, 3), ("replaced", young, 8)] {
         delete_topic(&broker.address(), topic).await;
         take_point(&broker.http_address()).await;
         // The topic counts as saved before this one begins, so the undelete takes no further one.
@@ -425,8 +425,41 @@ async fn an_earlier_topic_of_the_name_does_not_stand_in_for_one_whose_base_is_lo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_earlier_topic_whose_replica_comes_late_does_not_stand_in_for_the_last() {
-    let tier = SharedTier::default();
-    let properties = tier.properties(&[ON_REQUEST, ("default.replication.factor", "1")]);
+    delete_twice_with_a_late_replica(async |_, _| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_topic_comes_back_if_both_deletions_follow_the_start_of_its_restore_point() {
+    delete_twice_with_a_late_replica(async |cluster, s3| {
+        // A requested restore point lists the bundles before it reads the metadata.
+        let slow = Fault::SlowFirstByte(std::time::Duration::from_secs(3));
+        s3.inject("GET", "bundles", u32::MAX, slow);
+        let address = cluster.http_address(cluster.any());
+        tokio::spawn(async move { request(&address, "POST /tier/restore-points", "").await });
+        eventually("a restore point has started", || async {
+            let image = cluster.quorum(cluster.any()).image();
+            let last = image.recovery().points().next_back()?;
+            (!last.is_finished()).then_some(())
+        })
+        .await;
+    })
+    .await;
+}
+
+/// The only replica of the first topic is down until the second one is saved.
+async fn delete_twice_with_a_late_replica(before_deletions: impl AsyncFn(&TestCluster, &S3Server)) {
+    let s3 = S3Server::start().await;
+    let endpoint = s3.endpoint();
+    let properties = [
+        ON_REQUEST,
+        ("default.replication.factor", "1"),
+        ("remote.log.storage.system.enable", "true"),
+        ("strandline.remote.store.url", "s3://cold/prefix"),
+        ("strandline.remote.store.endpoint", &endpoint),
+        ("strandline.remote.store.access.key.id", "id"),
+        ("strandline.remote.store.secret.access.key", "secret"),
+        ("strandline.remote.store.create.bucket", "true"),
+    ];
     let mut cluster = TestCluster::start(3, &properties).await;
     take_point(&cluster.http_address(1)).await;
     let mut late = None;
@@ -443,9 +476,11 @@ async fn an_earlier_topic_whose_replica_comes_late_does_not_stand_in_for_the_las
             let leader = cluster.partition("t", 0).await.unwrap().leader;
             cluster.stop(leader).await;
             late = Some(leader);
+            before_deletions(&cluster, &s3).await;
         }
         delete_topic(&cluster.address(cluster.any()), "t").await;
     }
+    s3.heal();
     let unsaved = |cluster: &TestCluster| {
         let image = cluster.quorum(cluster.any()).image();
         image.unsaved_topics().count()

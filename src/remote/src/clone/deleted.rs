@@ -99,13 +99,14 @@ impl Search<'_> {
     }
 
     /// A topic whose replicas are down stays in the restore points for longer than a later one. So
-    /// the search continues back to the deletion of the first topic that it finds.
+    /// the search continues back to the deletion of the first topic that it finds. The restore point
+    /// that had started by then counts too, because it may have read the metadata later.
     async fn find_last(&mut self) -> Result<Option<Candidate>, RecoveryError> {
         let mut last = None::<Candidate>;
         let mut follows_loss = false;
         for entry in self.points.clone() {
             let is_known =
-                |last: &Candidate| self.request.topic_id.is_some() || entry.id <= last.after_point;
+                |last: &Candidate| self.request.topic_id.is_some() || entry.id < last.after_point;
             if last.as_ref().is_some_and(is_known) {
                 break;
             }
@@ -129,7 +130,8 @@ impl Search<'_> {
         let lost = lost.map(|entry| entry.id);
         let dropped = dropped_points(self.image.recovery()).map(|entry| entry.id);
         let newest = lost.chain(dropped).max();
-        newest.filter(|id| *id > last.after_point && self.request.topic_id.is_none())
+        // A restore point of the same id as `after_point` may have read the metadata after the deletion.
+        newest.filter(|id| *id >= last.after_point && self.request.topic_id.is_none())
     }
 
     /// The newest state of the topic without a defect.
