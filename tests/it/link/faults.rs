@@ -207,7 +207,7 @@ async fn a_loss_before_the_first_copied_record_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_batch_holds_its_mirror_until_the_source_is_repaired() {
-    allow_error("record batch is corrupt");
+    crate::expected_errors::allow_corrupt_log();
     let mut source = start_source(&[]).await;
     let written = filled(&source, "t", &[("internal.segment.bytes", "5000")], 100).await;
     filled(&source, "well", &[], 10).await;
