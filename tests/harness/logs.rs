@@ -48,10 +48,10 @@ impl<'a> MakeWriter<'a> for Keep {
         *self
     }
 
-    /// A broker's default filter hides the errors of openraft.
+    /// The errors of libraries do not count: a test's client logs some, and a broker hides openraft's.
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Self {
         Self {
-            is_error: *event.level() == Level::ERROR && !event.target().starts_with("openraft"),
+            is_error: *event.level() == Level::ERROR && event.target().starts_with("strandline"),
         }
     }
 }

@@ -139,7 +139,6 @@ impl Listener for Https {
 /// KIP-768, with the handler's name of Kafka 3.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_login_module_has_the_trust_store_of_the_identity_provider() {
-    strandline_tests::allow_error("failed to verify TLS certificate");
     strandline_tests::allow_error("OAUTHBEARER authentication is unavailable");
     let (issuer, keys) = (Issuer::new("k"), tempfile::NamedTempFile::new().unwrap());
     issuer.publish(keys.path());

@@ -6,7 +6,7 @@ use crate::*;
 
 /// Logs from a thread that has no runtime, as a shard does.
 fn log_in_a_thread(text: &'static str) {
-    let thread = std::thread::spawn(move || tracing::error!("{text}"));
+    let thread = std::thread::spawn(move || tracing::error!(target: "strandline", "{text}"));
     thread.join().unwrap();
 }
 
