@@ -347,6 +347,35 @@ mod tests {
         assert!(next.now_or_never().is_some() && large.now_or_never().is_some());
     }
 
+    #[test]
+    fn slow_applications_take_turns_however_many_connections_they_have() {
+        let budget = &Budget::new(80 << 10);
+        let claim = |client_id: String| {
+            let holder = slow();
+            holder.set_name("User:ANONYMOUS", &client_id);
+            let taking = async move { (budget.take_for(&holder, 10 << 10).await, client_id) };
+            taking.boxed()
+        };
+        let mut held: Vec<_> = (0..7)
+            .map(|_| budget.try_take_for(&slow(), 10 << 10))
+            .collect();
+        let crowd = (0..100).map(|number| format!("edge-{number}"));
+        let mut waiting: Vec<_> = crowd.chain(["distant".into()]).map(claim).collect();
+        let mut turns = Vec::new();
+        for _ in 0..600 {
+            assert!(waiting.iter_mut().all(|one| one.now_or_never().is_none()));
+            held.pop();
+            let mut all = waiting.iter_mut().enumerate();
+            let granted = all.find_map(|(at, one)| Some((at, one.now_or_never()?)));
+            let (at, (bytes, client_id)) = granted.unwrap();
+            held.push(Some(bytes));
+            turns.push(client_id == "distant");
+            waiting[at] = claim(client_id);
+        }
+        let has_both = |turns: &[bool]| turns.contains(&true) && turns.contains(&false);
+        assert!(turns.windows(3).all(has_both), "{turns:?}");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn connections_that_turn_slow_yield_only_when_a_prompt_one_waits() {
         let budget = Budget::new(80 << 10);

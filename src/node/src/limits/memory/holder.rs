@@ -1,7 +1,10 @@
 //! A connection, as the budgets know it.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use strandline_coordinator::family_of;
+use strandline_security::Principal;
 
 /// A way in which a client decides for how long its connection holds memory.
 #[doc(hidden)]
@@ -23,6 +26,7 @@ pub enum Slowness {
 pub struct Holder {
     id: u64,
     name: OnceLock<String>,
+    application: OnceLock<Arc<str>>,
     /// A bit for each [`Slowness`].
     slowness: AtomicU8,
     has_sent_promptly: AtomicBool,
@@ -37,6 +41,7 @@ impl Default for Holder {
         Self {
             id: HOLDERS.fetch_add(1, Ordering::Relaxed),
             name: OnceLock::new(),
+            application: OnceLock::new(),
             slowness: AtomicU8::new(0),
             has_sent_promptly: AtomicBool::new(false),
             is_brisk: AtomicBool::new(false),
@@ -64,8 +69,20 @@ impl Holder {
     pub fn set_name(&self, principal: &str, client_id: &str) {
         self.name.get_or_init(|| {
             let client_id: String = client_id.chars().take(128).collect();
+            self.application.get_or_init(|| {
+                if principal == Principal::anonymous().as_str() {
+                    family_of(&client_id)
+                } else {
+                    principal.into()
+                }
+            });
             format!("{principal} with client id \"{client_id}\"")
         });
+    }
+
+    /// The principal or, without authentication, the client id without its numbers.
+    pub(super) fn application(&self) -> Option<&str> {
+        self.application.get().map(Arc::as_ref)
     }
 
     /// Bytes that the connection holds in all budgets.
@@ -91,6 +108,10 @@ impl Holder {
 
     pub fn set_brisk(&self, is_brisk: bool) {
         self.is_brisk.store(is_brisk, Ordering::Relaxed);
+    }
+
+    pub fn sends_slowly(&self) -> bool {
+        self.slowness.load(Ordering::Relaxed) & Slowness::Sending as u8 != 0
     }
 
     pub(super) fn is_slow(&self) -> bool {

@@ -4,6 +4,8 @@
 //! * A waiter that needs bytes of slow connections is passed, and so delays no prompt connection.
 //! * The others share the bytes by fair queuing: a small request overtakes large ones, but each
 //!   connection gets the same number of bytes in the long run.
+//! * Among slow connections, applications take turns, however many connections each has. This is
+//!   self-clocked fair queuing.
 //!
 //! A connection can turn slow after it got its bytes. The budget is then *overrun*, and the
 //! connections close themselves ([`Ledger::must_yield`]).
@@ -30,6 +32,15 @@ pub(super) struct Claim {
     pub bytes: usize,
     /// The bytes complete a frame of which the holder has a part.
     pub continues: bool,
+}
+
+impl Claim {
+    /// Slow claims of one flow wait in the order of their arrival. A small request still overtakes
+    /// the large ones of its application.
+    fn flow(&self) -> Option<(Option<u32>, &str)> {
+        let size_class = self.bytes.checked_ilog(4).filter(|_| !self.continues);
+        Some((size_class, self.holder.as_ref()?.application()?))
+    }
 }
 
 #[derive(Debug)]
@@ -153,9 +164,14 @@ impl Ledger {
     pub fn enqueue(&mut self, claim: Claim, granted: oneshot::Sender<()>) -> Place {
         debug_assert!(claim.bytes <= self.capacity.0);
         self.waiters += 1;
-        let finish = self.virtual_time.saturating_add(claim.bytes as u64);
-        let place = (finish, self.waiters);
         let is_slow = claim.holder.as_ref().is_some_and(|holder| holder.is_slow());
+        let predecessor = claim.flow().filter(|_| is_slow).and_then(|flow| {
+            let mut passed = self.passed.iter();
+            passed.rfind(|(_, other)| other.is_slow && other.claim.flow() == Some(flow))
+        });
+        let start = predecessor.map_or(0, |((finish, _), _)| *finish);
+        let start = start.max(self.virtual_time);
+        let place = (start.saturating_add(claim.bytes as u64), self.waiters);
         let waiter = Waiter {
             claim,
             is_slow,
@@ -249,9 +265,8 @@ impl Ledger {
             if bytes > capacity.0 - self.used_bytes {
                 return;
             }
-            let waiter = first.remove();
-            let share = bytes.div_ceil(self.queue.len() + 1);
-            self.virtual_time = self.virtual_time.saturating_add(share as u64);
+            let (place, waiter) = first.remove_entry();
+            self.advance_time(place, &waiter);
             let slow_bytes = self.slow_bytes;
             self.add(waiter.claim.holder.as_ref(), bytes);
             if waiter.is_slow && self.slow_bytes == slow_bytes {
@@ -261,6 +276,19 @@ impl Ledger {
             // A waiter that is gone returns the bytes itself, because its `cancel` fails.
             let _ = waiter.granted.send(());
         }
+    }
+
+    fn advance_time(&mut self, place: Place, granted: &Waiter) {
+        let time = if granted.is_slow {
+            // The rest of a frame may have overtaken the waiter whose turn it is.
+            let mut passed = self.passed.iter();
+            let next = passed.find(|(_, waiter)| self.capacity.keeps_its_turn(waiter));
+            next.map_or(place, |(next, _)| place.min(*next)).0
+        } else {
+            let share = granted.claim.bytes.div_ceil(self.queue.len() + 1);
+            self.virtual_time.saturating_add(share as u64)
+        };
+        self.virtual_time = self.virtual_time.max(time);
     }
 
     /// Moves the waiters that slow connections no longer block to the queue. The rest of a partly
