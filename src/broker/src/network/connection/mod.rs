@@ -7,6 +7,7 @@
 //! if the client takes the answer in time. Once a request waits for the relay, all later ones pass through `held.rs`.
 
 mod end;
+mod frame_buffer;
 mod held;
 mod login;
 mod pace;

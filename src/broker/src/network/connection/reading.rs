@@ -19,6 +19,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
 use super::end::{End, close};
+use super::frame_buffer::FrameBuffer;
 use super::pace::{Arrival, LOOK, PATIENCE, yield_unread_frame};
 
 /// The first four bytes of HTTP requests.
@@ -28,9 +29,6 @@ const HTTP_METHODS: [&[u8; 4]; 7] = [
 
 /// The bytes of a large frame that must arrive before it gets memory. The read of the size prefix usually brings them.
 const HEAD_BYTES: usize = READ_BYTES / 2;
-/// The first piece of a large frame's buffer. A batch of ordinary size fits, and is neither moved while it arrives nor read in
-/// small pieces.
-const FIRST_PIECE_BYTES: usize = 1 << 20;
 
 /// Reads a connection's frames.
 pub(super) struct FrameReader<'a> {
@@ -172,9 +170,9 @@ impl<'a> FrameReader<'a> {
         claim: &mut FrameMemory,
         waited: &mut Duration,
     ) -> Result<Bytes, End> {
-        let mut body = Vec::with_capacity(length.min(FIRST_PIECE_BYTES));
         let here = self.buffer.len().min(length);
-        body.extend_from_slice(&self.buffer.split_to(here));
+        let is_slow = self.holder.sends_slowly();
+        let mut body = FrameBuffer::new(&self.buffer.split_to(here), length, is_slow);
         self.buffer = BytesMut::from(&self.buffer[..]);
         self.socket.set_wake(Wake::ForFullBuffer);
         let was_brisk = self.holder.is_brisk();
@@ -196,7 +194,7 @@ impl<'a> FrameReader<'a> {
                 self.arrival.note_backlog(backlog_bytes);
             }
             let began = Instant::now();
-            let read = timeout(look, read_to(self.socket, &mut body, claim.covered_bytes())).await;
+            let read = timeout(look, body.read_to(self.socket, claim.covered_bytes())).await;
             self.arrival.note_wait(began.elapsed());
             if let Ok(read) = read {
                 read?;
@@ -210,7 +208,7 @@ impl<'a> FrameReader<'a> {
             );
             self.memory.note_slow(&self.holder, Slowness::Sending);
             claim.trim(&self.memory.requests, &self.holder, body.len());
-            body.shrink_to(claim.covered_bytes());
+            body.trim(claim.covered_bytes(), length);
             self.arrival.check_rate(body.len(), length)?;
             self.arrival
                 .check_neighbours(self.memory, &self.holder, body.len(), length)?;
@@ -222,13 +220,13 @@ impl<'a> FrameReader<'a> {
         }
         self.holder
             .set_brisk(self.arrival.is_young() || self.arrival.is_brisk(length));
-        Ok(body.into())
+        Ok(body.freeze())
     }
 
     /// Reads without waiting, and returns the number of new bytes.
-    fn read_arrived(&mut self, body: &mut Vec<u8>, claim: &FrameMemory) -> io::Result<usize> {
+    fn read_arrived(&mut self, body: &mut FrameBuffer, claim: &FrameMemory) -> io::Result<usize> {
         let before = body.len();
-        let reading = read_to(self.socket, body, claim.covered_bytes());
+        let reading = body.read_to(self.socket, claim.covered_bytes());
         reading.now_or_never().transpose()?;
         Ok(body.len() - before)
     }
@@ -273,19 +271,6 @@ async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut) -> io::Result<usize>
             Ok(read)
         }
     }
-}
-
-/// Reads until `body` holds `length` bytes, and not a byte more. A caller that stops waiting loses no byte.
-async fn read_to(socket: &mut ReadHalf, body: &mut Vec<u8>, length: usize) -> io::Result<()> {
-    while body.len() < length {
-        let missing = length - body.len();
-        if body.capacity() == body.len() {
-            body.reserve_exact(missing.min(body.len().max(FIRST_PIECE_BYTES)));
-        }
-        let room = body.capacity() - body.len();
-        read_more(socket, body, missing.min(room)).await?;
-    }
-    Ok(())
 }
 
 /// Reads exactly so many bytes, for which `buffer` has room.
