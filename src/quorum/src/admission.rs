@@ -61,10 +61,10 @@ impl Remote {
 }
 
 impl Node {
-    /// Takes connections of other members until the process stops.
-    pub async fn accept(self: Arc<Self>, listener: TcpListener, index: usize) {
+    /// Takes connections of other members until the process stops. `index` is below `listeners`.
+    pub async fn accept(self: Arc<Self>, listener: TcpListener, index: usize, listeners: usize) {
         let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-        let mut strangers = Strangers::new(descriptors.current);
+        let mut strangers = Strangers::new(descriptors.current, listeners);
         while let Some(accepted) = self.stop.run_until_cancelled(listener.accept()).await {
             match accepted {
                 Ok((stream, address)) => {

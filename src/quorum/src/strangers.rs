@@ -34,9 +34,10 @@ pub(crate) struct Strangers {
 }
 
 impl Strangers {
-    /// `descriptors` is `RLIMIT_NOFILE`, if there is a limit.
-    pub fn new(descriptors: Option<u64>) -> Self {
+    /// `descriptors` is `RLIMIT_NOFILE`, if there is a limit. The `listeners` divide one share.
+    pub fn new(descriptors: Option<u64>, listeners: usize) -> Self {
         let share = descriptors.and_then(|all| usize::try_from(all / DESCRIPTOR_SHARE).ok());
+        let share = share.and_then(|share| share.checked_div(listeners));
         Self {
             limit: share.unwrap_or(MAX_STRANGERS).clamp(1, MAX_STRANGERS),
             arrivals: Vec::new(),
@@ -80,15 +81,17 @@ mod tests {
 
     #[test]
     fn strangers_stay_within_their_share_of_few_file_descriptors() {
-        let mut strangers = Strangers::new(Some(1024));
-        let flood = [[10, 0, 0, 1]; 100].map(|address| strangers.add(address.into()));
-        let open = flood.iter().filter(|one| !one.displaced.is_cancelled());
-        assert_eq!(open.count(), 32);
+        for listeners in [1, 2] {
+            let mut strangers = Strangers::new(Some(1024), listeners);
+            let flood = [[10, 0, 0, 1]; 100].map(|address| strangers.add(address.into()));
+            let open = flood.iter().filter(|one| !one.displaced.is_cancelled());
+            assert_eq!(open.count() * listeners, 32);
+        }
     }
 
     #[test]
     fn a_flood_displaces_neither_members_nor_other_addresses() {
-        let mut strangers = Strangers::new(None);
+        let mut strangers = Strangers::new(None, 1);
         let mut add = |host| strangers.add([10, 0, 0, host].into());
         let member = add(1);
         member.note_introduced();

@@ -134,11 +134,16 @@ async fn start(
         stop: CancellationToken::new(),
         listening: TaskTracker::new(),
     });
-    for (index, listener) in listener.into_iter().chain(further_listeners).enumerate() {
+    let listeners: Vec<_> = listener.into_iter().chain(further_listeners).collect();
+    let count = listeners.len();
+    for (index, listener) in listeners.into_iter().enumerate() {
         listener
             .set_nonblocking(true)
             .and_then(|()| TcpListener::from_std(listener))
-            .map(|listener| node.listening.spawn(node.clone().accept(listener, index)))
+            .map(|listener| {
+                node.listening
+                    .spawn(node.clone().accept(listener, index, count))
+            })
             .map_err(io)?;
     }
     let others = node.contacts.iter();
