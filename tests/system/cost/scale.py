@@ -135,9 +135,12 @@ def partitions(machine, proxy):
         assert large.gets <= 10 * small.gets * 1.5
         restart(cluster)
         proxy.counts.clear()
+        # A GET of a large chunk takes longer than the search waits for one fetch.
+        proxy.delay = lambda _number, kind=kind: 0.3 * (kind == "released")
         budget = {"limit": 10, "max_bytes": 256 << 20, "max_seconds": 30}
         search = json.dumps({"topic": f"{kind}-{10 * size}", "direction": "forward", **budget}).encode()
         found = json.load(build_opener(ProxyHandler({})).open(Request(SEARCH, search, {"Content-Type": "application/json"})))
+        proxy.delay = lambda _number: 0
         measured(f"a search of {10 * size} partitions in the console: {proxy.counts['get']} GETs")
         assert len(found["records"]) == 10 and proxy.counts["get"] <= 3 * 10 * size
         assert metric(cluster.first, "strandline_remote_read_ahead_revocations_total") == 0

@@ -15,6 +15,8 @@ use strandline_types::Offset;
 use super::preview::RecordPreview;
 
 const MAX_WINDOW_GROWTH: u64 = 8;
+/// After so many empty fetches without a late result, the store counts as hung.
+const MAX_MISSES: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -99,6 +101,8 @@ struct Cursor {
     rank: i64,
     /// Orders the ranges that are left, so that the next search begins with those that have waited longest.
     last_turn: usize,
+    /// The last fetch had no records, although the partition was its first.
+    is_late: bool,
 }
 
 pub(super) struct Merge {
@@ -112,6 +116,8 @@ pub(super) struct Merge {
     best: BTreeMap<(i64, usize), RecordPreview>,
     /// Counts turns and matches.
     clock: usize,
+    /// Empty fetches since a late partition last had records.
+    misses: usize,
 }
 
 impl Merge {
@@ -123,6 +129,7 @@ impl Merge {
             open: VecDeque::new(),
             best: BTreeMap::new(),
             clock: 0,
+            misses: 0,
         }
     }
 
@@ -140,6 +147,7 @@ impl Merge {
                 range,
                 rank: i64::MIN,
                 last_turn: self.clock,
+                is_late: false,
             }
         });
     }
@@ -195,6 +203,15 @@ impl Merge {
         }
     }
 
+    /// Notes an empty fetch, and returns whether the partition keeps its turn. Its download goes on,
+    /// so a search that moved to the next partitions would fill the read-ahead memory in vain.
+    pub fn awaits(&mut self, partition: i32) -> bool {
+        let cursor = self.cursors.entry(partition);
+        cursor.and_modify(|cursor| cursor.is_late = true);
+        self.misses += 1;
+        self.misses <= MAX_MISSES
+    }
+
     /// Takes the result of a read. Returns the number of records that it has searched.
     pub fn complete(&mut self, read: &Read, mut scanned: Scanned) -> u64 {
         // Another read of the same fetch may have returned a match to this range.
@@ -202,6 +219,9 @@ impl Merge {
         let Some(cursor) = self.cursors.get_mut(&read.partition).filter(|_| can_add) else {
             return 0;
         };
+        if !scanned.offsets.is_empty() && std::mem::take(&mut cursor.is_late) {
+            self.misses = 0;
+        }
         let (range, Range { start, end }) = (&mut cursor.range, read.offsets.clone());
         match self.direction {
             Direction::Forward => range.start = scanned.offsets.end,

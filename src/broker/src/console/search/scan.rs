@@ -49,7 +49,9 @@ impl Scanner {
         for (at, (read, data)) in reads.iter().zip(fetched).enumerate() {
             match self.scan(read, data) {
                 // Only the first partition of a fetch is sure to get a batch that exceeds its limit.
-                Ok(_) if at > 0 && record_bytes(data) == 0 => unserved.push(read.partition),
+                Ok(_) if record_bytes(data) == 0 && (at > 0 || merge.awaits(read.partition)) => {
+                    unserved.push(read.partition);
+                }
                 Ok(scanned) => progress.records += merge.complete(read, scanned),
                 Err(error) => progress.failures.push((read.partition, error)),
             }
