@@ -46,7 +46,7 @@ impl Broker {
     /// `None` if `cancel` has ended the start; the broker has then stopped cleanly.
     pub async fn start(
         parts: BrokerParts,
-        pages: &Pages,
+        pages: &Arc<Pages>,
         cancel: &CancellationToken,
     ) -> Result<Option<Self>, StartError> {
         let BrokerParts {

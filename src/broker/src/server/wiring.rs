@@ -90,7 +90,10 @@ fn shards() -> usize {
 
 impl Components {
     /// Shows the components on `pages`. Opens no log and no listener.
-    pub fn build(foundation: Foundation, pages: &Pages) -> Result<(Self, Channels), StartError> {
+    pub fn build(
+        foundation: Foundation,
+        pages: &Arc<Pages>,
+    ) -> Result<(Self, Channels), StartError> {
         let Foundation {
             node,
             log_dirs,
@@ -213,9 +216,11 @@ impl Components {
         let socket_server = Arc::new(SocketServer::new(handler.clone(), http_connections));
         // A strong reference would keep a stopped broker and its files alive.
         let sockets = Arc::downgrade(&socket_server);
+        let http = Arc::downgrade(pages);
         handler.services().node.list_pools_with(move || {
             let sockets = sockets.upgrade()?;
-            Some(pools(sockets.handler.services(), &sockets))
+            let pages = http.upgrade()?;
+            Some(pools(sockets.handler.services(), &sockets, &pages))
         });
         let reconfigurer = Arc::new(Reconfigurer {
             server: socket_server.clone(),

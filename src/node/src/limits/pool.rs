@@ -29,6 +29,8 @@ pub struct PoolUsage {
     pub waiting: usize,
     /// Clients have to wait or are rejected, and not just for a moment.
     pub is_full: bool,
+    /// `used` at the last rejection, if the pool knows it. A listener can be full far below `limit`.
+    pub used_when_full: Option<usize>,
     /// The client that has the most, and its amount, with the slots that it waits for. The name is
     /// text from outside.
     pub largest_user: Option<(String, usize)>,
@@ -44,13 +46,15 @@ impl PoolUsage {
             limit,
             waiting: 0,
             is_full: false,
+            used_when_full: None,
             largest_user: None,
         }
     }
 
     /// A pool counts as full for a while after a rejection, when its cause may have left.
     pub fn has_drained(&self) -> bool {
-        self.waiting == 0 && self.used < self.limit / 4
+        let level = self.used_when_full.map(|used| used - used / 4);
+        self.waiting == 0 && self.used < level.unwrap_or(self.limit / 4)
     }
 
     /// The name of the largest user, if that user stands out.
@@ -67,5 +71,24 @@ impl PoolUsage {
     pub fn set_by(mut self, setting: &'static str) -> Self {
         self.setting = Some(setting);
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_is_named_only_while_the_pool_is_about_as_full_as_at_the_rejection() {
+        for (used, rejected_at, limit, is_named) in
+            [(500, 500, 10_000, true), (200, 600, 600, false)]
+        {
+            let usage = PoolUsage {
+                used_when_full: Some(rejected_at),
+                largest_user: Some(("shop".into(), used)),
+                ..PoolUsage::new("connections", PoolUnit::Slots, used, limit)
+            };
+            assert_eq!(usage.dominant_user().is_some(), is_named);
+        }
     }
 }

@@ -55,7 +55,6 @@ impl HttpListener {
     /// Serves until `stop`, and then completes the requests that have begun.
     pub async fn serve(self, router: Router, stop: CancellationToken) {
         let mut connections = JoinSet::new();
-        let unread = Arc::<UnreadResponses>::default();
         loop {
             let limit = descriptors::http_connections();
             let accepted = tokio::select! {
@@ -80,7 +79,7 @@ impl HttpListener {
                     place.admit_by_displacing(limit, || displaced(limit));
                     let router = router.clone();
                     let stop = stop.clone();
-                    let unread = unread.clone();
+                    let unread = self.pages.unread.clone();
                     let disconnects = self.disconnects.clone();
                     connections.spawn(async move {
                         let serving =

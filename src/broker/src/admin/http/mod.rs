@@ -62,6 +62,7 @@ pub struct Pages {
     node_id: i32,
     is_controller_only: bool,
     pub(crate) connections: Arc<ConnectionTable>,
+    unread: Arc<unread::UnreadResponses>,
     /// For the rendering of `/metrics`, by address.
     scrapes: FairSlots,
 }
@@ -78,6 +79,7 @@ impl Pages {
             quorum: OnceLock::new(),
             broker: OnceLock::new(),
             connections: Arc::default(),
+            unread: Arc::default(),
             scrapes: FairSlots::new(MAX_SCRAPES, MAX_SCRAPES / 2),
         })
     }

@@ -11,9 +11,11 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::response::Response;
 use bytes::Bytes;
+use strandline_node::limits::pool::{Holding, PoolUnit, PoolUsage, largest_user};
 use strandline_node::telemetry::disconnects::{Cause, Disconnect};
 use tokio::time::Instant;
 
+use super::Pages;
 use crate::network::Place;
 
 const MAX_UNREAD_BYTES: usize = 64 << 20;
@@ -23,6 +25,8 @@ const GUARANTEED_RESPONSES: usize = 8;
 const FREE_BYTES: u64 = 16 << 10;
 /// Prometheus' default timeout of a scrape.
 const STALE: Duration = Duration::from_secs(10);
+/// The pool is reported as full for this long after it has closed a connection.
+const REPORTED_AS_FULL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct UnreadResponses(Mutex<State>);
@@ -30,6 +34,7 @@ pub(super) struct UnreadResponses(Mutex<State>);
 #[derive(Default)]
 struct State {
     next_id: u64,
+    closed_at: Option<Instant>,
     responses: BTreeMap<u64, Unread>,
 }
 
@@ -58,7 +63,27 @@ impl Drop for CountedBody {
     }
 }
 
+impl Pages {
+    pub(crate) fn response_pool(&self) -> PoolUsage {
+        self.unread.usage()
+    }
+}
+
 impl UnreadResponses {
+    fn usage(&self) -> PoolUsage {
+        let state = self.lock();
+        let holding = |one: &Unread| Holding::new(None, one.place.address().to_string(), one.bytes);
+        let holdings: Vec<_> = state.responses.values().map(holding).collect();
+        let used = state.responses.values().map(|one| one.bytes).sum();
+        let closed_at = state.closed_at;
+        drop(state);
+        PoolUsage {
+            is_full: closed_at.is_some_and(|at| at.elapsed() < REPORTED_AS_FULL),
+            largest_user: largest_user(&holdings),
+            ..PoolUsage::new("http-responses", PoolUnit::Bytes, used, MAX_UNREAD_BYTES)
+        }
+    }
+
     /// Counts a response whose body is in memory.
     pub async fn count(
         self: &Arc<Self>,
@@ -85,6 +110,7 @@ impl UnreadResponses {
         };
         state.responses.insert(id, unread);
         while let Some(surplus) = state.take_surplus() {
+            state.closed_at = Some(Instant::now());
             surplus.place.close(Disconnect {
                 cause: Cause::SlowReader,
                 api: None,
@@ -146,6 +172,9 @@ mod tests {
         let scraper = [respond(&all, 2, PAGE_BYTES)];
         let flood = [1; 40].map(|host| respond(&all, host, PAGE_BYTES));
         assert_eq!((open(&scraper), open(&flood)), (1, 15));
+        let usage = all.usage();
+        assert!(usage.is_full && usage.used == MAX_UNREAD_BYTES);
+        assert!(usage.dominant_user().unwrap().contains(".1"), "{usage:?}");
         drop((scraper, flood));
         assert!(all.lock().responses.is_empty());
         let huge = [1; 10].map(|host| respond(&all, host, MAX_UNREAD_BYTES));

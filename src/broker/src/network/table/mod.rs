@@ -64,6 +64,7 @@ impl ConnectionTable {
         let state = self.lock();
         let mut usage = PoolUsage::new(name, PoolUnit::Slots, state.client_count(), limit);
         usage.waiting = state.newcomers.len();
+        usage.used_when_full = state.clients_when_full;
         let closed_at = state.closed_at;
         usage.is_full = closed_at.is_some_and(|at| at.elapsed() < REPORTED_AS_FULL);
         if usage.is_full {
@@ -117,6 +118,7 @@ impl Place {
             // The limit of one address is no shortage for the others.
             if !matches!(full.scope, Scope::Address(_)) {
                 state.closed_at = Some(now);
+                state.clients_when_full = Some(state.client_count());
             }
             let Some(idle) = state.idle_connection(&full.scope, self.address(), now) else {
                 return Err(full);
@@ -134,6 +136,7 @@ impl Place {
         if state.client_count() >= limit {
             let now = Instant::now();
             state.closed_at = Some(now);
+            state.clients_when_full = Some(state.client_count());
             if let Some(other) = state.any_connection(now) {
                 state.remove(&other);
                 other.close(reason());

@@ -35,6 +35,8 @@ pub(super) struct State {
     pub brokers: HashSet<u64>,
     /// When a limit last closed a connection.
     pub closed_at: Option<Instant>,
+    /// The number of clients at `closed_at`.
+    pub clients_when_full: Option<usize>,
     clients: HashMap<IpAddr, HashMap<u64, Arc<Connection>>>,
     of_listener: HashMap<Arc<str>, usize>,
     searched_at: Option<Instant>,
