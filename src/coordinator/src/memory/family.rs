@@ -38,7 +38,7 @@ pub fn family_of(name: &str) -> Arc<str> {
         let is_number = word.bytes().all(|byte| byte.is_ascii_hexdigit())
             && (word.len() >= SHORTEST_HEX_WORD || word.bytes().any(|byte| byte.is_ascii_digit()));
         let mut rest = piece;
-        if is_number || is_generated(word) {
+        if is_number || family.ends_with('-') && is_generated(word) {
             push_number(&mut family);
             rest = piece.strip_prefix(word).unwrap_or_default();
         }

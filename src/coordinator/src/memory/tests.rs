@@ -124,4 +124,5 @@ fn the_pods_of_a_deployment_have_one_family() {
         assert_eq!(&*family_of(pod), "etl-#");
     }
     assert_eq!(&*family_of("etl-north"), "etl-north");
+    assert_eq!(&*family_of("pymnts-1"), "pymnts-#");
 }
