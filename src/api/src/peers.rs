@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
 use strandline_remote::relay::ReadSection;
+use strandline_replica::KnownProducers;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_services::balancing::ReportRequest;
 use strandline_services::coordinators::share::ShareRequest;
@@ -53,6 +54,9 @@ impl PeerServer for Services {
                 CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
                 ReadSection::KIND => {
                     serve(body, |r: ReadSection| r.serve(self.relay.clone())).await
+                }
+                KnownProducers::KIND => {
+                    serve(body, |r: KnownProducers| r.serve(&self.partitions)).await
                 }
                 _ => Err(PeerError::Unsupported),
             }

@@ -187,6 +187,10 @@ pub struct ProducerState {
     has_expired: bool,
     /// Whether idle producers have expired. Unlike `has_expired`, this outlasts a restart.
     lacks_idle: bool,
+    /// Whether `lacks_idle` came with a snapshot, and so may be a mere precaution.
+    is_inherited: bool,
+    /// When producers were last seen unable to get an acknowledgement.
+    outage_at: Option<MonotonicMs>,
     transactions: Transactions,
 }
 
@@ -314,6 +318,10 @@ impl ProducerState {
         if producer.batches.len() == BATCHES_KEPT {
             producer.batches.pop_front();
             producer.is_whole = false;
+        }
+        if producer.batches.is_empty() {
+            // In a flood of producer ids, no second batch follows.
+            producer.batches.reserve_exact(1);
         }
         producer.batches.push_back(Batch::of(header));
         if header.is_transactional() {

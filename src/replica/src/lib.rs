@@ -30,6 +30,8 @@ pub use alter_partition::forward_isr_requests;
 pub use broker_identity::is_identity_check;
 pub use broker_identity::with_node_id;
 pub use connections::BrokerConnections;
+#[doc(hidden)]
+pub use fetcher::KnownProducers;
 pub use fetcher::{FetcherParts, ReplicaFetchers};
 pub use leadership_check::{Freshness, LeaderClaim, LeadershipCheck};
 pub use log_dir_monitor::monitor_log_dirs;

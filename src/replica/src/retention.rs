@@ -94,9 +94,13 @@ impl Task for LocalRetention {
                 continue;
             }
             // Followers and tiered topics remember producers, too. A partition that is gone has nothing to forget.
-            let _ = partition
-                .run(|owned| owned.expire_producers(monotonic()))
-                .await;
+            let image = node.quorum.image();
+            let expiry = partition.run(move |owned| {
+                let now = monotonic();
+                owned.look_for_outage(&image, now);
+                owned.expire_producers(now);
+            });
+            let _ = expiry.await;
             let image = node.quorum.image();
             let remote = image.remote_log(partition.id());
             let tiered = !partition.is_leader()

@@ -258,3 +258,69 @@ async fn a_follower_of_two_full_leaders_admits_bystanders_and_writes_no_retry_tw
     assert_eq!(read_all(&mut client, "other", 0).await, values(&bystanders));
     cluster.stop_all().await;
 }
+
+/// Broker 1 admits and forgets `rounds` floods, and broker 2 copies them later. Returns the producers
+/// that the leader has after a start, and those that the follower has after it has caught up.
+async fn producers_after_floods(rounds: i64) -> [usize; 2] {
+    let lasting = [
+        SMALL_POOL,
+        ("min.insync.replicas", "1"),
+        ("replica.fetch.max.bytes", "16384"),
+    ];
+    let mut cluster = TestCluster::start(3, &lasting).await;
+    cluster.create_on("t", &[1, 2]).await;
+    let expiring = [
+        ("producer.id.expiration.ms", "1"),
+        ("log.retention.check.interval.ms", "50"),
+    ];
+    cluster.stop(1).await;
+    cluster.set_properties(1, &expiring);
+    cluster.resume(1).await;
+    cluster.wait_until_in_sync("t").await;
+    cluster.stop(2).await;
+    let leader = cluster.address(1);
+    wait_for_leader(&leader, "t", 0).await;
+    let mut written = Vec::new();
+    for round in 1..=rounds {
+        let batches = flood(round * 10_000..round * 10_000 + 1000, 0);
+        assert_eq!(send(&leader, "t", &batches).await, batches);
+        written.extend(batches);
+        eventually("the producers expire", || async {
+            (producers(&leader, "t", 1).await == 0).then_some(())
+        })
+        .await;
+    }
+
+    cluster.stop_all().await;
+    cluster.set_properties(1, &[("producer.id.expiration.ms", "86400000")]);
+    cluster.resume_together(&[1, 3]).await;
+    wait_for_leader(&leader, "t", 0).await;
+    let replayed = producers(&leader, "t", 1).await;
+    let live = flood(1..1001, 0);
+    assert_eq!(send(&leader, "t", &live).await, live);
+    written.extend(&live);
+    cluster.resume(2).await;
+    cluster.wait_until_in_sync("t").await;
+    let follower = cluster.address(2);
+    let copied = producers(&follower, "t", 1).await;
+
+    cluster.stop(1).await;
+    wait_for_leader(&follower, "t", 0).await;
+    assert_eq!(send(&follower, "t", &live).await, live, "retries");
+    let returning = [Batch::of(10_000, 1)];
+    assert_eq!(send(&follower, "t", &returning).await, returning);
+    written.extend(returning);
+    let mut client = cluster.client(2).await;
+    assert_eq!(read_all(&mut client, "t", 0).await, values(&written));
+    cluster.stop_all().await;
+    [replayed, copied]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_times_the_expired_producers_cost_a_start_and_a_catch_up_no_more_memory() {
+    for rounds in [2, 20] {
+        let [replayed, copied] = producers_after_floods(rounds).await;
+        assert!(replayed <= POOL_PRODUCERS, "{rounds}: {replayed}");
+        assert!(copied <= 3 * POOL_PRODUCERS, "{rounds}: {copied}");
+    }
+}

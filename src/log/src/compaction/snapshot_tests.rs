@@ -77,6 +77,22 @@ fn a_moved_log_knows_the_producers_before_its_first_segment_after_a_restart() {
 }
 
 #[test]
+fn a_moved_log_knows_after_a_restart_that_it_has_forgotten_producers() {
+    let mut log = TestLog::new(SEGMENT_BYTES);
+    log.produce(7, &[("a", Some("1"))]);
+    let next = BatchHeader {
+        base_sequence: 1,
+        ..batches(&log.log, i64::MAX)[0].0
+    };
+    log.log.forget_unknown_producers(&[], 1);
+    log.roll();
+    let _parent = relocate(&mut log);
+    let restarted = open(log.log.directory(), SEGMENT_BYTES, 1);
+    assert!(restarted.producers().is_empty());
+    assert_eq!(restarted.producers().check(&next, false), Ok(()));
+}
+
+#[test]
 fn verifications_that_are_under_way_move_with_their_log() {
     let mut log = TestLog::new(SEGMENT_BYTES);
     let begin = |log: &mut TestLog, id| {

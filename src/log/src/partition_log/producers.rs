@@ -29,6 +29,25 @@ impl PartitionLog {
         self.producers.expire_idle(now);
     }
 
+    /// Producers cannot get an acknowledgement now, so none of them counts as idle.
+    #[doc(hidden)]
+    pub fn postpone_early_expiry(&mut self, now: MonotonicMs) {
+        self.producers.note_outage(now);
+    }
+
+    /// Forgets the producers that the leader has forgotten. `known` is sorted, and has the leader's
+    /// producers at a time when its log reached `offset`.
+    #[doc(hidden)]
+    pub fn forget_unknown_producers(&mut self, known: &[i64], offset: Offset) {
+        self.producers.forget_unknown(known, offset);
+    }
+
+    /// The base offset of the active segment. A start replays that segment and the one before it.
+    #[doc(hidden)]
+    pub fn active_base_offset(&self) -> Offset {
+        self.active().base_offset
+    }
+
     /// Up to where a `read_committed` consumer may read.
     pub fn last_stable_offset(&self) -> Offset {
         let unstable = self.producers.first_unstable_offset(self.high_watermark);

@@ -14,7 +14,7 @@ use crate::epoch_checkpoint::write_leader_epochs;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log_start::write_log_start;
-use crate::producer_state::{ProducerState, load_snapshot};
+use crate::producer_state::{EXPIRED_MARKER, ProducerState, load_snapshot};
 use crate::recovery::Origin;
 use crate::relocation::{REPLACES_ANOTHER, Relocation};
 use crate::segment::{EXTENSIONS, Segment, file_name};
@@ -46,7 +46,7 @@ impl PartitionLog {
     fn begin_at(&mut self, offset: Offset, producers: ProducerState) -> Result<(), LogError> {
         let snapshot = file_name(&self.directory, offset, "snapshot");
         // An earlier clean stop may have left a snapshot of other records under this name.
-        if !producers.is_empty() || snapshot.exists() {
+        if !producers.is_empty() || producers.is_inherited() || snapshot.exists() {
             let written = producers.write_snapshot(&snapshot);
             written.map_err(LogError::io(&snapshot))?;
         }
@@ -149,6 +149,8 @@ impl PartitionLog {
         }
         write_leader_epochs(target, self.epochs()).map_err(LogError::io(target))?;
         write_log_start(target, self.log_start_offset())?;
+        let expired = self.producers.write_marker(&target.join(EXPIRED_MARKER));
+        expired.map_err(LogError::io(target))?;
         let marker = target.join(REPLACES_ANOTHER);
         fs::write(&marker, "").map_err(LogError::io(&marker))?;
         sync_directory(target).map_err(LogError::io(target))?;

@@ -2,6 +2,7 @@
 //!
 //! A producer expires early only when this process has seen it idle for longer than clients retry.
 //! The timestamps of its records do not count, because a live producer may copy old records.
+//! Nor does an outage count, during which a producer may retry without end.
 //! A producer with an open transaction always stays. The broker decides when memory is short.
 
 use strandline_types::{MonotonicMs, Offset};
@@ -45,11 +46,33 @@ impl ProducerState {
             || header.is_transactional() && self.len() >= CROWDED_PRODUCERS
     }
 
-    /// For a state from another replica's snapshot, which does not say whether producers have
-    /// expired. Early expiry leaves [`KEPT_PRODUCERS`].
+    /// For a state from another process's snapshot, which does not say whether producers have
+    /// expired.
     #[doc(hidden)]
     pub fn note_foreign(&mut self) {
-        self.lacks_idle |= self.len() >= KEPT_PRODUCERS;
+        self.lacks_idle = true;
+        self.is_inherited = true;
+    }
+
+    #[doc(hidden)]
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    pub(crate) fn note_outage(&mut self, now: MonotonicMs) {
+        self.outage_at = Some(now);
+    }
+
+    /// Forgets the producers that end below `offset` and are not in `known`, which is sorted.
+    pub(crate) fn forget_unknown(&mut self, known: &[i64], offset: Offset) {
+        let before = self.len();
+        self.producers.retain(|id, producer| {
+            producer.last_offset >= offset
+                || producer.current_transaction_first_offset.is_some()
+                || known.binary_search(id).is_ok()
+        });
+        self.producers.shrink_to_fit();
+        self.lacks_idle |= self.len() < before;
     }
 
     /// Forgets the producers that [`ProducerState::expire`] has found idle for long enough.
@@ -67,7 +90,8 @@ impl ProducerState {
 
     /// Keeps the `kept` members of the highest rank, and forgets the other members that are idle.
     fn forget_crowd(&mut self, kept: usize, is_member: fn(&Producer) -> bool, now: MonotonicMs) {
-        if self.len() <= kept {
+        let is_recent = |at| now.ms_since(at) <= CROWDED_EXPIRATION_MS;
+        if self.len() <= kept || self.outage_at.is_some_and(is_recent) {
             return;
         }
         let may_go = |p: &Producer| p.current_transaction_first_offset.is_none() && is_member(p);

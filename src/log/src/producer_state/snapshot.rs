@@ -20,11 +20,16 @@ pub(crate) const EXPIRED_MARKER: &str = "producers-expired.tmp";
 impl ProducerState {
     /// Writes Kafka's `.snapshot` file.
     pub fn write_snapshot(&self, path: &Path) -> io::Result<()> {
-        if self.lacks_idle {
-            // The snapshot's flush of the directory makes the marker durable.
-            std::fs::File::create(path.with_file_name(EXPIRED_MARKER))?;
-        }
+        self.write_marker(&path.with_file_name(EXPIRED_MARKER))?;
         write_atomically(path, &self.encode())
+    }
+
+    /// Creates the [`EXPIRED_MARKER`] if it is needed. The caller flushes the directory.
+    pub(crate) fn write_marker(&self, path: &Path) -> io::Result<()> {
+        if self.lacks_idle {
+            std::fs::File::create(path)?;
+        }
+        Ok(())
     }
 
     /// The bytes of Kafka's `.snapshot` file.
@@ -70,7 +75,9 @@ pub(crate) fn load_snapshot(path: &Path) -> Result<Option<ProducerState>, LogErr
     };
     let mut state = decode_snapshot(&bytes);
     if let Some(state) = &mut state {
-        state.lacks_idle = path.with_file_name(EXPIRED_MARKER).exists();
+        if path.with_file_name(EXPIRED_MARKER).exists() {
+            state.note_foreign();
+        }
     } else {
         tracing::warn!(path = %path.display(), "a producer snapshot is corrupt and is rebuilt from the records");
     }

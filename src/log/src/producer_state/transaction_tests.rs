@@ -343,11 +343,38 @@ fn only_idle_producers_expire_early_and_they_continue() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("0.snapshot");
     state.write_snapshot(&path).unwrap();
-    let mut foreign = decode_snapshot(&state.encode()).unwrap();
+    let mut foreign = ProducerState::default();
     foreign.note_foreign();
     for state in [load_snapshot(&path).unwrap().unwrap(), foreign, state] {
         assert_eq!(state.check(&idempotent(10, 1), false), Ok(()));
     }
+}
+
+#[test]
+fn no_producer_expires_early_during_an_outage_or_right_after_it() {
+    let mut state = idempotent_crowd(100);
+    let at = MonotonicMs::new;
+    state.expire(at(0), DAY_MS);
+    state.note_outage(at(4 * CROWDED_EXPIRATION_MS));
+    state.expire_idle(at(5 * CROWDED_EXPIRATION_MS));
+    assert_eq!(state.len(), 102);
+    state.expire_idle(at(5 * CROWDED_EXPIRATION_MS + 1));
+    assert_eq!(state.len(), KEPT_PRODUCERS + 1);
+}
+
+#[test]
+fn a_follower_forgets_only_the_producers_that_its_leader_has_had_and_lacks() {
+    let mut state = idempotent_crowd(100);
+    let later = BatchHeader {
+        base_offset: 5000,
+        ..single(500)
+    };
+    state.update(&later, None);
+    state.forget_unknown(&[20, 30, 900], 5000);
+    let mut ids: Vec<_> = state.active().map(|one| one.producer_id).collect();
+    ids.sort_unstable();
+    assert_eq!(ids, [2, 20, 30, 500], "2 has an open transaction");
+    assert_eq!(state.check(&idempotent(10, 1), false), Ok(()));
 }
 
 #[test]

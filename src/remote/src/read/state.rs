@@ -60,7 +60,6 @@ pub async fn state_at(
         }
         ProducerState::default()
     });
-    producers.note_foreign();
     // The segment may have been shortened since it was copied.
     producers.truncate_from_end(end);
     Ok((lineage, producers))

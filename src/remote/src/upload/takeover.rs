@@ -164,7 +164,9 @@ async fn step(
         } => {
             let (lineage, producers) = if offset > log_start_offset {
                 let tier = reconciler.tier.as_ref().ok_or(RemoteStateError::Disabled)?;
-                state_at(tier, &log, offset).await?
+                let (epochs, mut producers) = state_at(tier, &log, offset).await?;
+                producers.note_foreign();
+                (epochs, producers)
             } else {
                 RemoteState::default()
             };

@@ -60,7 +60,9 @@ impl Fetcher {
         let partition = &one.partition;
         let start = self.leaders_local_start(one, open).await?;
         let (epochs, producers) = if start > log_start {
-            self.cold_state(partition, start).await?
+            let (epochs, mut producers) = self.cold_state(partition, start).await?;
+            producers.note_foreign();
+            (epochs, producers)
         } else {
             (Vec::new(), strandline_log::ProducerState::default())
         };

@@ -14,6 +14,7 @@ mod answer;
 mod append;
 mod bootstrap;
 mod error;
+mod known_producers;
 mod leader_epochs;
 mod missing_marker;
 mod positions;
@@ -39,6 +40,8 @@ use super::partition::PartitionManager;
 use super::{BrokerConnections, RemoteStates};
 use crate::partition::Partition;
 use crate::relayed::RelayedBodies;
+pub use known_producers::KnownProducers;
+use known_producers::ProducerComparisons;
 use refused::RefusedBatches;
 use request::FetchLimits;
 use round::Fetcher;
@@ -134,6 +137,7 @@ impl ReplicaFetchers {
                     backoff: HashMap::new(),
                     session: Session::default(),
                     refused: RefusedBatches::default(),
+                    comparisons: ProducerComparisons::default(),
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),
                 };
                 let span = tracing::info_span!("fetcher", %leader);

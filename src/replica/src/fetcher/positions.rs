@@ -47,7 +47,13 @@ impl Fetcher {
                 }
                 continue;
             };
-            if let Some(wait) = must_wait(&self.parts, partition, now) {
+            let wait = must_wait(&self.parts, partition, now).or_else(|| {
+                let comparisons = &mut self.comparisons;
+                comparisons
+                    .must_wait(&self.parts, self.leader, partition)
+                    .then_some(BACKOFF)
+            });
+            if let Some(wait) = wait {
                 self.backoff.insert(id, now + wait);
                 if session.told.contains_key(&id) {
                     telling.forgotten.push(id);

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Followed;
+use super::known_producers::ProducerComparisons;
 use super::refused::RefusedBatches;
 use super::request::FetchLimits;
 use super::session::Session;
@@ -40,6 +41,7 @@ pub(super) struct Fetcher {
     pub backoff: HashMap<TopicIdPartition, Instant>,
     pub session: Session,
     pub refused: RefusedBatches,
+    pub comparisons: ProducerComparisons,
     pub suspicion: Suspicion,
 }
 

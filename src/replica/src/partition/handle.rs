@@ -145,6 +145,8 @@ pub struct Partition {
     watchers: Watchers,
     /// Batches that may come again.
     pub refusals: Refusals,
+    /// This follower may have many producers that its leader has forgotten.
+    pub(crate) has_surplus_producers: AtomicBool,
     pub cleaned: CleanedOffsets,
     pub gaps: Gaps,
     pub(super) idleness: Idleness,
@@ -200,6 +202,7 @@ impl Partition {
             health,
             watchers: Watchers::default(),
             refusals: Refusals::default(),
+            has_surplus_producers: AtomicBool::new(false),
             cleaned: CleanedOffsets::default(),
             gaps: Gaps::default(),
             idleness: Idleness::default(),

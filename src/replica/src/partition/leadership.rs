@@ -59,7 +59,7 @@ impl Followed {
 }
 
 impl OwnedPartition {
-    fn min_insync_replicas(&self) -> usize {
+    pub(super) fn min_insync_replicas(&self) -> usize {
         self.handle.config().min_insync_replicas.max(1) as usize
     }
 

@@ -31,6 +31,7 @@ mod owned;
 mod owner;
 mod probation;
 mod producer_admission;
+mod producer_expiry;
 mod producer_pool;
 mod read;
 mod refusals;

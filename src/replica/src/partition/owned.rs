@@ -33,6 +33,8 @@ use super::producer_pool::ProducerAccount;
 pub struct OwnedPartition {
     pub(super) log: PartitionLog,
     pub(super) producer_account: ProducerAccount,
+    /// The log end offset at the last expiry of producers.
+    pub(super) end_at_expiry: Offset,
     pub handle: Arc<Partition>,
     pub(super) node_id: BrokerId,
     pub(super) state: ReplicaState,
@@ -76,6 +78,7 @@ impl OwnedPartition {
             span: tracing::error_span!(parent: None, "replica", partition = %handle.topic_partition),
             log,
             producer_account,
+            end_at_expiry: 0,
             handle,
             node_id,
             state: ReplicaState::Follower(Followed::nothing(high_watermark)),
@@ -183,20 +186,6 @@ impl OwnedPartition {
     /// The log, for looking at it.
     pub fn log(&self) -> &PartitionLog {
         &self.log
-    }
-
-    /// Forgets producers that have been silent for too long.
-    pub fn expire_producers(&mut self, now: MonotonicMs) {
-        if self.handle.mirror().is_some() {
-            self.log
-                .expire_producers_after(now, super::mirrored::PRODUCER_EXPIRATION_MS);
-        } else {
-            self.log.expire_producers(now);
-        }
-        if self.producer_account.is_crowded() {
-            self.log.expire_idle_producers(now);
-        }
-        self.producer_account.settle(&mut self.log);
     }
 
     /// Changes the log. An I/O error takes its log directory offline.
@@ -353,7 +342,7 @@ impl OwnedPartition {
 
     /// After anything that may have moved an offset: ask for a flush, advance the high watermark, publish, answer.
     pub(super) fn after_change(&mut self, itself: &WeakOwner) {
-        self.producer_account.settle(&mut self.log);
+        self.settle_producers();
         self.request_flush(itself);
         self.advance();
     }

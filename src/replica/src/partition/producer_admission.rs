@@ -60,7 +60,11 @@ impl OwnedPartition {
         } else {
             Claim::New
         };
-        let message = if refusals.may_have_dropped_earlier_batch(header) {
+        // Such a log may have forgotten nobody, and the previous leader may have rejected a batch.
+        let is_complete = self.log.producers().is_inherited() && self.log.log_start_offset() == 0;
+        let may_be_ahead = refusals.may_have_dropped_earlier_batch(header)
+            || is_complete && refusals.explain(header, 0, self.led_since).is_some();
+        let message = if may_be_ahead {
             GAP
         } else if self.producer_account.admit(claim) {
             return Ok(());

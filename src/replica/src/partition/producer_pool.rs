@@ -2,14 +2,15 @@
 //!
 //! The pool limits the producers that leaders *admit*. A follower or a recovery cannot reject a
 //! batch, and to forget its producer could duplicate a retry. Such producers are only *known*: they
-//! make idle ones expire early, but keep no new one out, because most may have ended long ago.
+//! make idle ones expire early, but keep new ones out only at [`KNOWN_PER_ADMITTED`] times the limit,
+//! because most may have ended long ago.
 //!
 //! The pool's users are topics, because a follower and a recovered log know no principal. A topic
 //! gets a part of the memory that the other topics leave, so the largest topic stops first. An
 //! eighth of the pool is divided by the number of replicas, in case many large topics leave nothing.
 //!
 //! A replica locks the pool only when its number of producers changes, and at each expiry.
-//! `producer_admission.rs` has the leader's side.
+//! `producer_admission.rs` has the leader's side, and `producer_expiry.rs` forgets producers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,11 +20,17 @@ use strandline_log::PartitionLog;
 use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_node::runtime::clock::monotonic;
+use strandline_types::Offset;
 
 use super::table::PartitionManager;
 
 /// One producer in one replica, with all its batches, in a hash table that has just grown.
 const PRODUCER_BYTES: usize = 512;
+/// Three replicas of a flood stay below this. A restart or an election begins a new count of admitted
+/// producers, so a series of them would otherwise add up without a bound.
+const KNOWN_PER_ADMITTED: usize = 3;
+/// A follower with fewer producers is not worth a request to its leader.
+const MIN_SURPLUS: usize = 256;
 /// The pool counts as full for so long after a claim has failed.
 const RECENT: Duration = Duration::from_secs(60);
 
@@ -41,6 +48,8 @@ pub(super) enum Claim {
 struct Count {
     known: usize,
     admitted: usize,
+    /// Since the active segments began.
+    forgotten: usize,
     replicas: usize,
 }
 
@@ -96,6 +105,15 @@ impl Ledger {
     fn has_room(&self, topic: &str, claim: Claim) -> bool {
         let topic = self.topics.get(topic).copied().unwrap_or_default();
         claim.counted(topic) < claim.allowance(self.limit, self.all, topic)
+            && !self.knows_too_many(topic)
+    }
+
+    /// Whether known producers are at their bound, and this topic is one of the causes.
+    fn knows_too_many(&self, topic: Count) -> bool {
+        let most = self.limit.saturating_mul(KNOWN_PER_ADMITTED);
+        self.all.known >= most
+            && topic.known >= most / 64
+            && topic.known.saturating_mul(self.all.replicas) >= most.saturating_mul(topic.replicas)
     }
 }
 
@@ -114,6 +132,9 @@ impl ProducerPool {
             known: 0,
             admitted: 0,
             searched: 0,
+            compared: 0,
+            forgotten: 0,
+            active_base_offset: 0,
         }
     }
 
@@ -130,6 +151,11 @@ pub(super) struct ProducerAccount {
     admitted: usize,
     /// The fewest producers since the last search for idle ones.
     searched: usize,
+    /// The fewest producers since [`Self::settle`] last reported a surplus.
+    compared: usize,
+    /// The producers that were forgotten since the segment at `active_base_offset` began.
+    forgotten: usize,
+    active_base_offset: Offset,
 }
 
 impl ProducerAccount {
@@ -151,17 +177,44 @@ impl ProducerAccount {
     }
 
     /// Counts the log's producers after a change. Idle ones make room for a new deployment at once.
-    pub(super) fn settle(&mut self, log: &mut PartitionLog) {
+    /// Returns whether they have doubled while memory is short.
+    pub(super) fn settle(&mut self, log: &mut PartitionLog) -> bool {
         self.count(log.producers().len());
+        if self.active_base_offset != log.active_base_offset() {
+            self.active_base_offset = log.active_base_offset();
+            self.clear_forgotten();
+        }
+        let mut has_surplus = false;
+        self.compared = self.compared.min(self.known);
         // A search visits every producer, so it waits for an eighth more of them.
         self.searched = self.searched.min(self.known);
         if self.known > self.searched + self.searched / 8 {
             if self.is_crowded() {
                 log.expire_idle_producers(monotonic());
                 self.count(log.producers().len());
+                has_surplus = self.known > 2 * self.compared + MIN_SURPLUS;
             }
             self.searched = self.known;
         }
+        if has_surplus {
+            self.compared = self.known;
+        }
+        has_surplus
+    }
+
+    /// Whether the active segments have a quarter of a pool of forgotten producers, and this replica
+    /// has at least the average.
+    pub(super) fn must_roll(&self) -> bool {
+        let ledger = self.pool.lock();
+        let all = ledger.all;
+        all.forgotten > ledger.limit / 4
+            && self.forgotten.saturating_mul(all.replicas) >= all.forgotten
+    }
+
+    pub(super) fn clear_forgotten(&mut self) {
+        let forgotten = std::mem::take(&mut self.forgotten);
+        let mut ledger = self.pool.lock();
+        ledger.change(&self.topic, |count| count.forgotten -= forgotten);
     }
 
     fn count(&mut self, known: usize) {
@@ -169,7 +222,10 @@ impl ProducerAccount {
         if (known, admitted) == (self.known, self.admitted) {
             return;
         }
+        let forgotten = self.known.saturating_sub(known);
+        self.forgotten += forgotten;
         self.pool.lock().change(&self.topic, |count| {
+            count.forgotten += forgotten;
             count.known = count.known - self.known + known;
             count.admitted = count.admitted - self.admitted + admitted;
         });
@@ -181,6 +237,7 @@ impl ProducerAccount {
 impl Drop for ProducerAccount {
     fn drop(&mut self) {
         self.count(0);
+        self.clear_forgotten();
         self.pool
             .lock()
             .change(&self.topic, |count| count.replicas -= 1);
@@ -191,15 +248,20 @@ impl PartitionManager {
     #[doc(hidden)]
     pub fn producer_pool_usage(&self) -> PoolUsage {
         let ledger = self.producer_pool.lock();
-        let used = ledger.all.admitted * PRODUCER_BYTES;
+        // The report follows the bound that is closer.
+        let by_known = ledger.all.known / KNOWN_PER_ADMITTED > ledger.all.admitted;
+        let bytes = |count: &Count| {
+            let known = (count.known / KNOWN_PER_ADMITTED).min(ledger.limit);
+            PRODUCER_BYTES * if by_known { known } else { count.admitted }
+        };
+        let used = bytes(&ledger.all);
         let limit = ledger.limit * PRODUCER_BYTES;
         let usage = PoolUsage::new("producer-ids", PoolUnit::Bytes, used, limit);
         let topics = ledger.topics.iter();
-        let largest = topics.max_by_key(|(_, count)| count.admitted);
+        let largest = topics.max_by_key(|(_, count)| bytes(count));
         PoolUsage {
             is_full: ledger.last_shortage.is_some_and(|at| at.elapsed() < RECENT),
-            largest_user: largest
-                .map(|(name, count)| (format!("topic {name}"), count.admitted * PRODUCER_BYTES)),
+            largest_user: largest.map(|(name, count)| (format!("topic {name}"), bytes(count))),
             ..usage.set_by(keys::STRANDLINE_PRODUCER_MEMORY_BYTES.name())
         }
     }
@@ -208,6 +270,24 @@ impl PartitionManager {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restarts_do_not_add_up_to_more_than_three_pools() {
+        let mut known = 0;
+        for _ in 0..10 {
+            let pool = Arc::new(ProducerPool::default());
+            pool.lock().limit = 1000;
+            let mut bystander = pool.account("bystander".into());
+            let mut offender = pool.account("offender".into());
+            offender.count(known);
+            while offender.admit(Claim::New) {
+                known += 1;
+                offender.count(known);
+            }
+            assert!((0..100).all(|_| bystander.admit(Claim::New)));
+        }
+        assert_eq!(known, 3000);
+    }
 
     #[test]
     fn many_large_topics_stay_within_the_pool_and_leave_each_topic_its_reserve() {

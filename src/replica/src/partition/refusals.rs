@@ -22,6 +22,8 @@ const MEMORY: Duration = Duration::from_secs(10);
 const UNKNOWN_MEMORY: Duration = Duration::from_secs(15 * 60);
 /// Producers that are remembered; above it only the range of their ids is.
 const MOST: usize = 1000;
+/// A range of ids grows for so long. Old ranges end even while a flood goes on.
+const RANGE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Refused {
@@ -37,6 +39,7 @@ struct Refused {
 struct Dropped {
     lowest_id: i64,
     highest_id: i64,
+    since: Instant,
     until: Instant,
 }
 
@@ -44,7 +47,7 @@ struct Dropped {
 #[derive(Debug, Default)]
 pub struct Refusals {
     by_producer: Mutex<HashMap<i64, Refused>>,
-    dropped: Mutex<Option<Dropped>>,
+    dropped: Mutex<Vec<Dropped>>,
     any: AtomicBool,
 }
 
@@ -66,15 +69,7 @@ impl Refusals {
         let now = Instant::now();
         let mut refused = self.by_producer.lock().expect("no holder panics");
         if refused.len() >= MOST {
-            let mut dropped = self.dropped.lock().expect("no holder panics");
-            dropped.take_if(|dropped| dropped.until < now);
-            for (id, one) in refused.drain().filter(|(_, r)| now <= r.until) {
-                *dropped = Some(Dropped {
-                    lowest_id: dropped.map_or(id, |d| d.lowest_id.min(id)),
-                    highest_id: dropped.map_or(id, |d| d.highest_id.max(id)),
-                    until: dropped.map_or(one.until, |d| d.until.max(one.until)),
-                });
-            }
+            self.make_room(&mut refused, now);
         }
         let entry = refused.entry(header.producer_id).or_insert(Refused {
             epoch: header.producer_epoch,
@@ -91,6 +86,38 @@ impl Refusals {
         }
         entry.until = entry.until.max(now + memory);
         self.any.store(true, Ordering::Release);
+    }
+
+    fn make_room(&self, refused: &mut HashMap<i64, Refused>, now: Instant) {
+        let mut ranges = self.dropped.lock().expect("no holder panics");
+        ranges.retain(|range| now <= range.until);
+        refused.retain(|_, one| now <= one.until);
+        // An old producer that keeps retrying would stretch every range, so its note stays.
+        let rank = |id: i64, one: &Refused| (one.sequence <= 0, id);
+        let mut ranks: Vec<_> = refused.iter().map(|(id, one)| rank(*id, one)).collect();
+        ranks.sort_unstable();
+        let Some(&first_dropped) = ranks.get(MOST / 2) else {
+            return;
+        };
+        refused.retain(|&id, one| {
+            if rank(id, one) < first_dropped {
+                return true;
+            }
+            match ranges.last_mut() {
+                Some(range) if now < range.since + RANGE_PERIOD => {
+                    range.lowest_id = range.lowest_id.min(id);
+                    range.highest_id = range.highest_id.max(id);
+                    range.until = range.until.max(one.until);
+                }
+                _ => ranges.push(Dropped {
+                    lowest_id: id,
+                    highest_id: id,
+                    since: now,
+                    until: one.until,
+                }),
+            }
+            false
+        });
     }
 
     /// Why a batch is ahead of the sequence that is `expected`, if the expected one was refused here, or may have been
@@ -113,8 +140,8 @@ impl Refusals {
 
     /// Whether [`Refusals::of_earlier_batch`] may have missed one.
     pub(super) fn may_have_dropped_earlier_batch(&self, header: &BatchHeader) -> bool {
-        let dropped = *self.dropped.lock().expect("no holder panics");
-        dropped.is_some_and(|dropped| {
+        let ranges = self.dropped.lock().expect("no holder panics");
+        ranges.iter().any(|dropped| {
             header.base_sequence > 0
                 && (dropped.lowest_id..=dropped.highest_id).contains(&header.producer_id)
                 && Instant::now() <= dropped.until
@@ -166,6 +193,31 @@ mod tests {
             base_sequence: sequence,
             record_count: 1,
         }
+    }
+
+    #[test]
+    fn a_lasting_flood_does_not_keep_an_older_producer_out() {
+        let refusals = Refusals::default();
+        let code = ErrorCode::NotEnoughReplicas;
+        let flood = |ids: std::ops::Range<i64>| {
+            for producer_id in ids.filter(|id| *id != 7) {
+                let first = BatchHeader {
+                    producer_id,
+                    ..header(0, 0)
+                };
+                refusals.note_unknown(&first, code);
+            }
+        };
+        flood(-700..500);
+        let returning = header(0, 5);
+        assert!(refusals.may_have_dropped_earlier_batch(&returning));
+        refusals.note_unknown(&returning, code);
+        flood(500..1500);
+        refusals.dropped.lock().unwrap()[0].since -= RANGE_PERIOD;
+        flood(1500..5000);
+        refusals.dropped.lock().unwrap()[0].until -= UNKNOWN_MEMORY;
+        assert!(!refusals.may_have_dropped_earlier_batch(&returning));
+        assert_eq!(refusals.of_earlier_batch(&header(0, 6)), Some(code));
     }
 
     #[test]
