@@ -66,6 +66,7 @@ strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
 strandline.log.dir.journal.retention.ms=5000
 strandline.stray.retention.ms=5000
+strandline.producer.memory.bytes=1048576
 strandline.relay.min.bytes.per.second=0
 strandline.relay.interval.ms=10
 ";

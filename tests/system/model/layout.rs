@@ -11,6 +11,8 @@ pub const LOGS: usize = 6;
 pub const ERASED: TopicId = 1000 * LOGS;
 /// The topic of the link's source, and its mirror.
 pub const MIRRORED: TopicId = 1001 * LOGS;
+/// The topic of an application that takes a producer id for each record.
+pub const FLOODED: TopicId = 1002 * LOGS;
 
 /// The logs of a clone have the places of their sources, at a multiple of [`LOGS`].
 pub fn topic_of(log: TopicId) -> TopicId {

@@ -279,6 +279,7 @@ impl Run {
         if erases {
             setup.create_erased_topic()?;
         }
+        setup.create_flooded_topic()?;
         if self.source.is_some() {
             setup.create_link()?;
         }
@@ -304,6 +305,7 @@ impl Run {
             return Ok(());
         }
         setup.retire_clones(0)?;
+        setup.delete_flooded_topic()?;
         audit(self, rng)?;
         if erases && !self.has_failed() {
             setup.audit_erasure()?;

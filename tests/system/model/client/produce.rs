@@ -23,12 +23,24 @@ pub struct Batch {
 impl Client<'_> {
     /// One attempt. Returns the base offset.
     pub fn produce(&mut self, batch: &Batch, session: Option<&Session>) -> Result<i64> {
-        let partition = PartitionProduceData::default()
-            .with_index(partition_of(batch.topic))
-            .with_records(Some(batch.bytes.clone()));
+        only(self.produce_each(batch.topic, [batch.bytes.clone()], session)?)?
+    }
+
+    /// One request with several batches. Returns the base offset of each.
+    pub fn produce_each(
+        &mut self,
+        log: TopicId,
+        batches: impl IntoIterator<Item = Bytes>,
+        session: Option<&Session>,
+    ) -> Result<Vec<Result<i64>>> {
+        let partitions = batches.into_iter().map(|bytes| {
+            PartitionProduceData::default()
+                .with_index(partition_of(log))
+                .with_records(Some(bytes))
+        });
         let topic = TopicProduceData::default()
-            .with_name(topic_name(batch.topic))
-            .with_partition_data(vec![partition]);
+            .with_name(topic_name(log))
+            .with_partition_data(partitions.collect());
         let transactional_id = session.and_then(|s| s.transactional_id.as_ref());
         let request = ProduceRequest::default()
             .with_transactional_id(transactional_id.map(|id| TransactionalId(text(id))))
@@ -39,10 +51,10 @@ impl Client<'_> {
             Some(Protocol::V1) => 11,
             Some(Protocol::V2) | None => 12,
         };
-        let (leader, _) = self.leader(batch.topic)?;
+        let (leader, _) = self.leader(log)?;
         let response = self.call(leader, version, &request)?;
-        let partition = only(only(response.responses)?.partition_responses)?;
-        check(partition.error_code)?;
-        Ok(partition.base_offset)
+        let partitions = only(response.responses)?.partition_responses.into_iter();
+        let results = partitions.map(|one| check(one.error_code).map(|()| one.base_offset));
+        Ok(results.collect())
     }
 }

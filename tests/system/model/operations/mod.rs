@@ -7,6 +7,7 @@ mod admin;
 mod console;
 mod erasure;
 mod faults;
+mod flood;
 mod mirror;
 mod power;
 mod reads;
@@ -54,11 +55,12 @@ pub enum Role {
     Eraser,
     Source,
     Linker,
+    Offender,
 }
 
 use Role::{
-    Admin, Eraser, Faults, Linker, Operator, Producer, Reader, Scaler, Sharer, SlowReader, Source,
-    Store, Transactor, Users,
+    Admin, Eraser, Faults, Linker, Offender, Operator, Producer, Reader, Scaler, Sharer,
+    SlowReader, Source, Store, Transactor, Users,
 };
 
 impl Role {
@@ -78,6 +80,7 @@ impl Role {
         (Eraser, 2),
         (Source, 1),
         (Linker, 1),
+        (Offender, 1),
     ];
 
     /// The longest pause before an operation.
@@ -87,7 +90,7 @@ impl Role {
             SlowReader | Sharer | Eraser | Source => 100,
             Admin | Users | Linker => 500,
             Faults | Operator => 1_500,
-            Store | Scaler => 3_000,
+            Store | Scaler | Offender => 3_000,
         }
     }
 }
@@ -164,6 +167,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Operator, 1, scrub),
     operation!(Scaler, 1, add_and_decommission_broker),
     operation!(Eraser, 1, erase_value),
+    operation!(Offender, 1, flood_with_producer_ids),
     operation!(Source, 60, write_to_source),
     operation!(Source, 10, commit_at_source, has_link),
     operation!(Source, 1, kill_source, has_link),
@@ -205,6 +209,8 @@ pub struct Worker<'a> {
     last_idempotent_batch: Option<Batch>,
     /// The last epoch in each of the worker's groups.
     member_epochs: HashMap<String, i32>,
+    /// The acknowledged offset of each producer of the flood.
+    flood_offsets: HashMap<i64, i64>,
 }
 
 impl<'a> Worker<'a> {
@@ -217,6 +223,7 @@ impl<'a> Worker<'a> {
             session: None,
             last_idempotent_batch: None,
             member_epochs: HashMap::new(),
+            flood_offsets: HashMap::new(),
         }
     }
 
