@@ -88,7 +88,11 @@ pub async fn serve(
             closed.cancel();
         }
     });
-    let login = Login::new(listener.clone(), accepted.certificate, admission);
+    let login = Box::new(Login::new(
+        listener.clone(),
+        accepted.certificate,
+        admission,
+    ));
     let reading = Box::pin(async {
         let reading = read_requests(&handler, peer.clone(), login, &mut reader, queue, &closed);
         let result = tokio::select! {

@@ -34,7 +34,7 @@ enum Step {
 struct Requests<'a> {
     handler: &'a RequestHandler,
     peer: Peer,
-    login: Login,
+    login: Box<Login>,
     frames: FrameReader<'a>,
     relay_client: Option<Box<RelayClient>>,
     /// Set from the first request that waits for the relay.
@@ -149,7 +149,7 @@ type HeldRequests<'a> = BoxFuture<'a, Result<(), End>>;
 pub(super) async fn read_requests<'a>(
     handler: &'a RequestHandler,
     peer: Peer,
-    login: Login,
+    login: Box<Login>,
     reader: &'a mut ReadHalf,
     queue: mpsc::Sender<Queued>,
     closed: &'a CancellationToken,

@@ -80,17 +80,25 @@ pub(super) async fn write_answers(
     mut writer: WriteHalf,
     mut answers: mpsc::Receiver<Queued>,
 ) -> Result<(), End> {
+    while let Some(first) = answers.recv().await {
+        // Boxed, so that an idle connection has no memory for a write.
+        writer = Box::pin(write_from(first, handler, holder, writer, &mut answers)).await?;
+    }
+    Ok(())
+}
+
+/// Writes the first response, and those that [`add_ready`] takes from the queue.
+async fn write_from(
+    first: Queued,
+    handler: &RequestHandler,
+    holder: &Arc<Holder>,
+    mut writer: WriteHalf,
+    answers: &mut mpsc::Receiver<Queued>,
+) -> Result<WriteHalf, End> {
     let shared = handler.services();
     let to = Recipient { shared, holder };
-    let mut next = None;
-    loop {
-        let queued = match next.take() {
-            Some(queued) => queued,
-            None => match answers.recv().await {
-                Some(queued) => queued,
-                None => return Ok(()),
-            },
-        };
+    let mut next = Some(first);
+    while let Some(queued) = next.take() {
         let answer = if queued.kind == Kind::LongPoll {
             poll_in_time(&shared.memory, holder, queued.answer).await?
         } else {
@@ -103,7 +111,7 @@ pub(super) async fn write_answers(
             Answer::ColdFrame(frame) => (frame, shared.tier.as_ref()),
         };
         let Some(tier) = tier else {
-            next = add_ready(&mut frame, &mut answers).await;
+            next = add_ready(&mut frame, answers).await;
             write_frame(to, &mut writer, frame, None).await?;
             continue;
         };
@@ -126,6 +134,7 @@ pub(super) async fn write_answers(
         writer = back;
         written?;
     }
+    Ok(writer)
 }
 
 /// Adds the answers that are ready, too, so that one write sends them all. Returns the first that is not.
