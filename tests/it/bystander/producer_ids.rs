@@ -276,7 +276,9 @@ async fn producers_after_floods(rounds: i64) -> [usize; 2] {
     cluster.stop(1).await;
     cluster.set_properties(1, &expiring);
     cluster.resume(1).await;
-    cluster.wait_until_in_sync("t").await;
+    cluster
+        .wait_for("t", "both are in sync", |p| p.isr.len() == 2)
+        .await;
     cluster.stop(2).await;
     let leader = cluster.address(1);
     wait_for_leader(&leader, "t", 0).await;
@@ -300,7 +302,9 @@ async fn producers_after_floods(rounds: i64) -> [usize; 2] {
     assert_eq!(send(&leader, "t", &live).await, live);
     written.extend(&live);
     cluster.resume(2).await;
-    cluster.wait_until_in_sync("t").await;
+    cluster
+        .wait_for("t", "both are in sync", |p| p.isr.len() == 2)
+        .await;
     let follower = cluster.address(2);
     let copied = producers(&follower, "t", 1).await;
 

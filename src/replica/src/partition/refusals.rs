@@ -199,25 +199,25 @@ mod tests {
     fn a_lasting_flood_does_not_keep_an_older_producer_out() {
         let refusals = Refusals::default();
         let code = ErrorCode::NotEnoughReplicas;
+        let batch = |producer_id, sequence| BatchHeader {
+            producer_id,
+            ..header(0, sequence)
+        };
         let flood = |ids: std::ops::Range<i64>| {
-            for producer_id in ids.filter(|id| *id != 7) {
-                let first = BatchHeader {
-                    producer_id,
-                    ..header(0, 0)
-                };
-                refusals.note_unknown(&first, code);
+            for id in ids.filter(|id| *id != 700) {
+                refusals.note_unknown(&batch(id, 0), code);
             }
         };
-        flood(-700..500);
-        let returning = header(0, 5);
+        flood(0..1200);
+        let returning = batch(700, 5);
         assert!(refusals.may_have_dropped_earlier_batch(&returning));
         refusals.note_unknown(&returning, code);
-        flood(500..1500);
+        flood(1200..2200);
         refusals.dropped.lock().unwrap()[0].since -= RANGE_PERIOD;
-        flood(1500..5000);
+        flood(2200..5000);
         refusals.dropped.lock().unwrap()[0].until -= UNKNOWN_MEMORY;
         assert!(!refusals.may_have_dropped_earlier_batch(&returning));
-        assert_eq!(refusals.of_earlier_batch(&header(0, 6)), Some(code));
+        assert_eq!(refusals.of_earlier_batch(&batch(700, 6)), Some(code));
     }
 
     #[test]

@@ -122,8 +122,23 @@ fn a_partition_without_data_keeps_its_turn_and_a_failed_one_keeps_its_range() {
     assert!(matches!(progress.failures[..], [(2, _)]));
     let next = merge.next_reads(5, 1000, |_| ());
     let turns: Vec<_> = next.iter().map(|read| read.partition).collect();
-    assert_eq!(turns, [1, 3, 4, 0]);
+    assert_eq!(turns, [0, 1, 3, 4]);
     assert_eq!(merge.finish().1.len(), 5);
+}
+
+#[test]
+fn a_search_waits_for_a_late_partition_but_only_once_for_a_hung_store() {
+    let mut merge = Merge::new(Direction::Forward, 10);
+    for partition in 0..3 {
+        merge.add(UnreadRange::whole(partition), Some(0..1));
+    }
+    let turns = [(); 25].map(|()| {
+        let reads = merge.next_reads(1, 1000, |_| ());
+        scanner(Direction::Forward, 10).scan_all(&mut merge, &reads, &[PartitionData::default()]);
+        reads[0].partition
+    });
+    assert_eq!(turns[..21], [0; 21]);
+    assert_eq!(turns[21..], [1, 2, 0, 1]);
 }
 
 #[test]
