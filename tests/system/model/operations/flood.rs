@@ -7,10 +7,12 @@ use bytes::Bytes;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchBuilder, RecordToWrite};
 use strandline_wire::compression::Compression;
+use strandline_wire::special_timestamp::LATEST;
 
 use super::Worker;
 use crate::client::{error_code, is_retriable};
 use crate::layout::FLOODED;
+use crate::model::Isolation::ReadUncommitted;
 use crate::settings::TopicSettings;
 use crate::violation::Rule;
 
@@ -45,7 +47,8 @@ impl Worker<'_> {
 
     /// Every producer sends its batch again. A batch may be rejected, but has only one offset.
     pub(super) fn flood_with_producer_ids(&mut self) -> Result<()> {
-        self.end_offset(FLOODED)?;
+        // Waits for a leader.
+        self.client.list_offset(FLOODED, LATEST, ReadUncommitted)?;
         let batches = PRODUCER_IDS.map(only_batch_of);
         let results = match self.client.produce_each(FLOODED, batches, None) {
             Err(error) if is_retriable(&error) => return Ok(()),
