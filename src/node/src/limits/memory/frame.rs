@@ -94,7 +94,11 @@ impl FrameMemory {
     /// Waits for the memory of the whole frame. A cancelled call changes nothing.
     pub async fn extend(&mut self, memory: &RequestMemory, holder: &Arc<Holder>) {
         if self.lane == Lane::Large {
-            self.held.grow_to(self.length).await;
+            tokio::select! {
+                biased;
+                () = self.held.grow_to(self.length) => {}
+                Some(frame) = memory.pass(holder, self.length) => *self = frame,
+            }
         } else {
             *self = memory.take_for_slow(holder, self.length).await;
         }
@@ -113,6 +117,7 @@ impl FrameMemory {
 mod tests {
     use std::time::Duration;
 
+    use futures::FutureExt;
     use futures::future::join_all;
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
@@ -130,7 +135,8 @@ mod tests {
 
     /// Sends frames that arrive in random pieces. One in twenty is abandoned.
     async fn send(memory: &RequestMemory, mut rng: StdRng, longest: usize) {
-        let holder = Arc::default();
+        let holder = Arc::<Holder>::default();
+        holder.set_name(&format!("User:{}", rng.random_range(0..5)), "");
         let allowance = Allowance::default();
         for _ in 0..3 {
             let length = rng.random_range(READ_BYTES + 1..longest);
@@ -165,6 +171,26 @@ mod tests {
             assert!(all.is_ok(), "seed {seed}");
             assert_eq!((memory.usage().0, memory.partial.used_bytes()), (0, 0));
         }
+    }
+
+    #[test]
+    fn the_large_frames_of_a_distant_producer_pass_those_of_another_application() {
+        let memory = RequestMemory::new(-1);
+        let begin = |principal, length| {
+            let holder = Arc::<Holder>::default();
+            holder.set_name(principal, "");
+            holder.set_brisk(true);
+            turn_slow(&memory, &holder);
+            let frame = memory.take_for_slow(&holder, length).now_or_never()?;
+            Some((holder, frame))
+        };
+        let (holder, mut begun) = begin("User:distant", 2 << 20).unwrap();
+        begun.trim(&memory, &holder, 100_000);
+        let crowd: Vec<_> = std::iter::from_fn(|| begin("User:crowd", 8 << 20)).collect();
+        assert_eq!((crowd.len(), memory.ordinary.used_bytes()), (13, 0));
+        assert!(begun.extend(&memory, &holder).now_or_never().is_some());
+        assert_eq!(memory.usage().0, (13 * 8 + 2) << 20);
+        assert!(begin("User:distant", 8 << 20).is_some());
     }
 
     #[tokio::test(start_paused = true)]

@@ -146,6 +146,14 @@ impl Ledger {
         holdings.map(|holding| (holding.holder.clone(), holding.bytes))
     }
 
+    /// The bytes of the other connections of this holder's application.
+    pub fn sibling_bytes(&self, holder: &Holder) -> usize {
+        let siblings = self.holdings.values().filter(|other| {
+            other.holder.id() != holder.id() && other.holder.application() == holder.application()
+        });
+        siblings.map(|holding| holding.bytes).sum()
+    }
+
     /// Grants a claim if it overtakes nobody by that.
     pub fn try_grant(&mut self, holder: Option<&Arc<Holder>>, bytes: usize) -> bool {
         let capacity = self.capacity;

@@ -5,8 +5,8 @@
 //!
 //! | lane | part | requests |
 //! |---|---|---|
-//! | ordinary | 7/32 | up to 1 MiB, from prompt connections, and from brisk ones while the large lane is full |
-//! | express | 1/32 | the same, from connections that have sent one promptly, when new connections fill the first lane |
+//! | ordinary | 7/32 | up to 1 MiB from prompt connections, and those of brisk ones while the large lane is full |
+//! | express | 1/32 | up to 1 MiB, from connections that have sent one promptly, when new connections fill the first lane |
 //! | large | 3/4 | larger ones, and those of slow connections |
 //!
 //! A request's bytes are held until its last slice is dropped; for a batch, that is when the batch is in the log.
@@ -115,14 +115,27 @@ impl RequestMemory {
         FrameMemory::new(held, length)
     }
 
-    /// A brisk connection need not wait for the frames that crawl through the large lane.
     pub(super) async fn take_for_slow(&self, holder: &Arc<Holder>, length: usize) -> FrameMemory {
-        let may_pass = length <= LARGE_BYTES && holder.may_pass_slow_senders();
         tokio::select! {
             biased;
             held = self.large.take_for(holder, length) => FrameMemory::in_lane(held, length, Lane::Large),
-            held = self.ordinary.take_for(holder, length), if may_pass => FrameMemory::in_lane(held, length, Lane::Passing),
+            Some(frame) = self.pass(holder, length) => frame,
         }
+    }
+
+    /// A brisk connection need not wait for the frames that crawl through the large lane. A large
+    /// frame passes only if its application has little memory, or the crowd would fill both lanes.
+    pub(super) async fn pass(&self, holder: &Arc<Holder>, length: usize) -> Option<FrameMemory> {
+        let is_modest = || {
+            let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
+            let bytes = length + siblings(&self.large) + siblings(&self.ordinary);
+            bytes <= self.ordinary.slow_limit_bytes() / 2
+        };
+        if !holder.may_pass_slow_senders() || length > LARGE_BYTES && !is_modest() {
+            return None;
+        }
+        let held = self.ordinary.take_for(holder, length).await;
+        Some(FrameMemory::in_lane(held, length, Lane::Passing))
     }
 
     pub(super) fn lanes(&self) -> [&Budget; 3] {
