@@ -20,10 +20,8 @@ const MEMORY: Duration = Duration::from_secs(10);
 /// The log may accept any sequence of an unknown producer, so only the note reveals the gap. A quota
 /// or a slow uplink can delay the next batch for as long as its client waits.
 const UNKNOWN_MEMORY: Duration = Duration::from_secs(15 * 60);
-/// Producers that are remembered; above it only the range of their ids is.
+/// Producers that are remembered.
 const MOST: usize = 1000;
-/// A range of ids grows for so long. Old ranges end even while a flood goes on.
-const RANGE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Refused {
@@ -34,20 +32,12 @@ struct Refused {
     until: Instant,
 }
 
-/// The producers that were dropped at [`MOST`].
-#[derive(Clone, Copy, Debug)]
-struct Dropped {
-    lowest_id: i64,
-    highest_id: i64,
-    since: Instant,
-    until: Instant,
-}
-
 /// Batches of one partition that were refused and may be sent again, by producer.
 #[derive(Debug, Default)]
 pub struct Refusals {
     by_producer: Mutex<HashMap<i64, Refused>>,
-    dropped: Mutex<Vec<Dropped>>,
+    /// When the last of the notes would have ended that were dropped at [`MOST`].
+    dropped_until: Mutex<Option<Instant>>,
     any: AtomicBool,
 }
 
@@ -88,35 +78,18 @@ impl Refusals {
         self.any.store(true, Ordering::Release);
     }
 
+    /// Keeps the notes of returning producers, whose retries need them.
     fn make_room(&self, refused: &mut HashMap<i64, Refused>, now: Instant) {
-        let mut ranges = self.dropped.lock().expect("no holder panics");
-        ranges.retain(|range| now <= range.until);
-        refused.retain(|_, one| now <= one.until);
-        // An old producer that keeps retrying would stretch every range, so its note stays.
-        let rank = |id: i64, one: &Refused| (one.sequence <= 0, id);
-        let mut ranks: Vec<_> = refused.iter().map(|(id, one)| rank(*id, one)).collect();
-        ranks.sort_unstable();
-        let Some(&first_dropped) = ranks.get(MOST / 2) else {
-            return;
-        };
-        refused.retain(|&id, one| {
-            if rank(id, one) < first_dropped {
-                return true;
+        let mut dropped_until = self.dropped_until.lock().expect("no holder panics");
+        let mut kept = 0;
+        refused.retain(|_, one| {
+            let stays = one.sequence > 0 && now <= one.until && kept < MOST / 2;
+            if stays {
+                kept += 1;
+            } else {
+                *dropped_until = dropped_until.max(Some(one.until));
             }
-            match ranges.last_mut() {
-                Some(range) if now < range.since + RANGE_PERIOD => {
-                    range.lowest_id = range.lowest_id.min(id);
-                    range.highest_id = range.highest_id.max(id);
-                    range.until = range.until.max(one.until);
-                }
-                _ => ranges.push(Dropped {
-                    lowest_id: id,
-                    highest_id: id,
-                    since: now,
-                    until: one.until,
-                }),
-            }
-            false
+            stays
         });
     }
 
@@ -138,13 +111,16 @@ impl Refusals {
         self.before(header).map(|(_, code)| code)
     }
 
-    /// Whether [`Refusals::of_earlier_batch`] may have missed one.
+    /// Whether [`Refusals::of_earlier_batch`] may have missed one. A producer retries in order, so a
+    /// rejected batch that returns before any earlier one has none.
     pub(super) fn may_have_dropped_earlier_batch(&self, header: &BatchHeader) -> bool {
-        let ranges = self.dropped.lock().expect("no holder panics");
-        ranges.iter().any(|dropped| {
-            header.base_sequence > 0
-                && (dropped.lowest_id..=dropped.highest_id).contains(&header.producer_id)
-                && Instant::now() <= dropped.until
+        let dropped_until = *self.dropped_until.lock().expect("no holder panics");
+        if header.base_sequence <= 0 || dropped_until < Some(Instant::now()) {
+            return false;
+        }
+        let refused = self.by_producer.lock().expect("no holder panics");
+        refused.get(&header.producer_id).is_none_or(|first| {
+            (first.epoch, first.sequence) != (header.producer_epoch, header.base_sequence)
         })
     }
 
@@ -196,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_flood_does_not_keep_an_older_producer_out() {
+    fn a_flood_costs_a_returning_producer_one_retry_and_hides_no_gap() {
         let refusals = Refusals::default();
         let code = ErrorCode::NotEnoughReplicas;
         let batch = |producer_id, sequence| BatchHeader {
@@ -212,12 +188,15 @@ mod tests {
         let returning = batch(700, 5);
         assert!(refusals.may_have_dropped_earlier_batch(&returning));
         refusals.note_unknown(&returning, code);
-        flood(1200..2200);
-        refusals.dropped.lock().unwrap()[0].since -= RANGE_PERIOD;
-        flood(2200..5000);
-        refusals.dropped.lock().unwrap()[0].until -= UNKNOWN_MEMORY;
+        flood(1200..5000);
         assert!(!refusals.may_have_dropped_earlier_batch(&returning));
         assert_eq!(refusals.of_earlier_batch(&batch(700, 6)), Some(code));
+        for round in 5..8 {
+            assert!(refusals.may_have_dropped_earlier_batch(&batch(9, 1)));
+            refusals.note_unknown(&batch(9, 1), code);
+            refusals.note_unknown(&batch(9, 0), code);
+            flood(round * 1000..round * 1000 + 1000);
+        }
     }
 
     #[test]
