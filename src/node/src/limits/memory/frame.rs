@@ -35,6 +35,8 @@ pub struct FrameMemory {
     lane: Lane,
     /// Frames that hold most of the lane in parts could only finish one after the other.
     partial: Option<Held>,
+    /// The turn of a large frame in [`Lane::Passing`].
+    turn: Option<Held>,
 }
 
 impl FrameMemory {
@@ -45,6 +47,7 @@ impl FrameMemory {
             covered_bytes: length,
             lane: Lane::Prompt,
             partial: None,
+            turn: None,
         }
     }
 
@@ -52,6 +55,13 @@ impl FrameMemory {
         Self {
             lane,
             ..Self::new(held, length)
+        }
+    }
+
+    pub(super) fn passing(held: Held, length: usize, turn: Option<Held>) -> Self {
+        Self {
+            turn,
+            ..Self::in_lane(held, length, Lane::Passing)
         }
     }
 
@@ -68,6 +78,7 @@ impl FrameMemory {
                 let is_passing = self.lane == Lane::Passing && holder.may_pass_slow_senders();
                 if !is_passing && arrived_bytes <= self.length / 2 {
                     self.lane = Lane::Prompt;
+                    self.turn = None;
                     self.held.shrink(arrived_bytes);
                     self.covered_bytes = arrived_bytes;
                 }
@@ -75,6 +86,7 @@ impl FrameMemory {
             };
             self.held = held;
             self.lane = Lane::Large;
+            self.turn = None;
         }
         let kept = arrived_bytes + (arrived_bytes / 4).max(READ_BYTES);
         if kept >= self.covered_bytes || !memory.large.inspect(Ledger::is_within_slow_limit) {
@@ -190,7 +202,9 @@ mod tests {
         assert_eq!((crowd.len(), memory.ordinary.used_bytes()), (13, 0));
         assert!(begun.extend(&memory, &holder).now_or_never().is_some());
         assert_eq!(memory.usage().0, (13 * 8 + 2) << 20);
-        assert!(begin("User:distant", 8 << 20).is_some());
+        let _second = begin("User:distant", 8 << 20).unwrap();
+        assert!(begin("User:third", 8 << 20).is_none());
+        assert!(begin("User:third", 1 << 20).is_some());
     }
 
     #[tokio::test(start_paused = true)]

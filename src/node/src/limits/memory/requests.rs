@@ -58,6 +58,8 @@ pub struct RequestMemory {
     pub(super) large: Budget,
     /// Limits the bytes in the large lane that belong to frames with only a part of their memory.
     pub(super) partial: Budget,
+    /// Limits the large frames in the ordinary lane, so that small ones can always pass.
+    passing: Budget,
     /// For the array elements of decoded requests.
     pub elements: Budget,
 }
@@ -72,6 +74,7 @@ impl RequestMemory {
             express: Budget::new(bytes / 32),
             large: Budget::new(bytes - bytes / 4),
             partial: Budget::new(bytes / 3),
+            passing: Budget::new(bytes / 32 * 3),
             elements: Budget::new(ELEMENTS_BYTES),
         }
     }
@@ -124,18 +127,21 @@ impl RequestMemory {
     }
 
     /// A brisk connection need not wait for the frames that crawl through the large lane. A large
-    /// frame passes only if its application has little memory, or the crowd would fill both lanes.
+    /// frame passes only if its application has little of that lane, or the crowd would fill both lanes.
     pub(super) async fn pass(&self, holder: &Arc<Holder>, length: usize) -> Option<FrameMemory> {
-        let is_modest = || {
-            let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
-            let bytes = length + siblings(&self.large) + siblings(&self.ordinary);
-            bytes <= self.ordinary.slow_limit_bytes() / 2
-        };
-        if !holder.may_pass_slow_senders() || length > LARGE_BYTES && !is_modest() {
+        if !holder.may_pass_slow_senders() {
             return None;
         }
+        let mut turn = None;
+        if length > LARGE_BYTES {
+            let siblings = self.large.inspect(|ledger| ledger.sibling_bytes(holder));
+            if length.max(siblings) > self.passing.capacity_bytes() {
+                return None;
+            }
+            turn = Some(self.passing.take(length).await);
+        }
         let held = self.ordinary.take_for(holder, length).await;
-        Some(FrameMemory::in_lane(held, length, Lane::Passing))
+        Some(FrameMemory::passing(held, length, turn))
     }
 
     pub(super) fn lanes(&self) -> [&Budget; 3] {
