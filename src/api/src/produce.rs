@@ -153,6 +153,11 @@ async fn append(
     let origin = match origin {
         Ok(origin) => origin,
         Err(code) => {
+            if code.is_retriable()
+                && let Ok(header) = BatchHeader::decode(&partition.records)
+            {
+                found.refusals.note(&header, code);
+            }
             return fail(
                 code,
                 Some("the transaction does not take the partition".into()),
@@ -189,7 +194,7 @@ async fn append(
             .note(&batch.header, ErrorCode::KafkaStorageError);
         return fail(ErrorCode::KafkaStorageError, Some(message));
     }
-    let records = batch.header.record_count;
+    let header = batch.header;
     let wait = match acks {
         0 => Acks::None,
         1 => Acks::Leader,
@@ -200,11 +205,14 @@ async fn append(
             call.services.node.metrics.produced(
                 &found.topic_partition.topic,
                 bytes,
-                records as u64,
+                header.record_count as u64,
             );
             Outcome::Appending { index, reply }
         }
-        Err(error) => fail(error.code(), Some(error.to_string())),
+        Err(error) => {
+            found.refusals.note(&header, error.code());
+            fail(error.code(), Some(error.to_string()))
+        }
     }
 }
 

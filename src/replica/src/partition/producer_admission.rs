@@ -62,7 +62,7 @@ impl OwnedPartition {
         };
         // Such a log may have forgotten nobody, and the previous leader may have rejected a batch.
         let is_complete = self.log.producers().is_inherited() && self.log.log_start_offset() == 0;
-        let may_be_ahead = refusals.may_have_dropped_earlier_batch(header)
+        let may_be_ahead = refusals.may_have_dropped_earlier_batch(header, self.led_since)
             || is_complete && refusals.explain(header, 0, self.led_since).is_some();
         let message = if may_be_ahead {
             GAP

@@ -29,6 +29,8 @@ struct Refused {
     /// The base sequence of the first refused batch.
     sequence: i32,
     code: ErrorCode,
+    /// The last refusal.
+    at: Instant,
     until: Instant,
 }
 
@@ -59,12 +61,13 @@ impl Refusals {
         let now = Instant::now();
         let mut refused = self.by_producer.lock().expect("no holder panics");
         if refused.len() >= MOST {
-            self.make_room(&mut refused, now);
+            self.make_room(&mut refused);
         }
         let entry = refused.entry(header.producer_id).or_insert(Refused {
             epoch: header.producer_epoch,
             sequence: header.base_sequence,
             code,
+            at: now,
             until: now,
         });
         let is_other = entry.epoch != header.producer_epoch || entry.until < now;
@@ -74,23 +77,18 @@ impl Refusals {
             entry.sequence = header.base_sequence;
             entry.code = code;
         }
+        entry.at = now;
         entry.until = entry.until.max(now + memory);
         self.any.store(true, Ordering::Release);
     }
 
-    /// Keeps the notes of returning producers, whose retries need them.
-    fn make_room(&self, refused: &mut HashMap<i64, Refused>, now: Instant) {
+    /// Drops half of the notes. The latest of returning producers stay, because their retries need them.
+    fn make_room(&self, refused: &mut HashMap<i64, Refused>) {
+        let mut notes: Vec<_> = refused.drain().collect();
+        notes.sort_unstable_by_key(|(_, one)| (one.sequence > 0, one.at));
+        refused.extend(notes.split_off(notes.len() / 2));
         let mut dropped_until = self.dropped_until.lock().expect("no holder panics");
-        let mut kept = 0;
-        refused.retain(|_, one| {
-            let stays = one.sequence > 0 && now <= one.until && kept < MOST / 2;
-            if stays {
-                kept += 1;
-            } else {
-                *dropped_until = dropped_until.max(Some(one.until));
-            }
-            stays
-        });
+        *dropped_until = dropped_until.max(notes.iter().map(|(_, one)| one.until).max());
     }
 
     /// Why a batch is ahead of the sequence that is `expected`, if the expected one was refused here, or may have been
@@ -112,8 +110,12 @@ impl Refusals {
     }
 
     /// Whether [`Refusals::of_earlier_batch`] may have missed one. A producer retries in order, so a
-    /// rejected batch that returns before any earlier one has none.
-    pub(super) fn may_have_dropped_earlier_batch(&self, header: &BatchHeader) -> bool {
+    /// rejected batch that returns to the same leader before any earlier one has none.
+    pub(super) fn may_have_dropped_earlier_batch(
+        &self,
+        header: &BatchHeader,
+        led_since: Instant,
+    ) -> bool {
         let dropped_until = *self.dropped_until.lock().expect("no holder panics");
         if header.base_sequence <= 0 || dropped_until < Some(Instant::now()) {
             return false;
@@ -121,6 +123,8 @@ impl Refusals {
         let refused = self.by_producer.lock().expect("no holder panics");
         refused.get(&header.producer_id).is_none_or(|first| {
             (first.epoch, first.sequence) != (header.producer_epoch, header.base_sequence)
+                || first.at < led_since
+                || first.until < Instant::now()
         })
     }
 
@@ -184,15 +188,17 @@ mod tests {
                 refusals.note_unknown(&batch(id, 0), code);
             }
         };
+        let led_since = Instant::now();
         flood(0..1200);
         let returning = batch(700, 5);
-        assert!(refusals.may_have_dropped_earlier_batch(&returning));
+        assert!(refusals.may_have_dropped_earlier_batch(&returning, led_since));
         refusals.note_unknown(&returning, code);
         flood(1200..5000);
-        assert!(!refusals.may_have_dropped_earlier_batch(&returning));
+        assert!(!refusals.may_have_dropped_earlier_batch(&returning, led_since));
+        assert!(refusals.may_have_dropped_earlier_batch(&returning, Instant::now()));
         assert_eq!(refusals.of_earlier_batch(&batch(700, 6)), Some(code));
         for round in 5..8 {
-            assert!(refusals.may_have_dropped_earlier_batch(&batch(9, 1)));
+            assert!(refusals.may_have_dropped_earlier_batch(&batch(9, 1), led_since));
             refusals.note_unknown(&batch(9, 1), code);
             refusals.note_unknown(&batch(9, 0), code);
             flood(round * 1000..round * 1000 + 1000);
