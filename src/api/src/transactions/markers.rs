@@ -17,6 +17,11 @@ pub async fn write_txn_markers(
     call: &Call,
     request: m::WriteTxnMarkersRequest,
 ) -> m::WriteTxnMarkersResponse {
+    // Such a marker would end no transaction. Kafka fails the whole request with this code.
+    let mut markers = request.markers.iter();
+    if markers.any(|marker| marker.producer_id.0 < 0 || marker.producer_epoch < 0) {
+        return marker_results(&request, || ErrorCode::UnknownServerError);
+    }
     let mut destinations = Vec::new();
     for marker in &request.markers {
         let written = ProducerMarker {
