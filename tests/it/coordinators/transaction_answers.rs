@@ -226,6 +226,7 @@ async fn a_marker_of_another_producer_or_an_old_epoch_ends_no_transaction() {
         ),
         ("t", (id, epoch - 1), 5, ErrorCode::InvalidProducerEpoch),
         ("t", (id, i16::MIN), 5, ErrorCode::InvalidProducerEpoch),
+        ("t", (-1, epoch), 5, ErrorCode::UnknownServerError),
         ("t", (id, epoch), 4, ErrorCode::TransactionCoordinatorFenced),
         // A partition may be in a transaction without a record.
         ("t", (id + 1, epoch), 5, ErrorCode::None),

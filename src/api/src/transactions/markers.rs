@@ -19,7 +19,7 @@ pub async fn write_txn_markers(
 ) -> m::WriteTxnMarkersResponse {
     // Such a marker would end no transaction. Kafka fails the whole request with this code.
     let mut markers = request.markers.iter();
-    if markers.any(|marker| marker.producer_id.0 < 0 || marker.producer_epoch < 0) {
+    if markers.any(|marker| marker.producer_id.0 < 0) {
         return marker_results(&request, || ErrorCode::UnknownServerError);
     }
     let mut destinations = Vec::new();
