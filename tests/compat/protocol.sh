@@ -58,15 +58,24 @@ resets_alike() {
 # The same random requests to a broker and to Apache Kafka; REQUESTS and SEED choose.
 suite_differential() {
     echo "--- the same requests to Strandline and to Kafka"
-    local kafka_port
+    local kafka_port part
+    # One node must hold the internal topics, and no assignment may depend on a timer.
+    local settings=(
+        offsets.topic.num.partitions=3 transaction.state.log.num.partitions=3
+        share.coordinator.state.topic.{num.partitions=3,replication.factor=1,min.isr=1}
+        group.{consumer,share,streams}.assignment.interval.ms=0 group.streams.initial.rebalance.delay.ms=0
+    )
     kafka_port=$(free_port)
-    start_single_kafka peer "$kafka_port" || { echo "Kafka did not start"; return 1; }
-    start_broker offsets.topic.num.partitions=3 || { tail "$WORK/broker.log"; return 1; }
+    start_single_kafka peer "$kafka_port" "${settings[@]}" || { echo "Kafka did not start"; return 1; }
+    start_broker "${settings[@]}" || { tail "$WORK/broker.log"; return 1; }
     wait_for bash -c "(: </dev/tcp/127.0.0.1/$kafka_port)"
     check "offsets of an unknown topic or partition are reset nowhere" resets_alike "127.0.0.1:$kafka_port"
     check "no difference that is not named" python3 "$COMPAT/differential/main.py" "$BOOTSTRAP" "127.0.0.1:$kafka_port" \
         --requests "${REQUESTS:-100000}" --seed "${SEED:-1}" --seconds "${SECONDS_AT_MOST:-3000}"
-    cp "$WORK/out" "$COMPAT/report/differential.txt" 2>/dev/null
+    install -D -m 644 "$WORK/out" "$COMPAT/report/differential.txt"
+    while read -r part; do
+        not_run "differential: $part"
+    done < <(sed -n 's/^NOT RUN //p' "$WORK/out")
     kill "$KAFKA_PID"
     wait "$KAFKA_PID" 2>/dev/null
     check "stops cleanly" stop_broker

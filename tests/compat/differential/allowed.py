@@ -25,13 +25,16 @@ SHOWN_HERE_ONLY = {
     "replica.alter.log.dirs.io.max.bytes.per.second", "server.max.startup.time.ms",
     "share.coordinator.cold.partition.snapshot.interval.ms", "share.coordinator.state.topic.prune.interval.ms",
     "unclean.leader.election.interval.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
+    "allow.everyone.if.no.acl.found", "super.users",
 }
 # Keys of brokers that take their value from a key with a coarser unit.
 OF_ANOTHER_UNIT = {"log.retention.ms", "log.retention.minutes", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms"}
 BROKER, BROKER_LOGGER = 4, 8
 UNKNOWN, CORRUPT, TIMED_OUT, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER, INVALID_RECORD = -1, 2, 7, 19, 45, 87
+UNKNOWN_PARTITION = 3
 MAGIC_AT, CODEC_AT, HEADER = 16, 22, 61
 ADD_RAFT_VOTER = 80
+TELEMETRY = (71, 72)
 
 
 def configs(d):
@@ -43,6 +46,8 @@ def configs(d):
     field = d.path.rpartition(".")[2]
     if d.kafkas == "<absent>" and field == "Configs" and names & {"remote.copy.lag.ms", "remote.copy.lag.bytes"}:
         return "`remote.copy.lag.ms` and `remote.copy.lag.bytes`"
+    if d.kafkas == "<absent>" and field == "Configs" and any(name.startswith("errors.deadletterqueue.") for name in names):
+        return "Kafka 4.3 lacks their `errors.deadletterqueue.` keys"
     if kind == BROKER_LOGGER and field in ("Configs", "Value"):
         return "Loggers have the names of Strandline's modules"
     if names & OF_THE_RUN and kind == BROKER:
@@ -68,6 +73,8 @@ def versions(d):
         return "Kafka's other features have one level each"
     if d.path == ".ApiKeys" and d.ours == "<absent>":
         return "does not advertise absent APIs"
+    if d.path == ".ApiKeys" and d.kafkas == "<absent>" and d.ours["ApiKey"] in TELEMETRY:
+        return "Client metrics need no reporter plug-in"
     if d.path == ".ApiKeys.MaxVersion" and d.around[-1][0]["ApiKey"] == ADD_RAFT_VOTER:
         return "version 1 of `AddRaftVoter`"
     return None
@@ -75,6 +82,11 @@ def versions(d):
 
 def unanswered(d):
     if d.path == "" and d.kafkas in ("closed", "no answer") and isinstance(d.ours, dict):
+        if d.api == "AddPartitionsToTxn" and d.request.get("Transactions") == []:
+            return "AddPartitionsToTxn without transactions"
+        if d.api == "WriteTxnMarkers" and len(d.ours["Markers"]) > 1:
+            if all(p["ErrorCode"] == UNKNOWN_PARTITION for t in d.ours["Markers"][-1]["Topics"] for p in t["Partitions"]):
+                return "WriteTxnMarkers whose last marker has only unknown partitions"
         if d.api == "DescribeAcls" and d.request["PatternTypeFilter"] == 99:
             return "requests to which Kafka does not respond"
         if d.api == "AlterConfigs" and any(r["ResourceType"] == 0 for r in d.request["Resources"]):
@@ -158,7 +170,17 @@ def refused_batches(d):
     return None
 
 
-RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted]
+def first_assignment(d):
+    """Kafka assigns a new share partition one heartbeat, and so one epoch, later."""
+    if d.api != "ShareGroupHeartbeat" or d.request["MemberEpoch"] != 0 or d.path not in (".MemberEpoch", ".Assignment.TopicPartitions"):
+        return None
+    ours, kafkas = ({t["TopicId"] for t in (side["Assignment"] or {}).get("TopicPartitions", [])} for side in d.around[0])
+    if ours > kafkas and (d.path != ".MemberEpoch" or d.ours == d.kafkas + 1):
+        return "A share member's first heartbeat waits for the partitions' state"
+    return None
+
+
+RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted, first_assignment]
 # Differences of two runs rather than of two brokers.
 OF_RUNS = {"a setting of the run"}
 

@@ -24,6 +24,7 @@ NAMES = ("Name", "TopicName", "Topic", "TopicId", "GroupId", "Key", "Transaction
 UUID_TEXT = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 ABSENT = "<absent>"
 LOG_APPEND_TIME, GZIP = 8, 1
+CONTROL = 0x20
 # Producers' timestamps are older or newer.
 OF_THE_RUN = EPOCH + 1_000_000, FAR_FUTURE
 
@@ -45,6 +46,14 @@ class Difference(NamedTuple):
         """Differences of one kind are reported together."""
         exact = self.path.endswith("Code")
         return self.api, self.path, shown(self.ours, exact), shown(self.kafkas, exact)
+
+    def may_change_state(self):
+        """False for a text, for two rejections, and for an entry that names no partition."""
+        if self.path.endswith("ErrorCode"):
+            return not all(isinstance(code, int) and code > 0 for code in (self.ours, self.kafkas))
+        if self.kafkas == ABSENT and isinstance(self.ours, dict):
+            return any(topic.get("Partitions") != [] for topic in self.ours.get("Topics", [self.ours]))
+        return self.path.rpartition(".")[2] not in TEXTS
 
     def name(self):
         """The names of the entries around the place."""
@@ -113,6 +122,9 @@ def batches(raw):
         if attributes & LOG_APPEND_TIME:
             batch[17:21] = bytes(4)
             batch[35:43] = bytes(8)
+        if attributes & CONTROL:
+            batch[17:21] = bytes(4)
+            batch[27:43] = bytes(16)
         if attributes & 7 == GZIP:
             batch[8:12] = batch[17:21] = bytes(4)
             batch[61:] = gzip.decompress(batch[61:])

@@ -9,6 +9,7 @@ TOPICS = ["one", "three", "stamped", "compact", "tiny"]
 # Created, changed and deleted while a run goes on.
 SPARE = ["spare-0", "spare-1", "spare-2"]
 ABSENT = ["absent", "bad name", "", "."]
+WORDS = ["", "x", "name"]
 CONFIGS = {
     "retention.ms": ["-1", "9000000000000", "abc", "-2", ""],
     "cleanup.policy": ["delete", "compact", "compact,delete", "shred"],
@@ -67,8 +68,17 @@ class Generator:
         pool = self.random.choices([TOPICS, SPARE, ABSENT], [8, 3, 1])[0]
         return self.random.choice(pool)
 
+    def all_groups(self):
+        return [self.group, f"{self.group}-share", f"{self.group}-any", ""]
+
     def groups(self):
-        return self.random.choices([self.group, "nobody", ""], [12, 2, 1])[0]
+        """Share groups have an id of their own, because they reject the other requests. All types meet in a third group."""
+        if "ShareGroupState" in self.api:
+            # Each group coordinator chooses its own state epochs, so these requests avoid its groups.
+            return self.random.choices([f"{self.group}-state", ""], [14, 1])[0]
+        if self.api in ("DeleteGroups", "DescribeGroups"):
+            return self.random.choices(self.all_groups(), [9, 3, 2, 1])[0]
+        return self.random.choices(self.all_groups(), [0, 12, 2, 1] if "Share" in self.api else [12, 0, 2, 1])[0]
 
     def member(self):
         known = [MemberId(f"m{n}") for n in range(max(0, self.members - 2), self.members)]
@@ -123,7 +133,7 @@ class Generator:
         pick = self.random.choice
         if field.entity == "topicName" or name in ("Topic", "TopicName"):
             return self.topic()
-        if field.entity == "groupId" or name in ("Groups", "GroupsNames", "Key", "CoordinatorKeys"):
+        if field.entity == "groupId" or name in ("GroupId", "Groups", "GroupsNames", "Key", "CoordinatorKeys"):
             return self.groups()
         pools = {
             "MemberId": lambda: self.member(),
@@ -143,7 +153,7 @@ class Generator:
         }
         if name in pools:
             return pools[name]()
-        return pick(["", "x", "name"])
+        return pick(WORDS)
 
     def number(self, field, name):
         pick = self.random.choice
@@ -186,6 +196,9 @@ class Generator:
             "ResponsePartitionLimit": [2000, 1, 2, 0, -1],
             "SessionTimeoutMs": [30_000],
             "MatchType": [0, 1, 2, 3],
+            "TransactionVersion": [0, 1, 2],
+            "Mechanism": [1, 1, 2, 0],
+            "Iterations": [4096, 4096, 16384, 4095, 16385],
             "Port": [0, 9092],
         }
         if name in pools:
@@ -202,6 +215,33 @@ class Generator:
         value["TransactionalId"] = None
         if version >= 3:
             value["ProducerId"], value["ProducerEpoch"] = self.random.choice([(-1, -1), (-1, -1), (5, 0), (-1, 3)])
+
+    def fix_AddPartitionsToTxn(self, value, version):
+        # A request names each transactional id once. ASKED_ONCE has the empty list.
+        if "Transactions" in value:
+            by_id = {entry["TransactionalId"]: entry for entry in value["Transactions"]}
+            value["Transactions"] = list(by_id.values()) or [{"TransactionalId": "x", "Topics": [{"Name": "one", "Partitions": [0]}]}]
+
+    def fix_WriteTxnMarkers(self, value, version):
+        # ASKED_ONCE has the requests with two markers, with negative numbers, and for the topic with LogAppendTime.
+        value["Markers"] = value["Markers"][:1]
+        for marker in value["Markers"]:
+            marker.update(ProducerId=self.random.choice([0, 1]), ProducerEpoch=self.random.choice([0, 1, 2]))
+            marker["Topics"] = [topic for topic in marker["Topics"] if topic["Name"] != "stamped"]
+
+    def fix_ConsumerGroupHeartbeat(self, value, version):
+        # No member may be fenced by a timer within its episode.
+        value["RebalanceTimeoutMs"] = self.random.choice([300_000, 300_000, 300_000, -1])
+        if self.random.random() < 0.8:
+            value["ServerAssignor"] = self.random.choice([None, "uniform", "range"])
+            value["TopicPartitions"] = []
+            value["InstanceId"] = value["RackId"] = value["SubscribedTopicRegex"] = None
+
+    def fix_DescribeShareGroupOffsets(self, value, version):
+        # Kafka retries a partition beyond the topic's last for over 20 seconds. ASKED_ONCE has such a request.
+        for group in value["Groups"]:
+            for topic in group["Topics"] or []:
+                topic["Partitions"] = [min(index, 2 if topic["TopicName"] == "three" else 0) for index in topic["Partitions"]]
 
     def fix_Metadata(self, value, version):
         # Kafka fails a request without an id and without a name, and ids before version 12, as a whole.

@@ -21,18 +21,31 @@ from shapes import Codec
 from state import both
 
 CHANGES_TOPICS = {"CreateTopics", "DeleteTopics", "CreatePartitions", "AlterConfigs", "IncrementalAlterConfigs"}
-CHANGES = CHANGES_TOPICS | {
-    "Produce", "DeleteRecords", "JoinGroup", "SyncGroup", "LeaveGroup", "OffsetCommit", "OffsetDelete", "DeleteGroups",
-    "AlterClientQuotas", "AlterPartitionReassignments", "InitProducerId", "Heartbeat",
-}
 # A difference in the answers to these leaves topics that are not the same.
-CHANGES_STATE = CHANGES - {"InitProducerId", "Heartbeat", "SyncGroup"}
+CHANGES_STATE = CHANGES_TOPICS | {"Produce", "DeleteRecords", "AlterPartitionReassignments", "WriteTxnMarkers"}
+# A difference in the responses to these requests leaves different groups. The next episode has new groups.
+CHANGES_GROUPS = {
+    "JoinGroup", "LeaveGroup", "OffsetCommit", "OffsetDelete", "DeleteGroups", "TxnOffsetCommit", "ConsumerGroupHeartbeat",
+    "StreamsGroupHeartbeat", "ShareGroupHeartbeat", "ShareFetch", "ShareAcknowledge", "AlterShareGroupOffsets", "DeleteShareGroupOffsets",
+    "InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState",
+}
+CHANGES = CHANGES_STATE | CHANGES_GROUPS | {
+    "SyncGroup", "Heartbeat", "AlterClientQuotas", "AlterUserScramCredentials", "InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn",
+    "EndTxn",
+}
 # How often an API is asked, beside twice for the others.
 WEIGHTS = {"JoinGroup": 1, "CreateTopics": 1, "DeleteTopics": 1, "CreatePartitions": 1, "AlterConfigs": 1, "DescribeConfigs": 1,
            "IncrementalAlterConfigs": 1, "Produce": 5, "Fetch": 4, "OffsetCommit": 4, "OffsetFetch": 3, "ListOffsets": 4}
 EPISODE = 100
+TOPICS_LAST_REQUESTS = 2000
 # Answers that differ are asked for again so long: a broker may not have heard of a change.
 ASKED_AGAIN_SECONDS = 0.3
+NOT_REACHED = [
+    "AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and EndTxn beyond their errors: no request initializes a transactional id",
+    "ShareFetch and ShareAcknowledge with records: no generated member follows its share session",
+    "StreamsGroupHeartbeat beyond its errors: the generator builds no valid join",
+    "the delegation token APIs beyond their errors: the listeners have no authentication",
+]
 
 
 def apis(peers, names):
@@ -52,14 +65,32 @@ def apis(peers, names):
             print(f"only Kafka has {names[key]}")
         elif list(ours[key]) != list(kafkas[key]):
             print(f"{names[key]}: versions {ours[key]} here, {kafkas[key]} in Kafka")
+    for key in sorted(ours.keys() - kafkas.keys()):
+        print(f"NOT RUN {names[key]}: this Kafka node does not advertise the API")
+    for part in NOT_REACHED:
+        print(f"NOT RUN {part}")
     return shared
 
 
-# Requests that Kafka does not answer: it would take minutes to wait for many of them.
+def marker(producer_id, epoch, topic):
+    return {"ProducerId": producer_id, "ProducerEpoch": epoch, "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}
+
+
+# Requests that Kafka does not answer, or after which the logs differ: it would take minutes to wait for many of them.
 ASKED_ONCE = [
     ("AlterConfigs", 2, {"Resources": [{"ResourceType": kind, "ResourceName": "one", "Configs": []} for kind in (0, 3)]}),
     ("Produce", 9, {"Acks": -1, "TimeoutMs": 1000, "TopicData": [{"Name": "one", "PartitionData": [{"Index": 0, "Records": None}]}]}),
     ("DescribeAcls", 3, {"ResourceTypeFilter": 2, "PatternTypeFilter": 99, "Operation": 2, "PermissionType": 3}),
+    ("AddPartitionsToTxn", 5, {"Transactions": []}),
+    ("DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": "nobody", "Topics": [{"TopicName": "one", "Partitions": [1]}]}]}),
+    ("WriteTxnMarkers", 1, {"Markers": [marker(2, 0, "one"), marker(3, 0, "absent")]}),
+    # The fetch compares the marker's timestamp type.
+    ("WriteTxnMarkers", 1, {"Markers": [marker(2, 0, "stamped")]}),
+    ("Fetch", 12, {"Topics": [{"Topic": "stamped", "Partitions": [{"FetchOffset": 10, "PartitionMaxBytes": 1000}]}]}),
+    # Kafka fails these markers. They come last, because a broker that appends them has another log afterwards.
+    ("WriteTxnMarkers", 1, {"Markers": [marker(-1, 0, "one")]}),
+    ("WriteTxnMarkers", 1, {"Markers": [marker(4, -1, "one")]}),
+    ("WriteTxnMarkers", 2, {"Markers": [{**marker(5, 0, "one"), "TransactionVersion": -1}]}),
 ]
 ASKED_ONCE_SECONDS = 3
 
@@ -72,13 +103,14 @@ class Run:
         self.peers = [Peer("ours", options.ours, self.codec), Peer("kafka", options.kafka, self.codec)]
         self.versions = apis(self.peers, self.codec.names)
         self.generator = generate.Generator(random.Random(options.seed))
+        self.seed = options.seed
         only = options.only and options.only.split(",")
         self.keys = [key for key in sorted(self.versions) if self.versions[key] and (only is None or self.codec.names[key] in only)]
         self.found, self.named, self.asked = {}, collections.Counter(), collections.Counter()
         # Topics whose records were not the same although no answers had differed.
         self.apart = {}
         self.number = self.episode = 0
-        self.ends_at = 0
+        self.ends_at = self.topics_end_at = 0
         # Requests of this episode changed one broker and not the other.
         self.differed = False
 
@@ -87,18 +119,23 @@ class Run:
         if self.episode and not self.differed:
             for topic, what in state.ran_apart(self.peers).items():
                 self.apart.setdefault(topic, []).append((self.number, what))
-        if self.differed or self.episode % 20 == 0:
+                self.differed = True
+        if self.differed or self.number >= self.topics_end_at:
             state.begin_again(self.peers)
+            self.topics_end_at = self.number + TOPICS_LAST_REQUESTS
+        state.delete_groups(self.peers, self.generator.all_groups())
         self.differed = False
         self.episode += 1
         self.ends_at = self.number + EPISODE
-        self.generator.group, self.generator.members = f"group-{self.episode}", 0
+        self.generator.group, self.generator.members = f"group-{self.seed}-{self.episode}", 0
         for peer in self.peers:
             peer.members.clear()
 
     def step(self):
         """One request."""
         self.number += 1
+        # Two builds get the same requests, even if their episodes end at different requests.
+        self.generator.random.seed(f"{self.seed}-{self.number}")
         key = self.generator.random.choices(self.keys, [WEIGHTS.get(self.codec.names[k], 2) for k in self.keys])[0]
         api, version = self.codec.names[key], self.generator.random.choice(self.versions[key])
         value = self.generator.request(self.codec.messages, api, key, version)
@@ -114,8 +151,27 @@ class Run:
         self.note(api, shown, all_differences)
         if api in CHANGES_TOPICS:
             state.settle(self.peers)
+        if api == "AlterUserScramCredentials":
+            if any(d.may_change_state() for d in all_differences) or self.users_differ(api, value):
+                state.delete_users(self.peers)
+        if api == "AlterShareGroupOffsets" and self.number < self.ends_at:
+            # Equal responses can leave a group on one broker only. Later requests would differ for that reason.
+            shown, found = self.ask(16, "ListGroups", 5, {})
+            self.note(api, shown, [d._replace(api=f"{api}, then ListGroups", request=value) for d in found])
+
+    def users_differ(self, api, value):
+        """Compares the credentials after a request, because a rejected request must not change them."""
+        deadline = time.time() + state.SETTLES_IN_SECONDS
+        while True:
+            shown, found = self.ask(50, "DescribeUserScramCredentials", 0, {"Users": None})
+            found = [d._replace(api=f"{api}, then {d.api}", request=value) for d in found if d.may_change_state()]
+            if not found or time.time() > deadline:
+                self.note(api, shown, found)
+                return bool(found)
+            time.sleep(0.02)
 
     def ask_once(self):
+        state.begin_again(self.peers)
         keys = {name: key for key, name in self.codec.names.items()}
         for api, version, value in ASKED_ONCE:
             for peer in self.peers:
@@ -131,19 +187,19 @@ class Run:
                 self.named[reason] += 1
             else:
                 self.found.setdefault(difference.kind(), []).append((self.number, difference, shown))
-            if api in CHANGES_STATE:
-                self.differed = True
+            if api in CHANGES_STATE | CHANGES_GROUPS and difference.may_change_state():
+                self.differed |= api in CHANGES_STATE
                 self.ends_at = self.number
 
     def ask(self, key, api, version, value):
         """Both answers, and what they differ in."""
         answers = both(self.peers, key, version, value)
-        if api == "JoinGroup":
+        if api == "JoinGroup" or api == "ConsumerGroupHeartbeat" and value["MemberId"] == "":
             self.learn_members(answers)
         if api == "ListGroups":
             # Members of the groups before expire meanwhile.
             for answer in answers:
-                answer["Groups"] = [g for g in answer["Groups"] if g["GroupId"] == self.generator.group]
+                answer["Groups"] = [g for g in answer["Groups"] if g["GroupId"] in self.generator.all_groups()]
         shown = [compare.plain(answer, peer) for answer, peer in zip(answers, self.peers)]
         found = [compare.Difference(api, version, path, ours, kafkas, value, around)
                  for path, ours, kafkas, around in compare.differences(*shown)]

@@ -71,7 +71,7 @@ class Peer:
         if isinstance(value, list):
             return [self.own(item) for item in value]
         if isinstance(value, TopicId):
-            return self.topics.get(value.topic, uuid.uuid5(uuid.NAMESPACE_DNS, value.topic))
+            return self.topics.setdefault(value.topic, uuid.uuid5(uuid.NAMESPACE_DNS, value.topic))
         if isinstance(value, MemberId):
             return self.members.get(value.name, value.name)
         return value

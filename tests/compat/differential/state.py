@@ -7,6 +7,7 @@ import allowed
 import batches
 import compare
 import generate
+from peer import TopicId
 
 # Brokers hear of topics and settings by replication.
 SETTLES_IN_SECONDS = 2
@@ -15,6 +16,8 @@ APPLIES_IN_SECONDS = 0.02
 CONFIGS = {"stamped": {"message.timestamp.type": "LogAppendTime"}, "compact": {"cleanup.policy": "compact"},
            "tiny": {"max.message.bytes": "300"}}
 LATEST, EARLIEST = -1, -2
+# COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
+NO_COORDINATOR = (14, 15, 16)
 
 
 def both(peers, key, version, value):
@@ -56,18 +59,44 @@ def produce(peer, data):
 
 
 def make_coordinators(peers):
-    """Makes the topic of positions, and waits until it is led and there are producer ids."""
+    """Makes the topics of the three coordinators, and waits until they are loaded and there are producer ids."""
     deadline = time.time() + 60
     no_id = {"TransactionalId": None, "TransactionTimeoutMs": 1000, "ProducerId": -1, "ProducerEpoch": -1}
-    asked = [(10, 2, {"Key": "group-0", "KeyType": 0})]
+    keys = ["group-0", "transaction", "group-0:AAAAAAAAQACAAAAAAAAAAg:0"]
+    asked = [(10, 6, {"CoordinatorKeys": [key], "KeyType": kind}) for kind, key in enumerate(keys)]
+    asked += [(65, 0, {"TransactionalIds": [f"transaction-{n}" for n in range(20)]})]
+    absent = [{"TopicId": TopicId("absent"), "Partitions": [{"Partition": n} for n in range(20)]}]
+    asked += [(87, 0, {"GroupId": "group-0", "Topics": absent})]
     asked += [(9, 7, {"GroupId": f"group-{n}", "Topics": None, "RequireStable": False}) for n in range(20)]
     # Two, because the first id is 0.
     asked += [(22, 4, no_id)] * 2
     for request in asked:
-        while any(answer["ErrorCode"] for answer in both(peers, *request)):
+        while lacks_coordinator(both(peers, *request)):
             if time.time() > deadline:
-                sys.exit("no coordinator")
+                sys.exit(f"no coordinator for {request}")
             time.sleep(0.2)
+
+
+def lacks_coordinator(value):
+    if isinstance(value, dict):
+        return value.get("ErrorCode") in NO_COORDINATOR or lacks_coordinator(list(value.values()))
+    return isinstance(value, list) and any(map(lacks_coordinator, value))
+
+
+def delete_groups(peers, names):
+    """Deletes the groups without members, and closes the connections, which ends their share sessions."""
+    both(peers, 42, 2, {"GroupsNames": names})
+    for peer in peers:
+        peer.close()
+
+
+def delete_users(peers):
+    """Deletes all SCRAM credentials. Kafka accepts one change for each user in a request."""
+    for mechanism in (1, 2):
+        both(peers, 51, 0, {"Deletions": [{"Name": name, "Mechanism": mechanism} for name in generate.WORDS]})
+    deadline = time.time() + SETTLES_IN_SECONDS
+    while any(answer["Results"] for answer in both(peers, 50, 0, {"Users": None})) and time.time() < deadline:
+        time.sleep(0.01)
 
 
 def delete_topics(peers, names):
