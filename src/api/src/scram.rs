@@ -107,9 +107,9 @@ pub async fn alter_user_scram_credentials(
             }
         });
     }
-    for new in request.upsertions {
+    for new in &request.upsertions {
         let user = new.name.to_string();
-        add(new.name, new.mechanism, &|mechanism| ScramChange {
+        add(new.name.clone(), new.mechanism, &|mechanism| ScramChange {
             user: user.clone(),
             mechanism,
             credential: Some(credential(
@@ -119,6 +119,13 @@ pub async fn alter_user_scram_credentials(
                 new.iterations,
             )),
         });
+    }
+    // Anybody can compute the keys of an empty secret.
+    let upsertions = request.upsertions.iter();
+    for new in upsertions.filter(|new| new.salted_password.is_empty()) {
+        let reason = "The salted password must not be empty";
+        let failure = (ErrorCode::UnacceptableCredential, reason.into());
+        outcomes.insert(new.name.to_string(), Err(failure));
     }
     // A user's changes are made together or not at all.
     changes.retain(|change| matches!(outcomes.get(&*change.user), Some(Ok(()))));

@@ -5,6 +5,7 @@ mod audit;
 mod certificates;
 mod console;
 mod controllers;
+mod credentials;
 mod dynamic;
 mod key_stores;
 mod least_privilege;

@@ -165,32 +165,6 @@ async fn bad_logins_are_refused_slowly_and_logged_briefly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn iterations_of_scram_stay_within_their_bounds() {
-    let broker = start_with_users(&[]).await;
-    let mut admin = connection_of(&broker, "admin").await;
-    for iterations in [-1, 0, 4095, 4096, 16_384, 16_385, i32::MAX] {
-        let credential =
-            m::alter_user_scram_credentials_request::ScramCredentialUpsertion::default()
-                .with_name(text("carol"))
-                .with_mechanism(1)
-                .with_iterations(iterations)
-                .with_salt(vec![1; 16].into())
-                .with_salted_password(vec![2; 32].into());
-        let request =
-            m::AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
-        let answer: m::AlterUserScramCredentialsResponse = admin
-            .call(ApiKey::AlterUserScramCredentials, 0, &request)
-            .await
-            .unwrap();
-        assert_eq!(
-            answer.results[0].error_code == 0,
-            (4096..=16_384).contains(&iterations),
-            "{iterations}"
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_sends_nothing_on_an_idle_connection_whose_session_has_expired() {
     let users = r#"a.PlainLoginModule required username="idler" password="p" user_idler="p";"#;
     let properties = [

@@ -1,6 +1,6 @@
 //! Access control entries, credentials and delegation tokens at run time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 use strandline_types::acl::{Acl, AclFilter};
@@ -51,10 +51,9 @@ pub(super) fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> Decisi
     }
 }
 
-/// Changes credentials, each for itself, in the words of Kafka.
+/// Changes credentials. If one change is rejected, no change of its user is made.
 pub(super) fn alter_scram(image: &ClusterImage, changes: Vec<ScramChange>) -> Decision {
-    let mut records = Vec::new();
-    let decide = |change: ScramChange| {
+    let check = |change: &ScramChange| {
         let known = image
             .security
             .scram_credential(&change.user, change.mechanism);
@@ -73,6 +72,17 @@ pub(super) fn alter_scram(image: &ClusterImage, changes: Vec<ScramChange>) -> De
                 return Err(Refusal::UnacceptableCredential(reason.into()));
             }
             _ => {}
+        }
+        Ok(())
+    };
+    let rejected: BTreeMap<String, Refusal> = changes
+        .iter()
+        .filter_map(|change| Some((change.user.clone(), check(change).err()?)))
+        .collect();
+    let mut records = Vec::new();
+    let decide = |change: ScramChange| {
+        if let Some(refusal) = rejected.get(&change.user) {
+            return Err(refusal.clone());
         }
         records.push(MetadataRecord::ScramCredential {
             user: change.user,
