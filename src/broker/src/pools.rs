@@ -7,16 +7,19 @@ use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_remote::Tier;
 use strandline_services::coordinators::memory_pools;
 
-use crate::admin::http::Pages;
 use crate::network::SocketServer;
 
 /// Runs for each scrape and each report. A name is a metric's label, so no two pools share one.
-pub(crate) fn pools(broker: &Services, sockets: &SocketServer, pages: &Pages) -> Vec<PoolUsage> {
+pub(crate) fn pools(
+    broker: &Services,
+    sockets: &SocketServer,
+    http_responses: PoolUsage,
+) -> Vec<PoolUsage> {
     let mut pools = Vec::new();
     pools.extend(broker.memory.pools());
     pools.extend(broker.node.lanes.pools());
     pools.extend(sockets.pools());
-    pools.push(pages.response_pool());
+    pools.push(http_responses);
     pools.push(broker.listeners.handshake_usage());
     pools.extend(broker.fetch_sessions.pools());
     pools.extend(memory_pools(&broker.memory.groups));

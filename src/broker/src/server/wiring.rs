@@ -219,8 +219,8 @@ impl Components {
         let http = Arc::downgrade(pages);
         handler.services().node.list_pools_with(move || {
             let sockets = sockets.upgrade()?;
-            let pages = http.upgrade()?;
-            Some(pools(sockets.handler.services(), &sockets, &pages))
+            let responses = http.upgrade()?.response_pool();
+            Some(pools(sockets.handler.services(), &sockets, responses))
         });
         let reconfigurer = Arc::new(Reconfigurer {
             server: socket_server.clone(),
