@@ -225,14 +225,19 @@ mod tests {
             }),
         };
         let mut image = ClusterImage::default();
-        let changes = [Some(4096), Some(1), Some(1 << 20), None];
-        let changes = changes.map(|iterations| change("a", iterations));
+        let changes = [
+            change("a", Some(4096)),
+            change("b", Some(4096)),
+            change("b", Some(1)),
+            change("c", Some(1 << 20)),
+            change("d", None),
+        ];
         let decision = alter_scram(&image, changes.to_vec());
         let Answer::Results(results) = decision.answer else {
             panic!("{:?}", decision.answer);
         };
         let taken: Vec<bool> = results.iter().map(Result::is_ok).collect();
-        assert_eq!(taken, [true, false, false, false]);
+        assert_eq!(taken, [true, false, false, false, false]);
         decision.records.into_iter().for_each(|r| image.apply(r));
         let removed = alter_scram(&image, vec![change("a", None)]);
         removed.records.into_iter().for_each(|r| image.apply(r));
