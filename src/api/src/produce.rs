@@ -79,6 +79,7 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
         for partition in topic.partitions {
             let index = partition.index;
             let outcome = if let Some((code, message)) = admission.refused {
+                note_rejection(&call, &topic.topic, &partition, code);
                 let message = Some(message.to_owned());
                 Outcome::Failed(ProducePartitionResponse::error(index, code, message))
             } else {
@@ -99,6 +100,19 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
         answer
     }
     .boxed())
+}
+
+/// Keeps the producer's next batch from overtaking one whose whole request is rejected.
+fn note_rejection(call: &Call, topic: &TopicKey, partition: &ProducePartition, code: ErrorCode) {
+    if code.is_retriable()
+        && let Ok(header) = BatchHeader::decode(&partition.records)
+        && call.authorize(AclOperation::Write, topic).is_ok()
+        && let Ok(found) = find(call, topic, partition.index)
+    {
+        found
+            .refusals
+            .note_unknown(&header, code, call.peer.connection_id());
+    }
 }
 
 /// Appends one batch of the broker's own, as with `acks=all`.
@@ -200,7 +214,8 @@ async fn append(
         1 => Acks::Leader,
         _ => Acks::All,
     };
-    match found.append(vec![batch], wait).await {
+    let connection = call.peer.connection_id();
+    match found.append_from(connection, vec![batch], wait).await {
         Ok(reply) => {
             call.services.node.metrics.produced(
                 &found.topic_partition.topic,

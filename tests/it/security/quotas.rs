@@ -8,6 +8,8 @@ use strandline_wire::ApiKey;
 use strandline_wire::ErrorCode;
 
 use super::*;
+use crate::coordinators::open_transactions::batch;
+use crate::replica::log_starts::delete_records;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_is_throttled_by_the_most_specific_quota_and_named_in_the_metrics() {
@@ -88,6 +90,43 @@ async fn neither_large_batches_nor_new_connections_escape_a_quota() {
         fetched.push(records.as_ref().map_or(0, bytes::Bytes::len) / 1000);
     }
     assert_eq!(fetched, [900, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_batch_overtakes_one_that_a_quota_has_rejected() {
+    let broker = start_with_users(&[("allow.everyone.if.no.acl.found", "true")]).await;
+    let mut admin = client_of(&broker, "admin").await;
+    admin.create_topic("t", 1, &[]).await.unwrap();
+    alter_configs(&broker, "--user alice --add-config producer_byte_rate=1000").await;
+    let send = async |user: &str, request: m::ProduceRequest| {
+        let mut connection = connection_of(&broker, user).await;
+        let response: m::ProduceResponse =
+            connection.call(ApiKey::Produce, 9, &request).await.unwrap();
+        let result = &response.responses[0].partition_responses[0];
+        (
+            ErrorCode::from_code(result.error_code).unwrap(),
+            result.base_offset,
+        )
+    };
+    assert_eq!(
+        send("alice", produce_of("t", 900_000)).await,
+        (ErrorCode::None, 0)
+    );
+    // A log that starts above 0 accepts any sequence of an unknown producer.
+    delete_records(&mut connection_of(&broker, "admin").await, "t", 0, 1).await;
+    // Bob stands for the same producer after its throttle.
+    for (user, sequence, expected) in [
+        ("alice", 0, (ErrorCode::RequestTimedOut, -1)),
+        ("bob", 1, (ErrorCode::RequestTimedOut, -1)),
+        ("bob", 0, (ErrorCode::None, 1)),
+        ("bob", 1, (ErrorCode::None, 2)),
+    ] {
+        let mut batch = batch(7, 0, sequence);
+        batch.is_transactional = false;
+        let mut request = produce_of("t", 0);
+        request.topic_data[0].partition_data[0].records = Some(batch.build());
+        assert_eq!(send(user, request).await, expected, "{user}, {sequence}");
+    }
 }
 
 async fn start() -> TestBroker {

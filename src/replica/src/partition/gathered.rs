@@ -4,13 +4,21 @@ use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
 use super::handle::{Acks, AppendReply, PartitionError};
+use super::refusals::ConnectionId;
 
 /// Appends of one drain that go to the same partition.
 #[derive(Default)]
 pub(super) struct Gathered {
     pub batches: Vec<ValidatedBatch>,
-    /// How many of the batches belong to each request.
-    pub requests: Vec<(usize, Acks, oneshot::Sender<AppendReply>)>,
+    pub requests: Vec<AppendRequest>,
+}
+
+pub(super) struct AppendRequest {
+    /// How many of the batches belong to this request.
+    pub count: usize,
+    pub acks: Acks,
+    pub connection: ConnectionId,
+    pub reply: oneshot::Sender<AppendReply>,
 }
 
 impl Gathered {
@@ -18,21 +26,21 @@ impl Gathered {
     pub fn split_by_acks(self) -> (Self, Self) {
         let (mut all, mut others) = (Self::default(), Self::default());
         let mut batches = self.batches.into_iter();
-        for (count, acks, reply) in self.requests {
-            let to = if acks == Acks::All {
+        for request in self.requests {
+            let to = if request.acks == Acks::All {
                 &mut all
             } else {
                 &mut others
             };
-            to.batches.extend(batches.by_ref().take(count));
-            to.requests.push((count, acks, reply));
+            to.batches.extend(batches.by_ref().take(request.count));
+            to.requests.push(request);
         }
         (all, others)
     }
 
     /// Answers every request with `error`.
     pub fn fail(self, error: &PartitionError) {
-        for (count, _, reply) in self.requests {
+        for AppendRequest { count, reply, .. } in self.requests {
             let results = (0..count).map(|_| Err(error.clone())).collect();
             let _ = reply.send(AppendReply {
                 results,

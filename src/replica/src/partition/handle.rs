@@ -27,7 +27,7 @@ use super::lost_records::LostRecords;
 use super::open_transactions::OpenTransactions;
 use super::owned::OwnedPartition;
 use super::owner::Owner;
-use super::refusals::Refusals;
+use super::refusals::{ConnectionId, NO_CONNECTION, Refusals};
 use super::relocate::Move;
 use super::shard::ShardMessage;
 use super::watch::{WaitingFollower, Watch, Watchers};
@@ -494,7 +494,18 @@ impl Partition {
         batches: Vec<ValidatedBatch>,
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        self.send_append(None, batches, acks).await
+        self.append_from(NO_CONNECTION, batches, acks).await
+    }
+
+    /// As [`Partition::append`], for the batches of a client.
+    #[doc(hidden)]
+    pub async fn append_from(
+        &self,
+        connection: ConnectionId,
+        batches: Vec<ValidatedBatch>,
+        acks: Acks,
+    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
+        self.send_append(connection, None, batches, acks).await
     }
 
     /// As [`Partition::append`], for batches that derive from state of one leader epoch. They are
@@ -505,11 +516,13 @@ impl Partition {
         batches: Vec<ValidatedBatch>,
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        self.send_append(Some(leader_epoch), batches, acks).await
+        self.send_append(NO_CONNECTION, Some(leader_epoch), batches, acks)
+            .await
     }
 
     async fn send_append(
         &self,
+        connection: ConnectionId,
         leader_epoch: Option<LeaderEpoch>,
         batches: Vec<ValidatedBatch>,
         acks: Acks,
@@ -528,6 +541,7 @@ impl Partition {
             leader_epoch,
             batches,
             acks,
+            connection,
             reply,
         };
         self.owner

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::acks::WaitingAppends;
 use super::deletions::WaitingDeletions;
 use super::flusher::{FlushFailed, FlushQueue, FlushRequest};
-use super::gathered::Gathered;
+use super::gathered::{AppendRequest, Gathered};
 use super::handle::{Acks, AppendReply, FetchedRecords, Partition, PartitionError};
 use super::leadership::{Followed, IsrRequest, ReplicaState};
 use super::owner::WeakOwner;
@@ -242,8 +242,8 @@ impl OwnedPartition {
             self.refuse(refused, &not_enough_replicas(ErrorCode::NotEnoughReplicas));
             others
         };
-        let rejected = self.admit_producers(&mut appends.batches);
-        let is_early = |(_, acks, _): &(_, Acks, _)| *acks == Acks::Leader && !alone;
+        let rejected = self.admit_producers(&mut appends);
+        let is_early = |request: &AppendRequest| request.acks == Acks::Leader && !alone;
         let results = if appends.requests.iter().any(is_early) {
             self.log
                 .append_unbuffered(&appends.batches, epoch, now_ms())
@@ -265,7 +265,10 @@ impl OwnedPartition {
         }
         let mut results = results.into_iter();
         let log_start_offset = self.log.log_start_offset();
-        for (count, acks, reply) in appends.requests {
+        for AppendRequest {
+            count, acks, reply, ..
+        } in appends.requests
+        {
             let results: Vec<_> = results.by_ref().take(count).collect();
             let end_offset = results
                 .iter()

@@ -9,9 +9,11 @@ use strandline_types::is_internal_topic;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, ValidatedBatch};
 
+use super::gathered::Gathered;
 use super::handle::PartitionError;
 use super::owned::OwnedPartition;
 use super::producer_pool::Claim;
+use super::refusals::{ConnectionId, NO_CONNECTION};
 
 pub(super) const GAP: &str = "the batch before it is still to come";
 
@@ -19,13 +21,17 @@ impl OwnedPartition {
     /// Removes the batches of rejected producers. Returns their positions and errors, in order.
     pub(super) fn admit_producers(
         &mut self,
-        batches: &mut Vec<ValidatedBatch>,
+        Gathered { batches, requests }: &mut Gathered,
     ) -> Vec<(usize, PartitionError)> {
         let mut rejected = Vec::new();
         let mut admitted = BTreeSet::new();
         let mut seen = 0;
+        let mut connections = requests
+            .iter()
+            .flat_map(|request| std::iter::repeat_n(request.connection, request.count));
         batches.retain(|ValidatedBatch { header, .. }| {
             seen += 1;
+            let connection = connections.next().unwrap_or(NO_CONNECTION);
             // A coordinator's writes are never rejected, because they serve other clients too.
             if !header.has_producer_id()
                 || self.log.producers().knows(header.producer_id)
@@ -35,7 +41,7 @@ impl OwnedPartition {
             {
                 return true;
             }
-            let Err(error) = self.admit_producer(header) else {
+            let Err(error) = self.admit_producer(header, connection) else {
                 admitted.insert(header.producer_id);
                 return true;
             };
@@ -45,7 +51,11 @@ impl OwnedPartition {
         rejected
     }
 
-    fn admit_producer(&mut self, header: &BatchHeader) -> Result<(), PartitionError> {
+    fn admit_producer(
+        &mut self,
+        header: &BatchHeader,
+        connection: ConnectionId,
+    ) -> Result<(), PartitionError> {
         let refusals = &self.handle.refusals;
         // A log that has forgotten producers accepts any sequence, and would not notice the gap.
         if let Some(code) = refusals.of_earlier_batch(header) {
@@ -62,8 +72,9 @@ impl OwnedPartition {
         };
         // Such a log may have forgotten nobody, and the previous leader may have rejected a batch.
         let is_complete = self.log.producers().is_inherited() && self.log.log_start_offset() == 0;
-        let may_be_ahead = refusals.may_have_dropped_earlier_batch(header, self.led_since)
-            || is_complete && refusals.explain(header, 0, self.led_since).is_some();
+        let may_be_ahead =
+            refusals.may_have_dropped_earlier_batch(header, connection, self.led_since)
+                || is_complete && refusals.explain(header, 0, self.led_since).is_some();
         let message = if may_be_ahead {
             GAP
         } else if self.producer_account.admit(claim) {
@@ -72,7 +83,7 @@ impl OwnedPartition {
             "the topic has too many producer ids: reuse producers, or raise strandline.producer.memory.bytes"
         };
         let code = ErrorCode::NotEnoughReplicas;
-        refusals.note_unknown(header, code);
+        refusals.note_unknown(header, code, connection);
         let message = message.into();
         Err(PartitionError::Refused { code, message })
     }

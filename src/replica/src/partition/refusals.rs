@@ -23,12 +23,19 @@ const UNKNOWN_MEMORY: Duration = Duration::from_secs(15 * 60);
 /// Producers that are remembered.
 const MOST: usize = 1000;
 
+/// Identifies a client connection in this process.
+pub(super) type ConnectionId = u64;
+/// Stands for the broker's own appends.
+pub(super) const NO_CONNECTION: ConnectionId = ConnectionId::MAX;
+
 #[derive(Debug)]
 struct Refused {
     epoch: i16,
     /// The base sequence of the first refused batch.
     sequence: i32,
     code: ErrorCode,
+    /// The connection that sent this batch last, if it is known.
+    connection: Option<ConnectionId>,
     /// The last refusal.
     at: Instant,
     until: Instant,
@@ -46,27 +53,35 @@ pub struct Refusals {
 impl Refusals {
     /// A batch was refused with `code`, and nothing of it was written.
     pub fn note(&self, header: &BatchHeader, code: ErrorCode) {
-        self.note_for(header, code, MEMORY);
+        self.note_for(header, code, None, MEMORY);
     }
 
-    /// As [`Self::note`], for a producer that the log does not know.
-    pub(super) fn note_unknown(&self, header: &BatchHeader, code: ErrorCode) {
-        self.note_for(header, code, UNKNOWN_MEMORY);
+    /// As [`Self::note`], for a producer that the log may not know.
+    #[doc(hidden)]
+    pub fn note_unknown(&self, header: &BatchHeader, code: ErrorCode, connection: ConnectionId) {
+        self.note_for(header, code, Some(connection), UNKNOWN_MEMORY);
     }
 
-    fn note_for(&self, header: &BatchHeader, code: ErrorCode, memory: Duration) {
+    fn note_for(
+        &self,
+        header: &BatchHeader,
+        code: ErrorCode,
+        connection: Option<ConnectionId>,
+        memory: Duration,
+    ) {
         if !header.has_producer_id() {
             return;
         }
         let now = Instant::now();
         let mut refused = self.by_producer.lock().expect("no holder panics");
-        if refused.len() >= MOST {
-            self.make_room(&mut refused);
+        if refused.len() >= MOST && !refused.contains_key(&header.producer_id) {
+            self.make_room(&mut refused, now);
         }
         let entry = refused.entry(header.producer_id).or_insert(Refused {
             epoch: header.producer_epoch,
             sequence: header.base_sequence,
             code,
+            connection,
             at: now,
             until: now,
         });
@@ -76,16 +91,25 @@ impl Refusals {
             entry.epoch = header.producer_epoch;
             entry.sequence = header.base_sequence;
             entry.code = code;
+            entry.connection = connection;
         }
         entry.at = now;
         entry.until = entry.until.max(now + memory);
         self.any.store(true, Ordering::Release);
     }
 
-    /// Drops half of the notes. The latest of returning producers stay, because their retries need them.
-    fn make_room(&self, refused: &mut HashMap<i64, Refused>) {
+    /// Drops half of the notes. Recent notes of returning producers stay, because their retries need them.
+    /// Among these the id decides: by age, a crowd that retries in turn would lose every note before its retry.
+    fn make_room(&self, refused: &mut HashMap<i64, Refused>, now: Instant) {
         let mut notes: Vec<_> = refused.drain().collect();
-        notes.sort_unstable_by_key(|(_, one)| (one.sequence > 0, one.at));
+        notes.sort_unstable_by_key(|(id, one)| {
+            (
+                now <= one.until,
+                one.sequence > 0,
+                now <= one.at + MEMORY,
+                *id,
+            )
+        });
         refused.extend(notes.split_off(notes.len() / 2));
         let mut dropped_until = self.dropped_until.lock().expect("no holder panics");
         *dropped_until = dropped_until.max(notes.iter().map(|(_, one)| one.until).max());
@@ -110,10 +134,12 @@ impl Refusals {
     }
 
     /// Whether [`Refusals::of_earlier_batch`] may have missed one. A producer retries in order, so a
-    /// rejected batch that returns to the same leader before any earlier one has none.
+    /// rejected batch that returns to the same leader before any earlier one has none. The order holds
+    /// only within one connection, because an abandoned connection can still deliver a request.
     pub(super) fn may_have_dropped_earlier_batch(
         &self,
         header: &BatchHeader,
+        connection: ConnectionId,
         led_since: Instant,
     ) -> bool {
         let dropped_until = *self.dropped_until.lock().expect("no holder panics");
@@ -123,6 +149,7 @@ impl Refusals {
         let refused = self.by_producer.lock().expect("no holder panics");
         refused.get(&header.producer_id).is_none_or(|first| {
             (first.epoch, first.sequence) != (header.producer_epoch, header.base_sequence)
+                || first.connection != Some(connection)
                 || first.at < led_since
                 || first.until < Instant::now()
         })
@@ -185,31 +212,62 @@ mod tests {
         };
         let flood = |ids: std::ops::Range<i64>| {
             for id in ids.filter(|id| *id != 700) {
-                refusals.note_unknown(&batch(id, 0), code);
+                refusals.note_unknown(&batch(id, 0), code, 1);
             }
         };
         let led_since = Instant::now();
         flood(0..1200);
         let returning = batch(700, 5);
-        assert!(refusals.may_have_dropped_earlier_batch(&returning, led_since));
-        refusals.note_unknown(&returning, code);
+        assert!(refusals.may_have_dropped_earlier_batch(&returning, 1, led_since));
+        refusals.note_unknown(&returning, code, 1);
         flood(1200..5000);
-        assert!(!refusals.may_have_dropped_earlier_batch(&returning, led_since));
-        assert!(refusals.may_have_dropped_earlier_batch(&returning, Instant::now()));
+        assert!(!refusals.may_have_dropped_earlier_batch(&returning, 1, led_since));
+        assert!(refusals.may_have_dropped_earlier_batch(&returning, 1, Instant::now()));
+        assert!(
+            refusals.may_have_dropped_earlier_batch(&returning, 2, led_since),
+            "a copy on another connection may have overtaken the earlier batch"
+        );
         assert_eq!(refusals.of_earlier_batch(&batch(700, 6)), Some(code));
         for round in 5..8 {
-            assert!(refusals.may_have_dropped_earlier_batch(&batch(9, 1), led_since));
-            refusals.note_unknown(&batch(9, 1), code);
-            refusals.note_unknown(&batch(9, 0), code);
+            assert!(refusals.may_have_dropped_earlier_batch(&batch(9, 1), 1, led_since));
+            refusals.note_unknown(&batch(9, 1), code, 1);
+            refusals.note_unknown(&batch(9, 0), code, 1);
             flood(round * 1000..round * 1000 + 1000);
         }
+    }
+
+    #[test]
+    fn a_crowd_of_returning_producers_that_retry_in_turn_gets_in() {
+        let refusals = Refusals::default();
+        let code = ErrorCode::NotEnoughReplicas;
+        let led_since = Instant::now();
+        let batch = |producer_id| BatchHeader {
+            producer_id,
+            ..header(0, 5)
+        };
+        let mut waiting: Vec<_> = (0..3000).map(batch).collect();
+        for header in &waiting {
+            refusals.note_unknown(header, code, 1);
+        }
+        for _ in 0..12 {
+            waiting.retain(|header| {
+                let is_rejected = refusals.may_have_dropped_earlier_batch(header, 1, led_since);
+                if is_rejected {
+                    refusals.note_unknown(header, code, 1);
+                } else {
+                    refusals.forget(header);
+                }
+                is_rejected
+            });
+        }
+        assert_eq!(waiting.len(), 0);
     }
 
     #[test]
     fn the_gap_of_an_unknown_producer_outlasts_a_slow_upload() {
         let refusals = Refusals::default();
         let code = ErrorCode::NotEnoughReplicas;
-        refusals.note_unknown(&header(0, 0), code);
+        refusals.note_unknown(&header(0, 0), code, 1);
         refusals.note(&header(0, 1), ErrorCode::NotLeaderOrFollower);
         for refused in refusals.by_producer.lock().unwrap().values_mut() {
             refused.until -= 30 * MEMORY;

@@ -12,11 +12,12 @@ use tokio::sync::oneshot;
 
 use super::flusher::FlushFailed;
 use super::gate::LeaderLog;
-use super::gathered::Gathered;
+use super::gathered::{AppendRequest, Gathered};
 use super::handle::{Acks, AppendReply, FetchedRecords, PartitionError, ReplicaFetch};
 use super::housekeeping::Look;
 use super::owned::OwnedPartition;
 use super::owner::{InlineWorkers, Owner, WeakOwner};
+use super::refusals::ConnectionId;
 
 /// Messages that a shard takes at once, so that their appends share writes and flushes.
 const DRAIN: usize = 256;
@@ -33,6 +34,7 @@ pub enum ShardMessage {
         leader_epoch: Option<LeaderEpoch>,
         batches: Vec<ValidatedBatch>,
         acks: Acks,
+        connection: ConnectionId,
         reply: oneshot::Sender<AppendReply>,
     },
     Flushed {
@@ -193,6 +195,7 @@ impl Shard {
                 leader_epoch,
                 batches,
                 acks,
+                connection,
                 reply,
             } => {
                 // Only a `Run` changes the epoch, and the gathered batches are appended before it.
@@ -209,7 +212,12 @@ impl Shard {
                     return;
                 }
                 let slot = self.gathered.entry(key).or_default();
-                slot.requests.push((batches.len(), acks, reply));
+                slot.requests.push(AppendRequest {
+                    count: batches.len(),
+                    acks,
+                    connection,
+                    reply,
+                });
                 slot.batches.extend(batches);
             }
             ShardMessage::Add(owned) => {
