@@ -76,9 +76,11 @@ impl FrameMemory {
         if self.lane != Lane::Large {
             let Some(held) = memory.large.try_take_for(holder, self.length) else {
                 let is_passing = self.lane == Lane::Passing && holder.may_pass_slow_senders();
+                if !is_passing {
+                    self.turn = None;
+                }
                 if !is_passing && arrived_bytes <= self.length / 2 {
                     self.lane = Lane::Prompt;
-                    self.turn = None;
                     self.held.shrink(arrived_bytes);
                     self.covered_bytes = arrived_bytes;
                 }
@@ -202,9 +204,15 @@ mod tests {
         assert_eq!((crowd.len(), memory.ordinary.used_bytes()), (13, 0));
         assert!(begun.extend(&memory, &holder).now_or_never().is_some());
         assert_eq!(memory.usage().0, (13 * 8 + 2) << 20);
-        let _second = begin("User:distant", 8 << 20).unwrap();
+        let (holder, mut second) = begin("User:distant", 8 << 20).unwrap();
         assert!(begin("User:third", 8 << 20).is_none());
         assert!(begin("User:third", 1 << 20).is_some());
+        holder.set_brisk(false);
+        second.trim(&memory, &holder, 5 << 20);
+        assert!(
+            begin("User:third", 8 << 20).is_some(),
+            "a frame that stops has no turn"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -127,15 +127,16 @@ impl RequestMemory {
     }
 
     /// A brisk connection need not wait for the frames that crawl through the large lane. A large
-    /// frame passes only if its application has little of that lane, or the crowd would fill both lanes.
+    /// frame passes only if its application has little memory, or the crowd would fill both lanes.
     pub(super) async fn pass(&self, holder: &Arc<Holder>, length: usize) -> Option<FrameMemory> {
         if !holder.may_pass_slow_senders() {
             return None;
         }
         let mut turn = None;
         if length > LARGE_BYTES {
-            let siblings = self.large.inspect(|ledger| ledger.sibling_bytes(holder));
-            if length.max(siblings) > self.passing.capacity_bytes() {
+            let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
+            let bytes = length + siblings(&self.large) + siblings(&self.ordinary);
+            if bytes > self.passing.capacity_bytes() {
                 return None;
             }
             turn = Some(self.passing.take(length).await);
