@@ -108,6 +108,9 @@ pub fn first_user(given: &str) -> Result<MetadataRecord, Failure> {
     let (salt, salted) = match (take("password"), take("saltedpassword"), salt) {
         (Some(password), None, salt) => {
             let password = resolve_whole(&password).map_err(refused)?;
+            if password.is_empty() {
+                return Err(refused("The 'password' of add-scram is empty".into()));
+            }
             let salt = salt.unwrap_or_else(|| rand::random::<[u8; 24]>().to_vec());
             let rounds = u32::try_from(iterations).ok().and_then(NonZeroU32::new);
             let rounds = rounds.unwrap_or(NonZeroU32::MIN);
@@ -124,6 +127,9 @@ pub fn first_user(given: &str) -> Result<MetadataRecord, Failure> {
             return Err(refused(reason.into()));
         }
     };
+    if salted.is_empty() {
+        return Err(refused("The 'saltedpassword' of add-scram is empty".into()));
+    }
     if let Some(unknown) = given.keys().next() {
         return Err(refused(format!(
             "Unknown configuration '{unknown}' of add-scram"
@@ -266,6 +272,11 @@ mod tests {
             (
                 "SCRAM-SHA-256=[name=a,password=b,saltedpassword=c]",
                 "one of",
+            ),
+            (r#"SCRAM-SHA-256=[name=a,password=""]"#, "is empty"),
+            (
+                r#"SCRAM-SHA-256=[name=a,salt="YQ==",saltedpassword=""]"#,
+                "is empty",
             ),
             ("SCRAM-SHA-256=[name=a,saltedpassword=YQ==]", "'salt' with"),
             ("SCRAM-SHA-256=[name=a,password=b,iterations=1]", ">= 4096"),
