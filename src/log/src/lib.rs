@@ -22,6 +22,7 @@ mod compaction;
 mod config;
 mod corruption;
 mod directory_place;
+mod disk_reads;
 mod durability;
 mod epoch_checkpoint;
 mod epochs;

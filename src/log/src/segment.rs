@@ -14,6 +14,7 @@ use strandline_types::{NO_TIMESTAMP, Offset, TimestampMs};
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
 use crate::checked::CheckedBytes;
+use crate::disk_reads::reaches_disk;
 use crate::durability::{Durability, FileId};
 use crate::error::LogError;
 use crate::index::{OffsetIndex, TimeIndex};
@@ -315,9 +316,8 @@ impl Segment {
     /// Runs reads of the segment. If one of them reaches the disk, no byte counts as verified any
     /// more, because the kernel reads ahead by an unknown amount.
     pub(crate) fn watching_disk<T>(&self, read: impl FnOnce() -> T) -> T {
-        let blocks = blocks_read_by_thread();
-        let result = read();
-        if blocks_read_by_thread() != blocks {
+        let (result, has_reached_disk) = reaches_disk(read);
+        if has_reached_disk {
             self.forget_checks();
         }
         result
