@@ -33,9 +33,7 @@ pub async fn describe_user_scram_credentials(
         times.keys().cloned().collect()
     };
     let results = names.into_iter().map(|user| {
-        let failure = if user.is_empty() {
-            Some(unnamed())
-        } else if times.get(&user).is_some_and(|times| *times > 1) {
+        let failure = if times.get(&user).is_some_and(|times| *times > 1) {
             let reason = format!(
                 "Cannot describe SCRAM credentials for the same user twice in a single request: {}",
                 user.as_str()
@@ -61,13 +59,10 @@ pub async fn describe_user_scram_credentials(
                 .with_iterations(credential.iterations)
         });
         result
-            .with_error_message(None)
             .with_credential_infos(infos.collect())
             .with_user(user)
     });
-    m::DescribeUserScramCredentialsResponse::default()
-        .with_error_message(None)
-        .with_results(results.collect())
+    m::DescribeUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
 pub async fn alter_user_scram_credentials(

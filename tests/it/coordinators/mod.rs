@@ -8,6 +8,7 @@ pub(crate) mod hanging_transactions;
 pub(crate) mod loading;
 pub(crate) mod open_transactions;
 pub(crate) mod positions_by_topic_id;
+pub(crate) mod share_errors;
 pub(crate) mod share_groups;
 pub(crate) mod streams_groups;
 pub(crate) mod transaction_answers;

@@ -72,7 +72,10 @@ fn values(records: Vec<Acquired>) -> Vec<Bytes> {
         .collect()
 }
 
-async fn call<R: kafka_protocol::protocol::Request>(address: &str, request: &R) -> R::Response {
+pub(super) async fn call<R: kafka_protocol::protocol::Request>(
+    address: &str,
+    request: &R,
+) -> R::Response {
     Cluster::new(address, ClientOptions::default())
         .call_any("a test", request)
         .await
@@ -97,7 +100,7 @@ async fn progress(address: &str) -> Vec<(i64, i64)> {
         .collect()
 }
 
-async fn start_with_records(count: usize) -> (TestBroker, Client) {
+pub(super) async fn start_with_records(count: usize) -> (TestBroker, Client) {
     let broker = TestBroker::start(&[]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();

@@ -10,6 +10,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use strandline_tests::{produce_of, topic_name};
+use strandline_wire::txn_markers::with_transaction_version;
 use strandline_wire::{ErrorCode, text};
 
 use crate::coordinators::open_transactions::batch;
@@ -226,6 +227,7 @@ async fn a_marker_of_another_producer_or_an_old_epoch_ends_no_transaction() {
         ),
         ("t", (id, epoch - 1), 5, ErrorCode::InvalidProducerEpoch),
         ("t", (id, i16::MIN), 5, ErrorCode::InvalidProducerEpoch),
+        ("t", (id + 1, -1), 5, ErrorCode::InvalidProducerEpoch),
         ("t", (-1, epoch), 5, ErrorCode::UnknownServerError),
         ("t", (id, epoch), 4, ErrorCode::TransactionCoordinatorFenced),
         // A partition may be in a transaction without a record.
@@ -240,6 +242,42 @@ async fn a_marker_of_another_producer_or_an_old_epoch_ends_no_transaction() {
     }
     assert_eq!(raw.abort("t", (id, epoch), 5).await, ErrorCode::None);
     assert_eq!(ends(&address, "t", 0).await, (4, 4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marker_with_a_negative_transaction_version_is_not_appended() {
+    let mut raw = Raw::start().await;
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(topic_name("t"))
+        .with_partition_indexes(vec![0]);
+    let marker = WritableTxnMarker::default().with_topics(vec![topic]);
+    let request = m::WriteTxnMarkersRequest::default()
+        .with_markers(vec![with_transaction_version(marker, -1)]);
+    let response = raw.connection.call(ApiKey::WriteTxnMarkers, 1, &request);
+    let response: m::WriteTxnMarkersResponse = response.await.unwrap();
+    let result = &response.markers[0].topics[0].partitions[0];
+    assert_eq!(code(result.error_code), ErrorCode::UnknownServerError);
+    assert_eq!(ends(&raw.broker.address(), "t", 0).await, (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_of_offsets_needs_a_group_id_and_a_transactional_id() {
+    let mut raw = Raw::start().await;
+    for (group, id, expected) in [
+        ("", "x", ErrorCode::InvalidGroupId),
+        ("g", "", ErrorCode::InvalidRequest),
+    ] {
+        let topic = TxnOffsetCommitRequestTopic::default()
+            .with_name(topic_name("t"))
+            .with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
+        let request = m::TxnOffsetCommitRequest::default()
+            .with_transactional_id(m::TransactionalId(text(id)))
+            .with_group_id(m::GroupId(text(group)))
+            .with_topics(vec![topic]);
+        let response = raw.connection.call(ApiKey::TxnOffsetCommit, 5, &request);
+        let response: m::TxnOffsetCommitResponse = response.await.unwrap();
+        assert_eq!(code(response.topics[0].partitions[0].error_code), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -55,7 +55,9 @@ pub(crate) async fn describe_modern<T: Send + 'static>(
 ) -> Result<T, GroupError> {
     let groups = &call.services.groups;
     groups.cluster().check_enabled(kind)?;
-    if room.is_spent() {
+    if group.is_empty() {
+        return Err(ErrorCode::InvalidGroupId.into());
+    } else if room.is_spent() {
         return Err(GroupError::invalid_request(AnswerRoom::reason()));
     }
     let id = group.to_owned();

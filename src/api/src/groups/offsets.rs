@@ -71,6 +71,19 @@ impl<'a> Topics<'a> {
 /// A partition, and its code where that is known without the coordinator.
 type KnownCode = (i32, Option<ErrorCode>);
 
+/// The error of a commit before version 9, whose clients know neither member epochs nor missing groups.
+fn old_version_error(
+    coordinator: &GroupCoordinator,
+    group: &str,
+    member: &MemberIdentity,
+) -> Option<ErrorCode> {
+    if coordinator.has_member_epoch(group, &member.member_id) {
+        return Some(ErrorCode::UnsupportedVersion);
+    }
+    let is_missing = member.generation >= 0 && coordinator.group_type(group).is_none();
+    is_missing.then_some(ErrorCode::IllegalGeneration)
+}
+
 pub async fn offset_commit(
     call: &Call,
     request: m::OffsetCommitRequest,
@@ -124,17 +137,12 @@ pub async fn offset_commit(
     let count = commits.len();
     let is_old = call.version < WITH_MEMBER_EPOCH;
     let asked = group.clone();
-    // Before version 9, clients do not know that a group may be missing.
-    let known_to_client = |code| match code {
-        ErrorCode::GroupIdNotFound if call.version < 9 => ErrorCode::IllegalGeneration,
-        other => other,
-    };
     let mut decided = if count == 0 {
         Vec::new()
     } else {
         match ask_on_behalf(call, &group, move |c, token, now| {
-            if is_old && c.has_member_epoch(&asked, &member.member_id) {
-                let reply = Reply::OffsetCommit(vec![ErrorCode::UnsupportedVersion; count]);
+            if is_old && let Some(code) = old_version_error(c, &asked, &member) {
+                let reply = Reply::OffsetCommit(vec![code; count]);
                 return Outcome {
                     replies: vec![(token, reply)],
                     appends: Vec::new(),
@@ -148,8 +156,7 @@ pub async fn offset_commit(
             other => vec![failure(other); count],
         }
     }
-    .into_iter()
-    .map(known_to_client);
+    .into_iter();
     let topics = known.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(index, code)| {
             let code = code.or_else(|| decided.next());

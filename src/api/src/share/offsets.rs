@@ -66,9 +66,10 @@ fn next_state_epoch(image: &ClusterImage, topic: TopicId, author: Author, epoch:
 fn check_group(services: &Services, group: &str) -> Result<(), GroupError> {
     check_enabled(services)?;
     let is_valid = !group.trim().is_empty() && i16::try_from(group.len()).is_ok();
+    let code = ErrorCode::InvalidGroupId;
     is_valid
         .then_some(())
-        .ok_or(ErrorCode::InvalidGroupId.into())
+        .ok_or_else(|| GroupError::new(code, code.message()))
 }
 
 /// The id of a topic on which the client has the right.
@@ -233,6 +234,9 @@ pub async fn alter_share_group_offsets(
     let mut topics = Vec::new();
     for topic in request.topics {
         let id = topic_id(call, &image, Read, &topic.topic_name);
+        if id.is_err() && topic.partitions.is_empty() {
+            continue;
+        }
         let partitions = topic.partitions.iter().map(|each| {
             let found = match existing(&image, id, each.partition_index) {
                 Ok(_) if each.start_offset < 0 => Err(ErrorCode::InvalidRequest),
@@ -321,6 +325,15 @@ async fn alter(
     author: Author,
 ) -> Result<BTreeMap<TopicIdPartition, StateResult>, GroupError> {
     check_group(services, group)?;
+    // A request without a valid partition must not create the group.
+    if offsets.is_empty() {
+        let id = group.to_owned();
+        let is_missing = move |c: &GroupCoordinator| c.group_type(&id).is_none();
+        let partition = home_in(&services.node.quorum.image(), group)?;
+        if services.groups.running.query(partition, is_missing).await? {
+            return Ok(BTreeMap::new());
+        }
+    }
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     let step = |commands| on_coordinators_until(services, group, commands, deadline);
     let partitions = offsets.keys().copied().collect();

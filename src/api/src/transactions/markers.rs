@@ -17,9 +17,9 @@ pub async fn write_txn_markers(
     call: &Call,
     request: m::WriteTxnMarkersRequest,
 ) -> m::WriteTxnMarkersResponse {
-    // Such a marker would end no transaction. Kafka fails the whole request with this code.
+    // No coordinator sends such a marker. Kafka fails the whole request with this code.
     let mut markers = request.markers.iter();
-    if markers.any(|marker| marker.producer_id.0 < 0) {
+    if markers.any(|marker| marker.producer_id.0 < 0 || transaction_version(marker) < 0) {
         return marker_results(&request, || ErrorCode::UnknownServerError);
     }
     let mut destinations = Vec::new();
@@ -52,13 +52,18 @@ pub async fn write_txn_markers(
     })
 }
 
-/// `code` gives the error of each partition, in the order of the request.
+/// `code` gives the error of each partition, in the order of the request. As in Kafka, topics and
+/// markers without partitions are left out.
 pub fn marker_results(
     request: &m::WriteTxnMarkersRequest,
     mut code: impl FnMut() -> ErrorCode,
 ) -> m::WriteTxnMarkersResponse {
     let markers = request.markers.iter().map(|marker| {
-        let topics = marker.topics.iter().map(|topic| {
+        let topics = marker
+            .topics
+            .iter()
+            .filter(|topic| !topic.partition_indexes.is_empty());
+        let topics = topics.map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|index| {
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
@@ -72,5 +77,6 @@ pub fn marker_results(
             .with_producer_id(marker.producer_id)
             .with_topics(topics.collect())
     });
+    let markers = markers.filter(|marker| !marker.topics.is_empty());
     m::WriteTxnMarkersResponse::default().with_markers(markers.collect())
 }

@@ -63,7 +63,12 @@ pub async fn txn_offset_commit(
         Some(true) => decided.next().unwrap_or(ErrorCode::UnknownServerError),
         _ => ErrorCode::UnknownTopicOrPartition,
     };
-    let topics = request.topics.iter().map(|t| commit_result(t, &mut code));
+    // Kafka's response has a topic without partitions only if the topic is unknown.
+    let topics = request
+        .topics
+        .iter()
+        .filter(|t| !t.partitions.is_empty() || image.topic(&t.name).is_none());
+    let topics = topics.map(|t| commit_result(t, &mut code));
     m::TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
@@ -87,6 +92,11 @@ async fn commit(
     request: &m::TxnOffsetCommitRequest,
     commits: Vec<CommitPartition>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    } else if request.transactional_id.is_empty() {
+        return Err(ErrorCode::InvalidRequest);
+    }
     let group = request.group_id.to_string();
     let partition = home(call, &group)?;
     let producer = Producer {

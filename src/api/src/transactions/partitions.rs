@@ -49,7 +49,8 @@ pub fn refuse_partitions(
             .flatten()
             .unwrap_or(ErrorCode::OperationNotAttempted)
     };
-    let results = topics.iter().map(|topic| topic_result(topic, &mut code));
+    let topics = topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let results = topics.map(|topic| topic_result(topic, &mut code));
     let results = results.collect();
     Some(m::AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results))
 }

@@ -154,6 +154,9 @@ impl GroupCoordinator {
         out: &mut Outcome,
     ) -> Result<HeartbeatResponse, GroupError> {
         let (id, member) = (request.group.as_str(), request.member_id.as_str());
+        if let Some(name) = &request.assignor {
+            self.check_assignor(id, name)?;
+        }
         if self.is_blocked(id) {
             if let Some(group) = self.consumer_group(id) {
                 group.renew_session(member, now);
@@ -189,6 +192,18 @@ impl GroupCoordinator {
         })
     }
 
+    fn check_assignor(&self, group: &str, name: &str) -> Result<(), GroupError> {
+        let config = self.cluster.config(group);
+        let known = || config.assignors.iter().map(|assignor| assignor.name());
+        if known().any(|known| known == name) {
+            return Ok(());
+        }
+        let known = known().collect::<Vec<_>>().join(", ");
+        let message =
+            format!("ServerAssignor {name} is not supported. Supported assignors: {known}.");
+        Err(GroupError::new(ErrorCode::UnsupportedAssignor, message))
+    }
+
     /// Creates the group, or upgrades the classic one. A request that fails changes neither.
     fn join_first(
         &mut self,
@@ -210,7 +225,6 @@ impl ConsumerGroup {
         now: Now,
     ) -> Result<HeartbeatResponse, GroupError> {
         let id = request.member_id.as_str();
-        self.check_assignor(request.assignor.as_deref())?;
         if self.changes_nothing(request) {
             self.sessions.renew(id, self.config.session_timeout_ms, now);
             self.sessions.clear_rebalance(id);
@@ -265,20 +279,6 @@ impl ConsumerGroup {
             && member.is_ok_and(|member| {
                 member.pattern.is_empty() && request.changed(Some(member)).is_none()
             })
-    }
-
-    fn check_assignor(&self, name: Option<&str>) -> Result<(), GroupError> {
-        let known = || self.config.assignors.iter().map(|assignor| assignor.name());
-        match name {
-            Some(name) if !known().any(|known| known == name) => {
-                let known = known().collect::<Vec<_>>().join(", ");
-                let message = format!(
-                    "ServerAssignor {name} is not supported. Supported assignors: {known}."
-                );
-                Err(GroupError::new(ErrorCode::UnsupportedAssignor, message))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Checks the member's identity and epoch. Returns the static member that the sender replaces.

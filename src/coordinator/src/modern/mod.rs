@@ -214,9 +214,6 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         let member_id = member_id.unwrap_or_default();
         match self.modern.get(group) {
-            Some(group) if group.group_type() == GroupType::Share => {
-                Err(ErrorCode::GroupIdNotFound)
-            }
             Some(group) if !member_id.is_empty() || epoch >= 0 => {
                 group.check_fetch(member_id, epoch)
             }

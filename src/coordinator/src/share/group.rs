@@ -189,8 +189,9 @@ impl ModernGroup for ShareGroup {
         Err(ErrorCode::GroupIdNotFound)
     }
 
+    /// As in Kafka, the response is that for a missing group: no offsets and no error.
     fn check_fetch(&self, _: &str, _: i32) -> Result<(), ErrorCode> {
-        Err(ErrorCode::GroupIdNotFound)
+        Ok(())
     }
 }
 

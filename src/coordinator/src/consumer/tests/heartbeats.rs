@@ -115,11 +115,10 @@ fn a_rejected_join_creates_no_group() {
     ] {
         assert_eq!(h.send(&request), Err(ErrorCode::InvalidRequest));
     }
-    let request = HeartbeatRequest {
-        assignor: Some("sticky".into()),
-        ..join()
-    };
-    assert_eq!(h.send(&request), Err(ErrorCode::UnsupportedAssignor));
+    for mut request in [join(), beat("a", 1), beat("a", -1)] {
+        request.assignor = Some("sticky".into());
+        assert_eq!(h.send(&request), Err(ErrorCode::UnsupportedAssignor));
+    }
     assert!(h.log.is_empty() && !h.coordinator.is_consumer_group("g"));
 }
 

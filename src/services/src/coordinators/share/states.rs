@@ -6,7 +6,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use strandline_coordinator::GroupMemory;
-use strandline_coordinator::share::{ShareCommand, ShareCoordinator, ShareKey, StateResult};
+use strandline_coordinator::share::{
+    ShareCommand, ShareCoordinator, ShareKey, ShareSnapshot, StateCommand, StateResult,
+};
 use strandline_metadata::config::keys;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_net::Backoff;
@@ -136,13 +138,37 @@ impl ShareStates {
             Some((_, Some(leader))) if leader.0 == self.node.id() => {
                 self.execute_locally(key.clone(), command).await
             }
-            Some((_, Some(leader))) => self.remote.execute(leader, key.clone(), command).await,
+            Some((_, Some(leader))) => self.execute_remotely(leader, key, command).await,
             Some((_, None)) => Err(ErrorCode::CoordinatorNotAvailable),
             None => {
                 // The topic creator logs its own failure.
                 let _ = self.topics.ensure_share_state_topic().await;
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
+        }
+    }
+
+    async fn execute_remotely(
+        &self,
+        leader: BrokerId,
+        key: &ShareKey,
+        command: ShareCommand,
+    ) -> StateResult {
+        let allows_missing = matches!(
+            command.command,
+            StateCommand::Delete | StateCommand::Summary
+        );
+        let exists = || self.node.quorum.image().partition(key.partition).is_some();
+        match self.remote.execute(leader, key.clone(), command).await {
+            // The metadata of one of the two brokers lags, so the caller retries.
+            Err(ErrorCode::UnknownTopicOrPartition) if exists() => {
+                Err(ErrorCode::CoordinatorNotAvailable)
+            }
+            // The coordinator removes the state of a deleted topic by itself.
+            Err(ErrorCode::UnknownTopicOrPartition) if allows_missing => {
+                Ok(ShareSnapshot::default())
+            }
+            result => result,
         }
     }
 

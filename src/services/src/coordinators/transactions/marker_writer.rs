@@ -39,6 +39,11 @@ pub async fn write_markers(
     let mut of_groups = Vec::new();
     let mut settled = Vec::new();
     for (at, Destination { marker, partition }) in destinations.into_iter().enumerate() {
+        // The log checks the epoch only of a producer that it knows.
+        if marker.producer.epoch < 0 {
+            settled.push((at, ErrorCode::InvalidProducerEpoch));
+            continue;
+        }
         if is_held(service, &partition, &marker) {
             settled.push((at, ErrorCode::NotEnoughReplicas));
             continue;
