@@ -3,7 +3,9 @@
 import struct
 from pathlib import Path
 
+import allowed_coordinators
 import batches
+from compare import CONTROL, LOG_APPEND_TIME
 
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs/DIFFERENCES.md"
 
@@ -32,6 +34,7 @@ OF_ANOTHER_UNIT = {"log.retention.ms", "log.retention.minutes", "log.roll.ms", "
 BROKER, BROKER_LOGGER = 4, 8
 UNKNOWN, CORRUPT, TIMED_OUT, NOT_ENOUGH_REPLICAS, OUT_OF_ORDER, INVALID_RECORD = -1, 2, 7, 19, 45, 87
 UNKNOWN_PARTITION = 3
+UNSUPPORTED_MECHANISM, TOKEN_NOT_ALLOWED, NOT_FOUND, DUPLICATE, UNACCEPTABLE_CREDENTIAL = 33, 64, 91, 92, 93
 MAGIC_AT, CODEC_AT, HEADER = 16, 22, 61
 ADD_RAFT_VOTER = 80
 TELEMETRY = (71, 72)
@@ -87,6 +90,8 @@ def unanswered(d):
         if d.api == "WriteTxnMarkers" and len(d.ours["Markers"]) > 1:
             if all(p["ErrorCode"] == UNKNOWN_PARTITION for t in d.ours["Markers"][-1]["Topics"] for p in t["Partitions"]):
                 return "WriteTxnMarkers whose last marker has only unknown partitions"
+        if d.api == "DescribeShareGroupOffsets" and [g["Topics"] for g in d.request["Groups"]] == [[{"TopicName": "one", "Partitions": [1]}]]:
+            return "DescribeShareGroupOffsets beyond a topic's last partition"
         if d.api == "DescribeAcls" and d.request["PatternTypeFilter"] == 99:
             return "requests to which Kafka does not respond"
         if d.api == "AlterConfigs" and any(r["ResourceType"] == 0 for r in d.request["Resources"]):
@@ -109,6 +114,9 @@ def texts(d):
     if d.api in ("Produce", "FindCoordinator") and d.path.endswith(".ErrorMessage") and d.ours == "<text>":
         if d.kafkas in (None, "") and d.around[-1][0]["ErrorCode"] != 0:
             return "text of an error of Produce or FindCoordinator"
+    if d.api in ("ShareFetch", "ShareAcknowledge", "ShareGroupHeartbeat") and (d.ours, d.kafkas) == ("<text>", None):
+        if d.around[-1][0][d.path.rpartition(".")[2].replace("Message", "Code")] == allowed_coordinators.INVALID_REQUEST:
+            return "the text of a share member's `INVALID_REQUEST`"
     return None
 
 
@@ -170,17 +178,51 @@ def refused_batches(d):
     return None
 
 
-def first_assignment(d):
-    """Kafka assigns a new share partition one heartbeat, and so one epoch, later."""
-    if d.api != "ShareGroupHeartbeat" or d.request["MemberEpoch"] != 0 or d.path not in (".MemberEpoch", ".Assignment.TopicPartitions"):
+def credentials(d):
+    if d.api != "AlterUserScramCredentials" or d.path != ".Results.ErrorCode":
         return None
-    ours, kafkas = ({t["TopicId"] for t in (side["Assignment"] or {}).get("TopicPartitions", [])} for side in d.around[0])
-    if ours > kafkas and (d.path != ".MemberEpoch" or d.ours == d.kafkas + 1):
-        return "A share member's first heartbeat waits for the partitions' state"
+    changes = [c for c in d.request["Deletions"] + d.request["Upsertions"] if c["Name"] == d.around[1][0]["User"]]
+    is_empty = any(change.get("SaltedPassword") == b"" for change in changes)
+    if is_empty and d.codes() == (UNACCEPTABLE_CREDENTIAL, UNKNOWN):
+        return "an empty salted password"
+    if d.codes() == (0, DUPLICATE) and sorted(change["Mechanism"] for change in changes) == [1, 2]:
+        return "One request may change both SCRAM mechanisms of a user"
+    if (is_empty or len(changes) > 1) and set(d.codes()) <= {UNSUPPORTED_MECHANISM, NOT_FOUND, DUPLICATE, UNACCEPTABLE_CREDENTIAL}:
+        return allowed_coordinators.TWO_ERRORS
     return None
 
 
-RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted, first_assignment]
+def lost_credential(d):
+    """Kafka's brokers lose a credential if its request also deletes the last other one of the mechanism."""
+    if d.api != "AlterUserScramCredentials, then DescribeUserScramCredentials":
+        return None
+    ours, kafkas = ({(r["User"], c["Mechanism"], c["Iterations"]) for r in side["Results"] for c in r["CredentialInfos"]} for side in d.around[0])
+    emptied = {deletion["Mechanism"] for deletion in d.request["Deletions"]} - {mechanism for _, mechanism, _ in kafkas}
+    lost = {(new["Name"], new["Mechanism"], new["Iterations"]) for new in d.request["Upsertions"] if new["Mechanism"] in emptied}
+    if kafkas < ours <= kafkas | lost:
+        return "deletes the last other credential of its mechanism"
+    return None
+
+
+def token_owner(d):
+    if d.api == "CreateDelegationToken" and d.request.get("OwnerPrincipalName") and not d.request["OwnerPrincipalType"]:
+        if d.codes() == (TOKEN_NOT_ALLOWED, UNKNOWN) or (d.path, d.ours, d.kafkas) == (".PrincipalType", "User", ""):
+            return "a token owner without a principal type"
+    return None
+
+
+def marker_timestamps(d):
+    def stamped(batch):
+        attributes = int(batch[42:46], 16)
+        return f"{batch[:42]}{attributes | LOG_APPEND_TIME:04x}{batch[46:]}" if attributes & CONTROL else batch
+
+    if d.api == "Fetch" and d.path.endswith(".Records") and [stamped(b) for b in d.ours.split()] == d.kafkas.split():
+        return "the timestamp type of a marker"
+    return None
+
+
+RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted, credentials, lost_credential,
+         token_owner, marker_timestamps, *allowed_coordinators.RULES]
 # Differences of two runs rather than of two brokers.
 OF_RUNS = {"a setting of the run"}
 

@@ -16,7 +16,7 @@ VARIES = {
 # How far the metadata log has come is another thing in each product.
 OF_THE_QUORUM = {"HighWatermark", "LogEndOffset", "LeaderEpoch"}
 # Texts are compared as null, empty or text.
-TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation"}
+TEXTS = {"ErrorMessage", "AcknowledgeErrorMessage", "BatchIndexErrorMessage", "Documentation"}
 # Entries of lists are compared by these fields, because their order has no meaning.
 NAMES = ("Name", "TopicName", "Topic", "TopicId", "GroupId", "Key", "TransactionalId", "User", "ResourceType", "ResourceName",
          "PartitionIndex", "Partition", "PartitionId", "Index", "BrokerId", "NodeId", "ProducerId", "MemberId", "GroupInstanceId",
@@ -46,6 +46,10 @@ class Difference(NamedTuple):
         """Differences of one kind are reported together."""
         exact = self.path.endswith("Code")
         return self.api, self.path, shown(self.ours, exact), shown(self.kafkas, exact)
+
+    def codes(self):
+        """Both error codes; `None` for another field."""
+        return (self.ours, self.kafkas) if self.path.endswith("ErrorCode") else None
 
     def may_change_state(self):
         """False for a text, for two rejections, and for an entry that names no partition."""
@@ -156,6 +160,8 @@ def differences(ours, kafkas, path="", around=()):
             yield f"{path}.ErrorCode", ours.get("ErrorCode", ABSENT), kafkas.get("ErrorCode", ABSENT), around
             return
         for key in sorted(ours.keys() | kafkas.keys()):
+            if key == "AcknowledgeErrorMessage" and ours["AcknowledgeErrorCode"] != kafkas["AcknowledgeErrorCode"]:
+                continue
             yield from differences(ours.get(key, ABSENT), kafkas.get(key, ABSENT), f"{path}.{key}", around)
     elif isinstance(ours, list) and isinstance(kafkas, list):
         one, other = by_name(ours), by_name(kafkas)

@@ -243,6 +243,11 @@ class Generator:
             for topic in group["Topics"] or []:
                 topic["Partitions"] = [min(index, 2 if topic["TopicName"] == "three" else 0) for index in topic["Partitions"]]
 
+    def fix_ShareFetch(self, value, version):
+        # No client adds and forgets a topic in one request.
+        added = {str(topic["TopicId"]) for topic in value["Topics"]}
+        value["ForgottenTopicsData"] = [topic for topic in value["ForgottenTopicsData"] if str(topic["TopicId"]) not in added]
+
     def fix_Metadata(self, value, version):
         # Kafka fails a request without an id and without a name, and ids before version 12, as a whole.
         if version >= 4:
@@ -371,6 +376,11 @@ class Generator:
             for partition in topic["Partitions"]:
                 if alone and len(partition["CommittedMetadata"] or "") > 4096:
                     partition["CommittedMetadata"] = "metadata"
+
+    def fix_OffsetFetch(self, value, version):
+        # The results for two members of one group could not be told apart.
+        if "Groups" in value:
+            value["Groups"] = list({group["GroupId"]: group for group in value["Groups"]}.values())
 
     def fix_DescribeQuorum(self, value, version):
         if self.random.random() < 0.5:

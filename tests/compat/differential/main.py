@@ -16,7 +16,7 @@ import allowed
 import compare
 import generate
 import state
-from peer import Peer
+from peer import Peer, TopicId
 from shapes import Codec
 from state import both
 
@@ -43,6 +43,7 @@ ASKED_AGAIN_SECONDS = 0.3
 NOT_REACHED = [
     "AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and EndTxn beyond their errors: no request initializes a transactional id",
     "ShareFetch and ShareAcknowledge with records: no generated member follows its share session",
+    "share state after a random write, a second initialization or its topic's deletion: each ends the episode",
     "StreamsGroupHeartbeat beyond its errors: the generator builds no valid join",
     "the delegation token APIs beyond their errors: the listeners have no authentication",
 ]
@@ -76,6 +77,10 @@ def marker(producer_id, epoch, topic):
     return {"ProducerId": producer_id, "ProducerEpoch": epoch, "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}
 
 
+def share_state(group, **partition):
+    return {"GroupId": group, "Topics": [{"TopicId": TopicId("one"), "Partitions": [partition]}]}
+
+
 # Requests that Kafka does not answer, or after which the logs differ: it would take minutes to wait for many of them.
 ASKED_ONCE = [
     ("AlterConfigs", 2, {"Resources": [{"ResourceType": kind, "ResourceName": "one", "Configs": []} for kind in (0, 3)]}),
@@ -83,6 +88,14 @@ ASKED_ONCE = [
     ("DescribeAcls", 3, {"ResourceTypeFilter": 2, "PatternTypeFilter": 99, "Operation": 2, "PermissionType": 3}),
     ("AddPartitionsToTxn", 5, {"Transactions": []}),
     ("DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": "nobody", "Topics": [{"TopicName": "one", "Partitions": [1]}]}]}),
+    ("InitializeShareGroupState", 0, share_state("initialized-twice", StateEpoch=3, StartOffset=5)),
+    ("InitializeShareGroupState", 0, share_state("initialized-twice", StateEpoch=3, StartOffset=1)),
+    ("ReadShareGroupStateSummary", 1, share_state("initialized-twice")),
+    ("InitializeShareGroupState", 0, share_state("written", StateEpoch=3, StartOffset=1)),
+    ("WriteShareGroupState", 1, share_state("written", StateEpoch=3, StartOffset=2, DeliveryCompleteCount=0, StateBatches=[
+        {"FirstOffset": 2, "LastOffset": 4, "DeliveryState": 0, "DeliveryCount": 1}])),
+    ("ReadShareGroupState", 0, share_state("written")),
+    ("ReadShareGroupStateSummary", 1, share_state("written")),
     ("WriteTxnMarkers", 1, {"Markers": [marker(2, 0, "one"), marker(3, 0, "absent")]}),
     # The fetch compares the marker's timestamp type.
     ("WriteTxnMarkers", 1, {"Markers": [marker(2, 0, "stamped")]}),
@@ -113,6 +126,8 @@ class Run:
         self.ends_at = self.topics_end_at = 0
         # Requests of this episode changed one broker and not the other.
         self.differed = False
+        # The topic and the index of each partition that got share state in this episode.
+        self.initialized = set()
 
     def begin_episode(self):
         """A group lives for one episode, so no session expires in the middle of a comparison."""
@@ -125,6 +140,7 @@ class Run:
             self.topics_end_at = self.number + TOPICS_LAST_REQUESTS
         state.delete_groups(self.peers, self.generator.all_groups())
         self.differed = False
+        self.initialized.clear()
         self.episode += 1
         self.ends_at = self.number + EPISODE
         self.generator.group, self.generator.members = f"group-{self.seed}-{self.episode}", 0
@@ -155,9 +171,30 @@ class Run:
             if any(d.may_change_state() for d in all_differences) or self.users_differ(api, value):
                 state.delete_users(self.peers)
         if api == "AlterShareGroupOffsets" and self.number < self.ends_at:
-            # Equal responses can leave a group on one broker only. Later requests would differ for that reason.
-            shown, found = self.ask(16, "ListGroups", 5, {})
-            self.note(api, shown, [d._replace(api=f"{api}, then ListGroups", request=value) for d in found])
+            self.compare_reset_group(api, value, shown[0])
+        if self.share_state_diverges(api, shown[0]):
+            self.ends_at = self.number
+
+    def share_state_diverges(self, api, response):
+        """Strandline's share state only advances. Kafka stores whatever a request says."""
+        if api == "DeleteTopics":
+            deleted = {str(TopicId(t["Name"])) for t in response["Responses"] if t["ErrorCode"] == 0}
+            return any(topic in deleted for topic, _ in self.initialized)
+        if api not in ("InitializeShareGroupState", "WriteShareGroupState"):
+            return False
+        changed = {(t["TopicId"], p["Partition"]) for t in response["Results"] for p in t["Partitions"] if p["ErrorCode"] == 0}
+        had_state = bool(changed & self.initialized)
+        self.initialized |= changed
+        return had_state
+
+    def compare_reset_group(self, api, value, response):
+        """Equal responses can leave different groups. Later requests would differ for that reason."""
+        if any(p["ErrorCode"] == 0 for t in response["Responses"] for p in t["Partitions"]):
+            cause, query = api, (77, "ShareGroupDescribe", 1, {"GroupIds": [value["GroupId"]]})
+        else:
+            cause, query = f"{api} without a success", (16, "ListGroups", 5, {})
+        shown, found = self.ask(*query)
+        self.note(api, shown, [d._replace(api=f"{cause}, then {d.api}", request=value) for d in found])
 
     def users_differ(self, api, value):
         """Compares the credentials after a request, because a rejected request must not change them."""

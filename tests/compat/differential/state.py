@@ -157,5 +157,6 @@ def ran_apart(peers):
 
 def begin_again(peers):
     """The same topics on both brokers."""
-    delete_topics(peers, [*generate.TOPICS, *generate.SPARE])
+    # A generated CreateTopics can create "absent".
+    delete_topics(peers, [*generate.TOPICS, *generate.SPARE, "absent"])
     make_topics(peers)
