@@ -38,6 +38,7 @@ UNSUPPORTED_MECHANISM, TOKEN_NOT_ALLOWED, NOT_FOUND, DUPLICATE, UNACCEPTABLE_CRE
 MAGIC_AT, CODEC_AT, HEADER = 16, 22, 61
 ADD_RAFT_VOTER = 80
 TELEMETRY = (71, 72)
+MAX_TIMESTAMP = -3
 
 
 def configs(d):
@@ -221,8 +222,18 @@ def marker_timestamps(d):
     return None
 
 
+def no_timestamps(d):
+    if d.api == "ListOffsets" and d.path.endswith((".Offset", ".LeaderEpoch")) and d.ours == -1:
+        (topic, _), (ours, kafkas) = d.around[1:3]
+        asked = [p["Timestamp"] for t in d.request["Topics"] for p in t["Partitions"]
+                 if (t["Name"], p["PartitionIndex"]) == (topic["Name"], ours["PartitionIndex"])]
+        if asked == [MAX_TIMESTAMP] and kafkas["Timestamp"] == -1:
+            return "a record without a timestamp"
+    return None
+
+
 RULES = [configs, versions, unanswered, nameless, texts, quorum, refused_batches, delete_horizon, aborted, credentials, lost_credential,
-         token_owner, marker_timestamps, *allowed_coordinators.RULES]
+         token_owner, marker_timestamps, no_timestamps, *allowed_coordinators.RULES]
 # Differences of two runs rather than of two brokers.
 OF_RUNS = {"a setting of the run"}
 
