@@ -187,14 +187,18 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_large_frames_of_a_distant_producer_pass_those_of_another_application() {
+    #[tokio::test(start_paused = true)]
+    async fn the_large_frames_of_a_distant_producer_pass_those_of_another_application() {
         let memory = RequestMemory::new(-1);
-        let begin = |principal, length| {
+        let connect = |principal| {
             let holder = Arc::<Holder>::default();
             holder.set_name(principal, "");
             holder.set_brisk(true);
             turn_slow(&memory, &holder);
+            holder
+        };
+        let begin = |principal, length| {
+            let holder = connect(principal);
             let frame = memory.take_for_slow(&holder, length).now_or_never()?;
             Some((holder, frame))
         };
@@ -207,12 +211,22 @@ mod tests {
         let (holder, mut second) = begin("User:distant", 8 << 20).unwrap();
         assert!(begin("User:third", 8 << 20).is_none());
         assert!(begin("User:third", 1 << 20).is_some());
+        let sibling = connect("User:distant");
+        let mut next = std::pin::pin!(memory.take_for_slow(&sibling, 8 << 20));
+        assert!((&mut next).now_or_never().is_none());
         holder.set_brisk(false);
         second.trim(&memory, &holder, 5 << 20);
+        let minute = Duration::from_secs(60);
+        assert!(
+            timeout(minute, &mut next).await.is_err(),
+            "the application has its share"
+        );
         assert!(
             begin("User:third", 8 << 20).is_some(),
             "a frame that stops has no turn"
         );
+        drop(second);
+        assert!(timeout(minute, next).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

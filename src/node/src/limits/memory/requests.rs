@@ -15,6 +15,7 @@
 //! request is answered.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::budget::{Budget, Held};
 use super::frame::{FrameMemory, Lane};
@@ -32,6 +33,9 @@ const FREE_ELEMENTS: usize = 256;
 const ELEMENT_BYTES: usize = 256;
 /// Bytes of the elements of all requests. The largest request, of 64 MiB, leaves some for others.
 const ELEMENTS_BYTES: usize = 80 << 20;
+
+/// The pause of a large frame whose application has its share of the ordinary lane.
+const PASSING_RETRY: Duration = Duration::from_millis(100);
 
 /// The memory of one connection for its small requests.
 pub struct Allowance(pub(crate) Budget);
@@ -127,22 +131,32 @@ impl RequestMemory {
     }
 
     /// A brisk connection need not wait for the frames that crawl through the large lane. A large
-    /// frame passes only if its application has little memory, or the crowd would fill both lanes.
+    /// frame passes only if its application has little of that lane, or the crowd would fill both lanes.
     pub(super) async fn pass(&self, holder: &Arc<Holder>, length: usize) -> Option<FrameMemory> {
         if !holder.may_pass_slow_senders() {
             return None;
         }
         let mut turn = None;
         if length > LARGE_BYTES {
-            let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
-            let bytes = length + siblings(&self.large) + siblings(&self.ordinary);
-            if bytes > self.passing.capacity_bytes() {
-                return None;
-            }
-            turn = Some(self.passing.take(length).await);
+            turn = Some(self.passing_turn(holder, length).await?);
         }
         let held = self.ordinary.take_for(holder, length).await;
         Some(FrameMemory::passing(held, length, turn))
+    }
+
+    async fn passing_turn(&self, holder: &Holder, length: usize) -> Option<Held> {
+        let limit = self.passing.capacity_bytes();
+        let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
+        while length.max(siblings(&self.large)) <= limit {
+            let turn = self.passing.take(length).await;
+            // A frame that has stopped has no turn, but still counts for its application.
+            if length + siblings(&self.ordinary) <= limit {
+                return Some(turn);
+            }
+            drop(turn);
+            tokio::time::sleep(PASSING_RETRY).await;
+        }
+        None
     }
 
     pub(super) fn lanes(&self) -> [&Budget; 3] {
