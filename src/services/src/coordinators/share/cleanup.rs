@@ -1,7 +1,7 @@
 //! Deletes the share state of deleted topics, and has new leaders write the dead letters that wait.
 //!
-//! A topic that is missing in this broker's metadata may merely be new. So state is deleted only if
-//! its topic is still missing after the broker has caught up with the quorum.
+//! A coordinator initializes state only for a topic in its own metadata. So a topic is deleted, and
+//! not merely new, if it is missing in an image that was loaded after its state was read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
