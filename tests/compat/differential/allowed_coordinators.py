@@ -69,7 +69,8 @@ def first_assignment(d):
 def is_needless_error(d, entry, result):
     """Whether Kafka's result has an acknowledgement error, although the request acknowledges nothing there."""
     topic_id = entry.get("TopicId") or d.around[1][1]["TopicId"]
-    acknowledged = {(str(t["TopicId"]), p["PartitionIndex"]) for t in d.request["Topics"] for p in t["Partitions"] if p["AcknowledgementBatches"]}
+    acknowledged = {(str(t["TopicId"]), p["PartitionIndex"])
+                    for t in d.request["Topics"] for p in t["Partitions"] if p["AcknowledgementBatches"]}
     is_unknown = result.get("AcknowledgeErrorCode") in (UNKNOWN_PARTITION, UNKNOWN_TOPIC_ID)
     return is_unknown and (topic_id, result["PartitionIndex"]) not in acknowledged
 
@@ -124,17 +125,17 @@ def share_partitions(d):
 
 def share_resets(d):
     if d.api == "AlterShareGroupOffsets":
-        if d.path == ".ErrorCode" and d.codes() == (0, UNKNOWN):
-            if any(min((p["PartitionIndex"] for p in t["Partitions"]), default=-1) < 0 for t in d.request["Topics"]):
-                return BAD_PARTITIONS
-        if d.path == ".Responses.Partitions.ErrorCode" and d.codes() == (INVALID_REQUEST, 0):
-            if requested(d, "TopicName", "PartitionIndex")["StartOffset"] < 0:
-                return "AlterShareGroupOffsets with a negative offset"
+        if (d.path == ".ErrorCode" and d.codes() == (0, UNKNOWN)
+                and any(min((p["PartitionIndex"] for p in t["Partitions"]), default=-1) < 0 for t in d.request["Topics"])):
+            return BAD_PARTITIONS
+        if (d.path == ".Responses.Partitions.ErrorCode" and d.codes() == (INVALID_REQUEST, 0)
+                and requested(d, "TopicName", "PartitionIndex")["StartOffset"] < 0):
+            return "AlterShareGroupOffsets with a negative offset"
     if d.api == "AlterShareGroupOffsets, then ShareGroupDescribe" and d.path == ".Groups.GroupEpoch" and d.ours - d.kafkas in (1, 2):
         return "A reset that adds partitions to a share group raises the group epoch"
-    if d.api == "AlterShareGroupOffsets without a success, then ListGroups" and d.path == ".Groups" and d.ours == ABSENT:
-        if (d.kafkas["GroupId"], d.kafkas["GroupState"]) == (d.request["GroupId"], "Empty"):
-            return "or reset is rejected entirely does not exist"
+    if (d.api == "AlterShareGroupOffsets without a success, then ListGroups" and d.path == ".Groups" and d.ours == ABSENT
+            and (d.kafkas["GroupId"], d.kafkas["GroupState"]) == (d.request["GroupId"], "Empty")):
+        return "or reset is rejected entirely does not exist"
     return None
 
 
@@ -145,9 +146,9 @@ def share_offsets(d):
             return EMPTY_ID
         if d.codes() == (0, UNKNOWN) and any(min(t["Partitions"], default=-1) < 0 for t in group["Topics"] or []):
             return BAD_PARTITIONS
-    if d.api == "DeleteShareGroupOffsets" and d.path == ".Responses" and d.around[0][1]["Responses"] == []:
-        if all(topic["ErrorCode"] == UNKNOWN_PARTITION for topic in d.around[0][0]["Responses"]):
-            return "DeleteShareGroupOffsets for a group that never had offsets"
+    if (d.api == "DeleteShareGroupOffsets" and d.path == ".Responses" and d.around[0][1]["Responses"] == []
+            and all(topic["ErrorCode"] == UNKNOWN_PARTITION for topic in d.around[0][0]["Responses"])):
+        return "DeleteShareGroupOffsets for a group that never had offsets"
     return None
 
 
@@ -166,7 +167,8 @@ def share_state(d):
             return REPLACED_STATE
         if d.api == "WriteShareGroupState" and epoch >= 0:
             return "A write of share state with another state epoch is fenced"
-    if d.api == "InitializeShareGroupState" and d.codes() == (0, FENCED_STATE_EPOCH) and requested(d, "TopicId", "Partition")["StartOffset"] < 0:
+    if (d.api == "InitializeShareGroupState" and d.codes() == (0, FENCED_STATE_EPOCH)
+            and requested(d, "TopicId", "Partition")["StartOffset"] < 0):
         return "An initialization without an offset, or with the same epoch, succeeds and keeps the state"
     if d.request["GroupId"] == "initialized-twice" and (d.path, d.ours, d.kafkas) == (".Results.Partitions.StartOffset", 5, 1):
         return REPLACED_STATE
