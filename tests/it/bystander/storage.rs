@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use strandline_tests::{
-    Bystander, TestBroker, TestCluster, eventually, produce_of, unlimited_fetch,
+    Bystander, Fault, S3Server, TestBroker, TestCluster, eventually, produce_of, unlimited_fetch,
 };
 use strandline_wire::ApiKey;
 use strandline_wire::special_timestamp::EARLIEST_LOCAL;
@@ -77,11 +77,14 @@ async fn a_producer_that_outruns_the_followers_delays_no_other_replication() {
 }
 
 /// Has the smallest read-ahead memory, and remote records in `t` and `other`. Returns the values of `other`.
-async fn broker_with_history() -> (TestBroker, Bystander, Vec<Bytes>) {
-    let broker = TestBroker::start_tiered(&[
-        ("strandline.remote.cache.memory.bytes", "0"),
-        ("transaction.state.log.num.partitions", "3"),
-    ])
+async fn broker_with_history(s3: &S3Server) -> (TestBroker, Bystander, Vec<Bytes>) {
+    let broker = TestBroker::start_on_s3(
+        &s3.endpoint(),
+        &[
+            ("strandline.remote.cache.memory.bytes", "0"),
+            ("transaction.state.log.num.partitions", "3"),
+        ],
+    )
     .await;
     let bystander = Bystander::start(&broker.address()).await;
     let values = filled(&broker, "other", &TIERED, 1000).await;
@@ -96,7 +99,8 @@ async fn broker_with_history() -> (TestBroker, Bystander, Vec<Bytes>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_that_hold_the_read_ahead_keep_nobody_from_remote_records() {
-    let (mut broker, mut bystander, values) = broker_with_history().await;
+    let s3 = S3Server::start().await;
+    let (mut broker, mut bystander, values) = broker_with_history(&s3).await;
     let mut client = broker.client().await;
     // Each reader begins a replay, stops, and leaves the records that were read ahead for it.
     let mut readers = Vec::new();
@@ -120,11 +124,17 @@ async fn readers_that_hold_the_read_ahead_keep_nobody_from_remote_records() {
     broker.stop().await;
 }
 
-/// Each reader waits for one batch, and leaves the rest of its chunk in memory. They need twenty times that memory.
+/// The readers need twenty times the read-ahead memory. Their downloads hang, or a fast machine would
+/// serve them all before the pool counts as full.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_team_reads_remote_records_while_hundreds_of_slow_readers_wait() {
     const READERS: u32 = 600;
-    let (mut broker, mut bystander, values) = broker_with_history().await;
+    let s3 = S3Server::start().await;
+    let (mut broker, mut bystander, values) = broker_with_history(&s3).await;
+    let is_large = |key: &String| s3.object(key).is_some_and(|bytes| bytes.len() > 1 << 20);
+    for key in s3.keys().into_iter().filter(is_large) {
+        s3.inject("GET", &key, u32::MAX, Fault::Hang);
+    }
     let mut request = unlimited_fetch("t", 0).with_max_wait_ms(3_600_000);
     request.topics[0].partitions[0].partition_max_bytes = 1;
     let mut readers = Vec::new();
