@@ -15,6 +15,7 @@ use strandline_wire::compression::Compression;
 use strandline_wire::{ApiKey, ErrorCode};
 
 use super::{broker_with_bystander, expect_undisturbed, metric};
+use crate::replica::replica_life_cycle::lead_with;
 use crate::{delete_topic, read_all, timestamp};
 
 const SMALL_POOL: (&str, &str) = ("strandline.producer.memory.bytes", "1048576");
@@ -256,6 +257,47 @@ async fn a_follower_of_two_full_leaders_admits_bystanders_and_writes_no_retry_tw
     let mut client = cluster.client(3).await;
     assert_eq!(read_all(&mut client, "t", 0).await, values(&written));
     assert_eq!(read_all(&mut client, "other", 0).await, values(&bystanders));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejection_ends_when_another_leader_has_written_the_batch() {
+    let properties = [
+        SMALL_POOL,
+        ("producer.id.expiration.ms", "1000"),
+        ("log.retention.check.interval.ms", "50"),
+    ];
+    let mut cluster = TestCluster::start(3, &properties).await;
+    cluster.create_on("t", &[1, 2, 3]).await;
+    let first_leader = cluster.address(1);
+    wait_for_leader(&first_leader, "t", 0).await;
+    let mut written = Vec::new();
+    let mut rejected = None;
+    for round in 1..20 {
+        let batches = flood(round * 10_000..round * 10_000 + 2000, 0);
+        written.extend(send(&first_leader, "t", &batches).await);
+        rejected = batches.into_iter().find(|batch| !written.contains(batch));
+        if rejected.is_some() {
+            break;
+        }
+    }
+    let rejected = rejected.expect("the pool is full");
+    for (leader, batch) in [(2, rejected), (1, Batch::of(rejected.producer_id, 1))] {
+        let address = cluster.address(leader);
+        lead_with(&cluster, leader).await;
+        wait_for_leader(&address, "t", 0).await;
+        eventually("the producers expire", || async {
+            (producers(&address, "t", 1).await == 0).then_some(())
+        })
+        .await;
+        eventually("the batch is accepted", || async {
+            send(&address, "t", &[batch]).await.pop()
+        })
+        .await;
+        written.push(batch);
+    }
+    let mut client = cluster.client(1).await;
+    assert_eq!(read_all(&mut client, "t", 0).await, values(&written));
     cluster.stop_all().await;
 }
 

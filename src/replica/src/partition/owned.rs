@@ -153,7 +153,9 @@ impl OwnedPartition {
         if !fetched.leader_epochs.is_empty() {
             self.log.learn_epochs(&fetched.leader_epochs)?;
         }
-        self.log.append_fetched(&fetched.records, now_ms())
+        self.log.append_fetched(&fetched.records, now_ms())?;
+        self.handle.refusals.forget_fetched(&fetched.records);
+        Ok(())
     }
 
     /// Follows the leader's log start as far as this replica's high watermark allows. A leader without news does not send
@@ -193,7 +195,12 @@ impl OwnedPartition {
         &mut self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
-        change(&mut self.log).inspect_err(|error| self.report(error))
+        let end_offset = self.log.log_end_offset();
+        let result = change(&mut self.log);
+        if self.log.log_end_offset() > end_offset {
+            self.handle.refusals.drop_all();
+        }
+        result.inspect_err(|error| self.report(error))
     }
 
     pub(super) fn report(&mut self, error: &LogError) {

@@ -8,12 +8,12 @@
 //! order.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::BatchHeader;
+use strandline_wire::batch::{BatchHeader, split_batches};
 
 /// A gap that is older has another reason.
 const MEMORY: Duration = Duration::from_secs(10);
@@ -45,12 +45,16 @@ struct Refused {
 #[derive(Debug, Default)]
 pub struct Refusals {
     by_producer: Mutex<HashMap<i64, Refused>>,
-    /// When the last of the notes would have ended that were dropped at [`MOST`].
+    /// When the last of the notes would have ended that were dropped early.
     dropped_until: Mutex<Option<Instant>>,
     any: AtomicBool,
 }
 
 impl Refusals {
+    fn notes(&self) -> MutexGuard<'_, HashMap<i64, Refused>> {
+        self.by_producer.lock().expect("no holder panics")
+    }
+
     /// A batch was refused with `code`, and nothing of it was written.
     pub fn note(&self, header: &BatchHeader, code: ErrorCode) {
         self.note_for(header, code, None, MEMORY);
@@ -73,7 +77,7 @@ impl Refusals {
             return;
         }
         let now = Instant::now();
-        let mut refused = self.by_producer.lock().expect("no holder panics");
+        let mut refused = self.notes();
         if refused.len() >= MOST && !refused.contains_key(&header.producer_id) {
             self.make_room(&mut refused, now);
         }
@@ -111,8 +115,12 @@ impl Refusals {
             )
         });
         refused.extend(notes.split_off(notes.len() / 2));
+        self.note_dropped(notes.iter().map(|(_, one)| one.until).max());
+    }
+
+    fn note_dropped(&self, until: Option<Instant>) {
         let mut dropped_until = self.dropped_until.lock().expect("no holder panics");
-        *dropped_until = dropped_until.max(notes.iter().map(|(_, one)| one.until).max());
+        *dropped_until = dropped_until.max(until);
     }
 
     /// Why a batch is ahead of the sequence that is `expected`, if the expected one was refused here, or may have been
@@ -146,7 +154,7 @@ impl Refusals {
         if header.base_sequence <= 0 || dropped_until < Some(Instant::now()) {
             return false;
         }
-        let refused = self.by_producer.lock().expect("no holder panics");
+        let refused = self.notes();
         refused.get(&header.producer_id).is_none_or(|first| {
             (first.epoch, first.sequence) != (header.producer_epoch, header.base_sequence)
                 || first.connection != Some(connection)
@@ -162,7 +170,7 @@ impl Refusals {
 
     /// The sequence and the error of the producer's first refused batch, if this one follows it.
     fn before(&self, header: &BatchHeader) -> Option<(i32, ErrorCode)> {
-        let refused = self.by_producer.lock().expect("no holder panics");
+        let refused = self.notes();
         let first = refused.get(&header.producer_id)?;
         let explains = first.epoch == header.producer_epoch
             && header.base_sequence > first.sequence
@@ -170,12 +178,35 @@ impl Refusals {
         explains.then_some((first.sequence, first.code))
     }
 
+    /// Another leader has written these batches. A note of one of them would reject its producer
+    /// once this broker leads again and the log has forgotten the producer.
+    pub(super) fn forget_fetched(&self, records: &[u8]) {
+        if !self.any.load(Ordering::Acquire) {
+            return;
+        }
+        let mut refused = self.notes();
+        for (_, header) in split_batches(records).flatten() {
+            let written = (header.producer_epoch, header.base_sequence);
+            let first = refused.get(&header.producer_id);
+            if first.is_some_and(|first| written >= (first.epoch, first.sequence)) {
+                refused.remove(&header.producer_id);
+            }
+        }
+        self.any.store(!refused.is_empty(), Ordering::Release);
+    }
+
+    /// The log has skipped records, which may or may not include the rejected batches.
+    pub(super) fn drop_all(&self) {
+        let mut refused = self.notes();
+        self.note_dropped(refused.drain().map(|(_, one)| one.until).max());
+    }
+
     /// A batch was written.
     pub fn forget(&self, header: &BatchHeader) {
         if !self.any.load(Ordering::Acquire) {
             return;
         }
-        let mut refused = self.by_producer.lock().expect("no holder panics");
+        let mut refused = self.notes();
         refused.remove(&header.producer_id);
         self.any.store(!refused.is_empty(), Ordering::Release);
     }
@@ -261,6 +292,19 @@ mod tests {
             });
         }
         assert_eq!(waiting.len(), 0);
+    }
+
+    #[test]
+    fn skipped_records_cost_a_rejected_producer_one_retry() {
+        let refusals = Refusals::default();
+        let (code, led_since) = (ErrorCode::NotEnoughReplicas, Instant::now());
+        refusals.note_unknown(&header(0, 0), code, 1);
+        refusals.drop_all();
+        let next = header(0, 1);
+        assert!(refusals.may_have_dropped_earlier_batch(&next, 1, led_since));
+        refusals.note_unknown(&next, code, 1);
+        assert!(!refusals.may_have_dropped_earlier_batch(&next, 1, led_since));
+        assert_eq!(refusals.of_earlier_batch(&next), None);
     }
 
     #[test]
