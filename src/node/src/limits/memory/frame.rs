@@ -187,16 +187,63 @@ mod tests {
         }
     }
 
+    fn brisk_connection(memory: &RequestMemory, principal: &str) -> Arc<Holder> {
+        let holder = Arc::<Holder>::default();
+        holder.set_name(principal, "");
+        holder.set_brisk(true);
+        turn_slow(memory, &holder);
+        holder
+    }
+
+    async fn take(memory: &RequestMemory, principal: &str, length: usize) -> FrameMemory {
+        let holder = brisk_connection(memory, principal);
+        memory.take_for_slow(&holder, length).await
+    }
+
+    /// Fills the large lane, and lets a passing frame of `User:a` stop just before its end.
+    async fn stop_beside_a_crowd(memory: &RequestMemory, length: usize) -> Vec<FrameMemory> {
+        let crowd = || take(memory, "User:crowd", 2 << 20).now_or_never();
+        let mut frames: Vec<_> = std::iter::from_fn(crowd).collect();
+        let holder = brisk_connection(memory, "User:a");
+        let mut stopped = memory.take_for_slow(&holder, length).await;
+        holder.set_brisk(false);
+        stopped.trim(memory, &holder, length - 1);
+        assert_eq!(memory.ordinary.used_bytes(), length);
+        frames.push(stopped);
+        frames
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_beyond_its_share_delays_no_other_application() {
+        let memory = RequestMemory::new(-1);
+        let _frames = stop_beside_a_crowd(&memory, 8 << 20).await;
+        let _passing = take(&memory, "User:b", 8 << 20).await;
+        let mut beyond = std::pin::pin!(take(&memory, "User:a", 8 << 20));
+        for _ in 0..50 {
+            assert!((&mut beyond).now_or_never().is_none());
+            assert!(take(&memory, "User:c", 2 << 20).now_or_never().is_some());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn frames_that_waited_together_stay_within_their_share() {
+        let memory = RequestMemory::new(-1);
+        let _frames = stop_beside_a_crowd(&memory, 13 << 20).await;
+        let prompt = memory.ordinary.try_take(22 << 20).unwrap();
+        let minute = Duration::from_secs(60);
+        let queued = (0..7).map(|_| timeout(minute, take(&memory, "User:a", 2 << 20)));
+        let release = async {
+            sleep(Duration::from_secs(1)).await;
+            drop(prompt);
+        };
+        let (frames, ()) = tokio::join!(join_all(queued), release);
+        assert_eq!(frames.iter().flatten().count(), 1);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_large_frames_of_a_distant_producer_pass_those_of_another_application() {
         let memory = RequestMemory::new(-1);
-        let connect = |principal| {
-            let holder = Arc::<Holder>::default();
-            holder.set_name(principal, "");
-            holder.set_brisk(true);
-            turn_slow(&memory, &holder);
-            holder
-        };
+        let connect = |principal| brisk_connection(&memory, principal);
         let begin = |principal, length| {
             let holder = connect(principal);
             let frame = memory.take_for_slow(&holder, length).now_or_never()?;

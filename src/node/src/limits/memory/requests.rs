@@ -136,24 +136,34 @@ impl RequestMemory {
         if !holder.may_pass_slow_senders() {
             return None;
         }
-        let mut turn = None;
         if length > LARGE_BYTES {
-            turn = Some(self.passing_turn(holder, length).await?);
+            return self.pass_large(holder, length).await;
         }
         let held = self.ordinary.take_for(holder, length).await;
-        Some(FrameMemory::passing(held, length, turn))
+        Some(FrameMemory::passing(held, length, None))
     }
 
-    async fn passing_turn(&self, holder: &Holder, length: usize) -> Option<Held> {
+    /// Checks the application's share before and after each wait. A frame that waits in vain delays
+    /// those behind it, and its siblings can gain memory meanwhile.
+    async fn pass_large(&self, holder: &Arc<Holder>, length: usize) -> Option<FrameMemory> {
         let limit = self.passing.capacity_bytes();
         let siblings = |lane: &Budget| lane.inspect(|ledger| ledger.sibling_bytes(holder));
-        while length.max(siblings(&self.large)) <= limit {
-            let turn = self.passing.take(length).await;
-            // A frame that has stopped has no turn, but still counts for its application.
-            if length + siblings(&self.ordinary) <= limit {
-                return Some(turn);
+        let may_pass = || length.max(siblings(&self.large)) <= limit;
+        // A frame that has stopped has no turn, but still counts for its application.
+        let check_share =
+            || (length + siblings(&self.ordinary) <= limit && may_pass()).then_some(());
+        while may_pass() {
+            let attempt = async {
+                check_share()?;
+                let turn = self.passing.take(length).await;
+                check_share()?;
+                let held = self.ordinary.take_for(holder, length).await;
+                check_share()?;
+                Some(FrameMemory::passing(held, length, Some(turn)))
+            };
+            if let Some(frame) = attempt.await {
+                return Some(frame);
             }
-            drop(turn);
             tokio::time::sleep(PASSING_RETRY).await;
         }
         None
