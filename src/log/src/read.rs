@@ -47,7 +47,12 @@ impl LogSlice {
             segment.forget_checks();
             return Ok(None);
         }
-        let (end, _) = segment.last_end(from, limit)?;
+        // A segment ends with a whole batch, so a reader at the tail needs no scan.
+        let end = if limit == segment.bytes() {
+            limit
+        } else {
+            segment.last_end(from, limit)?.0
+        };
         let length = usize::try_from(end.saturating_sub(from)).unwrap_or(0);
         let range = FileRange {
             file,
