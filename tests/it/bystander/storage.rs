@@ -124,26 +124,41 @@ async fn readers_that_hold_the_read_ahead_keep_nobody_from_remote_records() {
     broker.stop().await;
 }
 
-/// The readers need twenty times the read-ahead memory. Their downloads hang, or a fast machine would
-/// serve them all before the pool counts as full.
+/// Each reader asks for one batch. Their chunks need twenty times the read-ahead memory.
+async fn start_crowd_of_readers(broker: &TestBroker) -> Vec<TcpStream> {
+    let mut request = unlimited_fetch("t", 0).with_max_wait_ms(3_600_000);
+    request.topics[0].partitions[0].partition_max_bytes = 1;
+    let mut readers = Vec::new();
+    for number in 0..600 {
+        let mut reader = TcpStream::connect(broker.address()).await.unwrap();
+        let request = frame_of(&format!("replay-{number}"), ApiKey::Fetch, 11, &request);
+        reader.write_all(&request).await.unwrap();
+        readers.push(reader);
+    }
+    readers
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_team_reads_remote_records_after_hundreds_of_readers_left_chunks_behind() {
+    let s3 = S3Server::start().await;
+    let (mut broker, mut bystander, values) = broker_with_history(&s3).await;
+    let _readers = start_crowd_of_readers(&broker).await;
+    let mut client = broker.client().await;
+    assert_eq!(read_all(&mut client, "other", 0).await, values);
+    expect_undisturbed(&broker, &mut bystander).await;
+    broker.stop().await;
+}
+
+/// The crowd's downloads hang, or a fast machine would serve it before the pool counts as full.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_team_reads_remote_records_while_hundreds_of_slow_readers_wait() {
-    const READERS: u32 = 600;
     let s3 = S3Server::start().await;
     let (mut broker, mut bystander, values) = broker_with_history(&s3).await;
     let is_large = |key: &String| s3.object(key).is_some_and(|bytes| bytes.len() > 1 << 20);
     for key in s3.keys().into_iter().filter(is_large) {
         s3.inject("GET", &key, u32::MAX, Fault::Hang);
     }
-    let mut request = unlimited_fetch("t", 0).with_max_wait_ms(3_600_000);
-    request.topics[0].partitions[0].partition_max_bytes = 1;
-    let mut readers = Vec::new();
-    for number in 0..READERS {
-        let mut reader = TcpStream::connect(broker.address()).await.unwrap();
-        let request = frame_of(&format!("replay-{number}"), ApiKey::Fetch, 11, &request);
-        reader.write_all(&request).await.unwrap();
-        readers.push(reader);
-    }
+    let readers = start_crowd_of_readers(&broker).await;
     eventually("the status names the readers", || async {
         let status = broker.http_get("/cluster/status").await;
         (status.contains("remote-read-ahead") && status.contains("replay-#")).then_some(())
