@@ -393,6 +393,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn no_connection_yields_to_a_claim_beyond_the_reserve() {
+        let budget = Budget::new(120 << 20);
+        let paused = Arc::<Holder>::default();
+        let _held = budget.take_for(&paused, 110 << 20).await;
+        paused.add(Slowness::Sending);
+        budget.follow(&paused);
+        for (megabytes, must_yield) in [(100, false), (15, true)] {
+            let mut waiter = budget.take(megabytes << 20).boxed();
+            assert!((&mut waiter).now_or_never().is_none());
+            assert_eq!(
+                budget.inspect(|ledger| ledger.must_yield(&paused)),
+                must_yield
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_small_claim_overtakes_large_ones_and_starves_none() {
         let budget = Budget::new(100 << 10);
         let mut held = budget.take(100 << 10).await;

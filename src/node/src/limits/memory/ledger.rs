@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 use super::holder::Holder;
+use super::requests::LARGE_BYTES;
 
 /// One part in so many of a budget is not given to slow connections.
 const RESERVE: usize = 8;
@@ -135,10 +136,15 @@ impl Ledger {
     }
 
     /// Whether a prompt connection waits because slow ones, such as this one, exceed their limit.
+    /// A large claim beyond the reserve would also wait for slow ones within their limit.
     pub fn must_yield(&self, holder: &Holder) -> bool {
+        let largest = self.capacity.reserve().max(LARGE_BYTES);
         !self.is_within_slow_limit()
             && self.holdings.contains_key(&holder.id())
-            && self.passed.values().any(|waiter| !waiter.is_slow)
+            && self
+                .passed
+                .values()
+                .any(|waiter| !waiter.is_slow && waiter.claim.bytes <= largest)
     }
 
     pub fn holdings(&self) -> impl Iterator<Item = (Arc<Holder>, usize)> {

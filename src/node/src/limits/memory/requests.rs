@@ -24,7 +24,7 @@ use super::holder::Holder;
 /// The default of `queued.max.request.bytes`. Kafka has no limit there.
 const DEFAULT_BYTES: usize = 160 << 20;
 /// Requests above this size use the lane of large ones.
-const LARGE_BYTES: usize = 1 << 20;
+pub(super) const LARGE_BYTES: usize = 1 << 20;
 /// The room for small requests that each connection has. Also the size of a connection's read buffer.
 pub const READ_BYTES: usize = 16 << 10;
 /// Elements of a request that are not counted.
