@@ -80,6 +80,8 @@ pub enum CoordinatorType {
 struct State {
     forbids_topic_creation: bool,
     channels: HashMap<String, Channel>,
+    /// The address whose channel was last opened again.
+    reopened: Option<String>,
     nodes: BTreeMap<i32, Node>,
     coordinators: HashMap<(CoordinatorType, String), i32>,
 }
@@ -124,8 +126,25 @@ impl Cluster {
         let channel =
             Channel::open(address, &self.options.client_id, &self.options.security).await?;
         let mut state = self.lock();
-        state.channels.insert(address.to_owned(), channel.clone());
+        let earlier = state.channels.insert(address.to_owned(), channel.clone());
+        if earlier.is_some_and(|earlier| earlier.is_closed()) {
+            state.reopened = Some(address.to_owned());
+        }
         Ok(channel)
+    }
+
+    /// A broker that has closed its connection comes last, because it may do so again.
+    fn addresses(&self) -> Vec<String> {
+        let state = self.lock();
+        let mut all: Vec<_> = state.nodes.values().map(Node::address).collect();
+        all.extend(self.bootstrap.iter().cloned());
+        all.sort_by_cached_key(|address| {
+            (
+                state.reopened.as_ref() == Some(address),
+                state.channels.get(address).is_some_and(Channel::is_closed),
+            )
+        });
+        all
     }
 
     /// A channel to the first of the known brokers that answers. `call` names the purpose.
@@ -138,8 +157,7 @@ impl Cluster {
             self.resolve().await?;
         }
         loop {
-            let known: Vec<String> = self.lock().nodes.values().map(Node::address).collect();
-            for address in known.iter().chain(&self.bootstrap) {
+            for address in &self.addresses() {
                 match self.channel(address).await {
                     Ok(channel) => return Ok(channel),
                     Err(error @ ClientError::Authentication { .. }) => return Err(error),
@@ -271,7 +289,14 @@ impl Cluster {
         let request = m::MetadataRequest::default()
             .with_topics(named)
             .with_allow_auto_topic_creation(creating);
-        let response = self.call_any("metadata", &request).await?;
+        let channel = self.any("metadata").await?;
+        let has_others = self.bootstrap.len().max(self.lock().nodes.len()) > 1;
+        let response = match channel.call(&request, self.options.request_timeout).await {
+            Err(_) if channel.is_closed() && has_others => {
+                self.call_any("metadata", &request).await?
+            }
+            response => response?,
+        };
         let nodes = response.brokers.iter().map(|broker| {
             let node = Node {
                 id: broker.node_id.0,
