@@ -339,8 +339,9 @@ async fn tail_bundles_go_although_a_restore_point_is_always_in_progress() {
     produce(&mut client, "t", 10, 100).await;
     eventually("a tail bundle", || async { keys("/bundles/").pop() }).await;
     delete_topic(&broker.address(), "t").await;
-    // The first two restore points may have the topic. The third goes in a later expiry.
-    for _ in 0..3 {
+    // Three restore points may have the topic: the newest, the one in progress, and the one that saves
+    // its last records. The fourth can go in the same turn of the expiry, before the bundles do.
+    for _ in 0..5 {
         let points = || keys("/restore-points/").into_iter();
         let newest = eventually("a restore point", || async { points().max() }).await;
         eventually("its expiry", || async {
