@@ -83,6 +83,12 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} are offline: their log directory or their log has failed."
           runbook: A disk is lost
+      - alert: StrandlineDiskHangs
+        expr: max_over_time(strandline_log_dir_hung[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A flush in {{ $labels.dir }} of {{ $labels.instance }} has hung in the last five minutes."
+          runbook: A disk hangs
       - alert: StrandlineDiskFillsUp
         expr: >
           strandline_log_dir_available_bytes

@@ -55,6 +55,15 @@ impl TestBroker {
 
     /// Starts a broker whose cold tier is an S3 server at `endpoint`.
     pub async fn start_on_s3(endpoint: &str, properties: &[(&str, &str)]) -> Self {
+        let all = Self::s3_properties(endpoint, properties);
+        Self::start_in(TempDir::new().expect("a directory"), &all).await
+    }
+
+    /// The properties of such a broker, which also suit a cluster.
+    pub fn s3_properties<'a>(
+        endpoint: &'a str,
+        properties: &[(&'a str, &'a str)],
+    ) -> Vec<(&'a str, &'a str)> {
         let mut all = vec![
             ("strandline.remote.store.url", "s3://cold/prefix"),
             ("strandline.remote.store.endpoint", endpoint),
@@ -64,7 +73,7 @@ impl TestBroker {
         ];
         all.extend(TIERED);
         all.extend_from_slice(properties);
-        Self::start_in(TempDir::new().expect("a directory"), &all).await
+        all
     }
 
     /// A broker without a cold tier, not started yet.

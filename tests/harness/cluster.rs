@@ -338,9 +338,13 @@ impl TestCluster {
             .expect("the broker accepts")
     }
 
-    /// A node that runs.
+    /// A node that runs, if possible one whose disk is healthy.
     pub fn any(&self) -> i32 {
-        *self.running.keys().next().expect("a node runs")
+        *self
+            .running
+            .keys()
+            .min_by_key(|id| self.quorum(**id).slow_disk().is_some())
+            .expect("a node runs")
     }
 
     /// A partition as any running node describes it.

@@ -5,6 +5,7 @@ mod broker;
 mod broker_errors;
 mod bystander;
 mod cluster;
+pub mod flush_shim;
 mod forwarder;
 pub mod golden;
 mod isolation;
@@ -24,7 +25,7 @@ pub use broker_errors::allow_error;
 pub use bystander::Bystander;
 pub use cluster::{PartitionState, TestCluster};
 pub use forwarder::Forwarder;
-pub use isolation::in_own_process;
+pub use isolation::{in_own_process, with_flush_shim};
 pub use logs::logged;
 pub use process::{BrokerProcess, Signal};
 pub use requests::{

@@ -119,6 +119,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "types",
             "wire",
+            "replication",
             "coordinator",
             "metadata",
             "log",

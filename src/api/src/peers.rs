@@ -6,8 +6,8 @@ use futures::future::BoxFuture;
 use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
 use strandline_remote::relay::ReadSection;
-use strandline_replica::KnownProducers;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
+use strandline_replica::{KnownProducers, SlowReplicas};
 use strandline_services::balancing::ReportRequest;
 use strandline_services::coordinators::share::ShareRequest;
 use strandline_services::coordinators::transactions::StatusRequest;
@@ -57,6 +57,12 @@ impl PeerServer for Services {
                 }
                 KnownProducers::KIND => {
                     serve(body, |r: KnownProducers| r.serve(&self.partitions)).await
+                }
+                SlowReplicas::KIND => {
+                    serve(body, |_: SlowReplicas| {
+                        SlowReplicas::serve(&self.node, &self.partitions)
+                    })
+                    .await
                 }
                 _ => Err(PeerError::Unsupported),
             }

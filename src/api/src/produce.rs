@@ -1,5 +1,6 @@
 //! Produce: validate without copying, hand to the partitions' owners in order of arrival, answer when `acks` is met.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use futures::FutureExt;
 use strandline_node::limits::quotas::QuotaKind;
 use strandline_node::runtime::stop::{commit_timeout, patience};
 use strandline_node::telemetry::disconnects::Cause;
-use strandline_replica::partition::{Acks, AppendReply};
+use strandline_replica::partition::{Acks, AppendReply, Partition};
 use strandline_types::acl::AclOperation;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, BatchOrigin, check_form};
@@ -31,7 +32,7 @@ use crate::response::{Answer, PendingResponse};
 enum Outcome {
     Failed(ProducePartitionResponse),
     Appending {
-        index: i32,
+        partition: Arc<Partition>,
         reply: oneshot::Receiver<AppendReply>,
     },
 }
@@ -124,7 +125,7 @@ pub(crate) async fn append_durably(
 ) -> ProducePartitionResponse {
     match append(call, topic, partition, -1, Ok(BatchOrigin::Plain)).await {
         Outcome::Failed(response) => response,
-        Outcome::Appending { index, reply } => wait(call, index, reply, deadline).await,
+        Outcome::Appending { partition, reply } => wait(call, &partition, reply, deadline).await,
     }
 }
 
@@ -222,7 +223,10 @@ async fn append(
                 bytes,
                 header.record_count as u64,
             );
-            Outcome::Appending { index, reply }
+            Outcome::Appending {
+                partition: found,
+                reply,
+            }
         }
         Err(error) => {
             found.refusals.note(&header, error.code());
@@ -245,7 +249,9 @@ async fn answer(
         for outcome in outcomes {
             let mut answer = match outcome {
                 Outcome::Failed(answer) => answer,
-                Outcome::Appending { index, reply } => wait(call, index, reply, deadline).await,
+                Outcome::Appending { partition, reply } => {
+                    wait(call, &partition, reply, deadline).await
+                }
             };
             if answer.error == ErrorCode::NotLeaderOrFollower {
                 answer.current_leader = current_leader(call, &topic, answer.index);
@@ -276,18 +282,37 @@ async fn answer(
     Answer::Frame(finish_response(writer, Vec::new()))
 }
 
+/// A replica that waits for its disk cannot tell its producers that it has lost the leadership.
+async fn expiry(call: &Call, partition: &Partition, deadline: Instant) -> ErrorCode {
+    let stopping = &call.services.node.stopping;
+    while !partition.is_fenced() {
+        let check = Instant::now() + Duration::from_secs(1);
+        if check >= deadline
+            || stopping
+                .run_until_cancelled(tokio::time::sleep_until(check))
+                .await
+                .is_none()
+        {
+            patience(stopping, deadline).await;
+            return ErrorCode::RequestTimedOut;
+        }
+    }
+    ErrorCode::NotLeaderOrFollower
+}
+
 async fn wait(
     call: &Call,
-    index: i32,
+    partition: &Partition,
     reply: oneshot::Receiver<AppendReply>,
     deadline: Instant,
 ) -> ProducePartitionResponse {
+    let index = partition.topic_partition.partition;
     let reply = tokio::select! {
         biased;
         reply = reply => reply,
         // The batch is in the log and may still be committed.
-        () = patience(&call.services.node.stopping, deadline) => {
-            return ProducePartitionResponse::error(index, ErrorCode::RequestTimedOut, None);
+        error = expiry(call, partition, deadline) => {
+            return ProducePartitionResponse::error(index, error, None);
         }
     };
     let Ok(reply) = reply else {

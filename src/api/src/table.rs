@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::messages::WriteTxnMarkersRequest;
+use strandline_node::telemetry::disconnects::Cause;
 use strandline_wire::api::versions;
 use strandline_wire::by_topic_id::{self, BY_ID, CORDONED};
 use strandline_wire::frame::{finish_response, start_response};
@@ -117,7 +118,24 @@ macro_rules! message {
     };
 }
 
-/// The same, with one version that `kafka-protocol` does not know, and that is decoded and encoded by hand.
+/// The same, for a response that directs clients to leaders. A stale one would keep a client at this broker,
+/// and only the end of its connection makes every client ask another.
+macro_rules! routing {
+    ($handler:path) => {
+        Handler::Message(|call, body| {
+            if call.services.node.quorum.is_left_behind() {
+                let reason =
+                    "this broker's metadata are out of date, because its metadata log hangs";
+                return Ok(
+                    std::future::ready(call.close(Cause::Unsupported, reason.into())).boxed(),
+                );
+            }
+            Ok(answer!(call, call.decode(body), $handler, Call::respond))
+        })
+    };
+}
+
+/// A handler with one version that `kafka-protocol` does not know, and that is decoded and encoded by hand.
 macro_rules! message_with {
     ($handler:path, $version:path, $decode:expr, $encode:expr) => {
         Handler::Message(|call, body| {
@@ -167,7 +185,7 @@ static TABLE: &[Api] = &[
     api(ApiKey::Produce, Handler::Produce),
     api(ApiKey::Fetch, Handler::Fetch),
     query(ApiKey::ListOffsets, message!(list_offsets::list_offsets)),
-    query(ApiKey::Metadata, message!(metadata::metadata)),
+    query(ApiKey::Metadata, routing!(metadata::metadata)),
     api(
         ApiKey::OffsetCommit,
         message_with!(
@@ -186,7 +204,7 @@ static TABLE: &[Api] = &[
             |_, writer, response| by_topic_id::encode_offset_fetch(writer, response)
         ),
     ),
-    query(ApiKey::FindCoordinator, message!(groups::find_coordinator)),
+    query(ApiKey::FindCoordinator, routing!(groups::find_coordinator)),
     api(ApiKey::JoinGroup, message!(groups::join_group)),
     api(ApiKey::Heartbeat, message!(groups::heartbeat)),
     api(ApiKey::LeaveGroup, message!(groups::leave_group)),

@@ -284,6 +284,13 @@ impl LogDir {
         write_atomically(&self.path.join(CLEAN_SHUTDOWN), b"{\"version\":0}\n")
     }
 
+    /// Writes and flushes one byte of the lock file, which shows whether the disk responds. Blocks.
+    #[doc(hidden)]
+    pub fn probe(&self) -> io::Result<()> {
+        std::os::unix::fs::FileExt::write_all_at(&self.lock, b"\n", 0)?;
+        self.lock.sync_data()
+    }
+
     /// Lets another broker take the directory, even while other owners of this value exist.
     pub fn release(&self) -> io::Result<()> {
         Ok(rustix::fs::flock(

@@ -311,6 +311,26 @@ fn the_log_start_moves_up_and_whole_segments_below_it_go() {
 }
 
 #[test]
+fn the_jitter_spreads_the_rolls_of_partitions_and_delays_none() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = filled(directory.path(), 1);
+    log.config.segment_ms = 1000;
+    let mut overdue = |jitter_ms, ms: i64| {
+        log.segment_jitter_ms = jitter_ms;
+        let partitions = (0..300).filter(|partition| {
+            log.topic_partition.partition = *partition;
+            log.is_roll_overdue(moment(ms, 1_000_000 + ms))
+        });
+        partitions.count()
+    };
+    for (jitter_ms, first_ms, middle_ms) in [(400, 600, 800), (i64::MAX, 0, 500)] {
+        assert_eq!(overdue(jitter_ms, first_ms), 0);
+        assert!((100..200).contains(&overdue(jitter_ms, middle_ms)));
+        assert_eq!(overdue(jitter_ms, 1001), 300);
+    }
+}
+
+#[test]
 fn a_segment_rolls_by_time_though_nobody_appends() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = filled(directory.path(), 1);

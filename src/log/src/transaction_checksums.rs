@@ -74,6 +74,11 @@ impl TransactionChecksums {
         !before.ptr_eq(&self.seen)
     }
 
+    /// Whether [`Self::have_changed`] has seen these segments.
+    pub fn has_seen(&self, segments: &Arc<Vec<Arc<Segment>>>) -> bool {
+        std::ptr::eq(self.seen.as_ptr(), Arc::as_ptr(segments))
+    }
+
     /// Writes the file if it lacks the checksum of a sealed segment. The indexes were verified at the start, or written since.
     pub fn update(&mut self, directory: &Path, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         let (mut now, mut computed) = (Vec::new(), HashMap::new());

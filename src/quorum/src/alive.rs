@@ -23,4 +23,16 @@ pub(crate) struct Alive {
     /// Milliseconds between two of these messages.
     #[n(4)]
     pub every_ms: u32,
+    /// `None` for a healthy disk, and from release 0.1.3 or older, which also skips this field.
+    #[n(5)]
+    pub slow_disk: Option<SlowDisk>,
+}
+
+/// A broker's report that the disk of its metadata log is slow (ADR 85).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
+pub struct SlowDisk {
+    /// A write of the log hangs, so the broker learns of no change.
+    #[n(0)]
+    pub is_hung: bool,
 }

@@ -49,6 +49,8 @@ mod timers;
 mod types;
 mod voters;
 
+#[doc(hidden)]
+pub use alive::SlowDisk;
 pub use bootstrap::bootstrap;
 pub use guard::{CurrentImage, LinkAccess, LinkGuard, LinkPeer, SecuredLink};
 pub use link::PREFACE;

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::alive::{Alive, MAX_SUSPECTS};
+use crate::alive::{Alive, MAX_SUSPECTS, SlowDisk};
 use crate::guard::LinkGuard;
 use crate::limits::{MAX_ENTRY_BYTES, too_large};
 use crate::link::{Link, RefusedLinks};
@@ -28,7 +28,7 @@ use crate::rpc::{
     Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
 };
 use crate::runtime::spawn;
-use crate::timers::SharedGate;
+use crate::timers::{STALLED_WRITE, SharedGate};
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
 /// A link whose peer leaves this unanswered is dialled anew.
@@ -81,10 +81,13 @@ pub(crate) struct Node {
     pub started_at: Instant,
     /// When an active controller answered last.
     pub last_contact: StdMutex<Option<Instant>>,
+    /// The same, for one whose log did not hang.
+    pub last_working_leader: watch::Sender<Option<Instant>>,
     /// The pause between two signs of life.
     pub speaks_every: Duration,
     /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
     pub suspects: StdMutex<BTreeSet<i32>>,
+    pub slow_disk: watch::Sender<Option<SlowDisk>>,
     /// Whether controllers let this process in.
     pub rejections: Rejections,
     pub refused_links: Arc<RefusedLinks>,
@@ -146,6 +149,11 @@ impl Node {
                 self.peers.heard(&alive);
                 Response::Alive {
                     leads: self.leads_with_majority(),
+                    is_stalled: self
+                        .log
+                        .activity()
+                        .writing_since
+                        .map(|since| since.elapsed() > STALLED_WRITE),
                 }
             }
             Request::Append(form) => self.handle_append(form).await,
@@ -170,6 +178,16 @@ impl Node {
             && metrics
                 .millis_since_quorum_ack
                 .is_some_and(|ms| ms <= limit.as_millis() as u64)
+            && !self.is_left_behind()
+    }
+
+    /// Whether the quorum continues while this member's log hangs. openraft's metrics are stale then.
+    pub fn is_left_behind(&self) -> bool {
+        self.slow_disk.borrow().is_some_and(|disk| disk.is_hung)
+            && self
+                .last_working_leader
+                .borrow()
+                .is_some_and(|at| at.elapsed() < ALIVE_TIMEOUT)
     }
 
     /// The time since a leader with a majority last responded; `None` if none has since the start.
@@ -354,9 +372,16 @@ impl Node {
             applied_index,
             suspects: self.suspects().iter().take(MAX_SUSPECTS).copied().collect(),
             every_ms: u32::try_from(self.speaks_every.as_millis()).unwrap_or(u32::MAX),
+            slow_disk: *self.slow_disk.borrow(),
         };
         match link.call(Request::Alive(alive), ALIVE_TIMEOUT).await {
-            Ok(Response::Alive { leads: true }) if !self.is_outsider(peer) => {
+            Ok(Response::Alive {
+                leads: true,
+                is_stalled,
+            }) if !self.is_outsider(peer) => {
+                if is_stalled != Some(true) {
+                    self.last_working_leader.send_replace(Some(Instant::now()));
+                }
                 *self.last_contact.lock().expect("no holder panics") = Some(Instant::now());
             }
             Ok(_) => {}

@@ -227,6 +227,9 @@ impl Peers {
 
     pub fn heard(&self, alive: &Alive) {
         let mut state = self.lock();
+        state
+            .presences
+            .note_disk(alive.node_id, alive.incarnation, alive.slow_disk);
         let known = state.presences.of_mut(alive.node_id, alive.incarnation);
         if known.is_some_and(|presence| presence.hear(alive)) {
             drop(state);
@@ -334,6 +337,7 @@ mod tests {
             applied_index: 0,
             suspects: BTreeSet::new(),
             every_ms: 100,
+            slow_disk: None,
         });
         assert!(!is_gone());
         // Its last link is the newest now.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-use crate::alive::Alive;
+use crate::alive::{Alive, SlowDisk};
 
 /// A process that was heard of within this time lives.
 pub(crate) const LIVES: Duration = Duration::from_secs(3);
@@ -67,26 +67,46 @@ impl Presence {
 
 /// All presences of one controller.
 #[derive(Clone, Debug, Default)]
-pub struct Presences(HashMap<i32, Vec<Presence>>);
+pub struct Presences {
+    processes: HashMap<i32, Vec<Presence>>,
+    /// With the incarnation that has sent the report.
+    slow_disks: HashMap<i32, (Uuid, SlowDisk)>,
+}
 
 impl Presences {
+    #[doc(hidden)]
+    pub fn slow_disk(&self, node_id: i32, incarnation: Uuid) -> Option<SlowDisk> {
+        let (sender, report) = self.slow_disks.get(&node_id)?;
+        (*sender == incarnation).then_some(*report)
+    }
+
+    pub(crate) fn note_disk(&mut self, node_id: i32, incarnation: Uuid, report: Option<SlowDisk>) {
+        match report.filter(|_| self.of(node_id, incarnation).is_some()) {
+            Some(report) => self.slow_disks.insert(node_id, (incarnation, report)),
+            None => self.slow_disks.remove(&node_id),
+        };
+    }
+
     pub fn of(&self, node_id: i32, incarnation: Uuid) -> Option<&Presence> {
-        let all = self.0.get(&node_id)?;
+        let all = self.processes.get(&node_id)?;
         all.iter().find(|p| p.incarnation == incarnation)
     }
 
     /// The process that was heard of last.
     pub fn newest(&self, node_id: i32) -> Option<&Presence> {
-        self.0.get(&node_id)?.iter().max_by_key(|p| p.last_heard)
+        self.processes
+            .get(&node_id)?
+            .iter()
+            .max_by_key(|p| p.last_heard)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (i32, &Presence)> {
-        let all = self.0.iter();
+        let all = self.processes.iter();
         all.flat_map(|(id, known)| known.iter().map(move |p| (*id, p)))
     }
 
     pub(crate) fn of_mut(&mut self, node_id: i32, incarnation: Uuid) -> Option<&mut Presence> {
-        let all = self.0.get_mut(&node_id)?;
+        let all = self.processes.get_mut(&node_id)?;
         all.iter_mut().find(|p| p.incarnation == incarnation)
     }
 
@@ -98,7 +118,7 @@ impl Presences {
             known.place = presence.place;
             return;
         }
-        let all = self.0.entry(node_id).or_default();
+        let all = self.processes.entry(node_id).or_default();
         all.push(presence);
         if all.len() > REMEMBERED {
             all.sort_by_key(|p| std::cmp::Reverse(p.last_heard));
@@ -108,7 +128,7 @@ impl Presences {
 
     /// Notes a presence as it is.
     pub(crate) fn is(&mut self, node_id: i32, presence: Presence) {
-        let all = self.0.entry(node_id).or_default();
+        let all = self.processes.entry(node_id).or_default();
         all.retain(|p| p.incarnation != presence.incarnation);
         all.push(presence);
     }
@@ -120,7 +140,7 @@ impl Presences {
         incarnation: Uuid,
         now: Instant,
     ) -> impl Iterator<Item = &Presence> {
-        let all = self.0.get(&node_id).into_iter().flatten();
+        let all = self.processes.get(&node_id).into_iter().flatten();
         all.filter(move |p| p.incarnation != incarnation && p.lives(now))
     }
 }
@@ -164,6 +184,7 @@ mod tests {
             applied_index: 0,
             suspects: BTreeSet::new(),
             every_ms: 100,
+            slow_disk: None,
         };
         assert!(!process.hear(&alive));
         process.gone_since = Some(Instant::now());

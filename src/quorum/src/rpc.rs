@@ -88,6 +88,9 @@ pub(crate) enum Response {
     Alive {
         #[n(0)]
         leads: bool,
+        /// The member's log hangs, so it commits nothing. `None` from release 0.1.3 or older.
+        #[n(1)]
+        is_stalled: Option<bool>,
     },
     #[n(2)]
     Append(#[n(0)] Result<AppendAnswer, String>),

@@ -25,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const SLOW_WRITE: Duration = Duration::from_millis(50);
 /// A leader whose write takes longer than this stops its heartbeats, and another voter is elected.
 /// A vote and a purge take two flushes each.
-const STALLED_WRITE: Duration = Duration::from_secs(3);
+pub(crate) const STALLED_WRITE: Duration = Duration::from_secs(3);
 /// A voter that is silent for this long is not waited for.
 const VOTER_SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(3);
 

@@ -43,7 +43,6 @@ pub async fn forward_isr_requests(
         let Some(results) = stop.run_until_cancelled(submitting).await else {
             return;
         };
-        let mut refused = Vec::new();
         let mut unanswered = Vec::new();
         for (request, outcome) in batch.drain(..).zip(results) {
             let partition = &request.partition.topic_partition;
@@ -60,25 +59,16 @@ pub async fn forward_isr_requests(
                     counter.fetch_add(1, Ordering::Relaxed);
                 }
                 Outcome::Overtaken => {}
-                Outcome::Refused => refused.push(request),
+                Outcome::Refused => request.reject(),
                 Outcome::Unanswered => unanswered.push(request),
             }
-        }
-        for request in refused {
-            let epoch = request.wish.partition_epoch;
-            let told = request.partition.run(move |o| o.isr_wish_refused(epoch));
-            let _ = told.await;
         }
         if unanswered.is_empty() {
             continue;
         }
         later.spawn(async move {
             tokio::time::sleep(RETRY).await;
-            for request in unanswered {
-                let epoch = request.wish.partition_epoch;
-                let told = request.partition.run(move |o| o.isr_wish_unanswered(epoch));
-                let _ = told.await;
-            }
+            unanswered.into_iter().for_each(IsrRequest::repeat);
         });
     }
 }

@@ -34,7 +34,9 @@ pub use connections::BrokerConnections;
 pub use fetcher::KnownProducers;
 pub use fetcher::{FetcherParts, ReplicaFetchers};
 pub use leadership_check::{Freshness, LeaderClaim, LeadershipCheck};
-pub use log_dir_monitor::monitor_log_dirs;
+#[doc(hidden)]
+pub use log_dir_monitor::{LogDirMonitor, SlowReplicas};
+pub use released::monitor_log_dirs;
 pub use remote_log::{RemoteState, RemoteStateError, RemoteStates, last_copied_offset, local_log};
 
 use strandline_node::Node;

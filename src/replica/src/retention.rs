@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use strandline_log::LogError;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
@@ -77,53 +78,79 @@ impl Task for LocalRetention {
 
     async fn run(&mut self, node: &Node) -> Result<(), Incomplete> {
         let partitions = &self.0;
-        let mut failed = 0;
-        let (manager, age) = (
-            partitions.clone(),
-            node.config().number_of(keys::STRANDLINE_STRAY_RETENTION_MS),
-        );
-        let journal_key = keys::STRANDLINE_LOG_DIR_JOURNAL_RETENTION_MS;
-        let journal_age = Duration::from_millis(node.config().number_of(journal_key) as u64);
-        let _ = tokio::task::spawn_blocking(move || {
-            manager.remove_strays(age);
-            manager.log_dirs.expire_journals(journal_age);
-        })
-        .await;
-        for partition in partitions.all() {
-            if partition.is_offline() {
-                continue;
-            }
-            // Followers and tiered topics remember producers, too. A partition that is gone has nothing to forget.
-            let image = node.quorum.image();
-            let expiry = partition.run(move |owned| {
-                let now = monotonic();
-                owned.look_for_outage(&image, now);
-                owned.expire_producers(now);
-            });
-            let _ = expiry.await;
-            let image = node.quorum.image();
-            let remote = image.remote_log(partition.id());
-            let tiered = !partition.is_leader()
-                || partition.config().remote_storage_enable
-                || remote.is_some_and(|log| log.readable().next().is_some());
-            if tiered || image.recovery().pauses_retention() {
-                continue;
-            }
-            // A reassignment may have removed the replica meanwhile.
-            let is_here = || {
-                let name = &partition.topic_partition;
-                let known = partitions.get(&name.topic, name.partition);
-                known.is_some_and(|known| known.key() == partition.key())
-            };
-            if let Err(error) = apply_local_retention(&partition).await
-                && is_here()
-            {
-                tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
-                failed += 1;
-            }
-        }
-        Incomplete::check(failed, "partition(s) keep their expired segments")
+        let rounds = (0..partitions.log_dirs.dirs.len()).map(|log_dir| async move {
+            let round = apply_in_log_dir(node, partitions, log_dir);
+            let failed = partitions
+                .log_dirs
+                .health
+                .disks
+                .unless_hung(&[log_dir], round)
+                .await;
+            failed.unwrap_or_else(|| partitions.in_log_dir(log_dir).len())
+        });
+        Incomplete::check(
+            join_all(rounds).await.iter().sum(),
+            "partition(s) keep their expired segments",
+        )
     }
+}
+
+/// Returns the number of partitions that have failed. Cancel safe.
+async fn apply_in_log_dir(
+    node: &Node,
+    partitions: &Arc<PartitionManager>,
+    log_dir: usize,
+) -> usize {
+    let mut failed = 0;
+    let manager = partitions.clone();
+    let age = node.config().number_of(keys::STRANDLINE_STRAY_RETENTION_MS);
+    let journal_key = keys::STRANDLINE_LOG_DIR_JOURNAL_RETENTION_MS;
+    let journal_age = Duration::from_millis(node.config().number_of(journal_key) as u64);
+    let _ = tokio::task::spawn_blocking(move || {
+        if let Some((_, dir)) = manager
+            .log_dirs
+            .usable()
+            .find(|(index, _)| *index == log_dir)
+        {
+            manager.remove_strays_in(dir, age);
+            manager.log_dirs.expire_journal(log_dir, journal_age);
+        }
+    })
+    .await;
+    for partition in partitions.in_log_dir(log_dir) {
+        if partition.is_offline() {
+            continue;
+        }
+        // Followers and tiered topics remember producers, too. A partition that is gone has nothing to forget.
+        let image = node.quorum.image();
+        let expiry = partition.run(move |owned| {
+            let now = monotonic();
+            owned.look_for_outage(&image, now);
+            owned.expire_producers(now);
+        });
+        let _ = expiry.await;
+        let image = node.quorum.image();
+        let remote = image.remote_log(partition.id());
+        let tiered = !partition.is_leader()
+            || partition.config().remote_storage_enable
+            || remote.is_some_and(|log| log.readable().next().is_some());
+        if tiered || image.recovery().pauses_retention() {
+            continue;
+        }
+        // A reassignment may have removed the replica meanwhile.
+        let is_here = || {
+            let name = &partition.topic_partition;
+            let known = partitions.get(&name.topic, name.partition);
+            known.is_some_and(|known| known.key() == partition.key())
+        };
+        if let Err(error) = apply_local_retention(&partition).await
+            && is_here()
+        {
+            tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
+            failed += 1;
+        }
+    }
+    failed
 }
 
 /// Seals the active segment if all its records have expired, so that it can be deleted.

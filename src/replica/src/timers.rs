@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now;
@@ -32,13 +33,14 @@ impl Task for Housekeeping {
             silence_ms => silence_ms.min(broker.number_of(keys::BROKER_SESSION_TIMEOUT_MS)),
         };
         let silence_ms = node.quorum.controller_silence().as_millis() as i64;
+        let is_cut_off = silence_ms > session_ms || node.quorum.is_left_behind();
         let look = Look {
             now: now(),
             max_lag_ms,
-            cut_off_ms: (silence_ms > session_ms).then_some(session_ms),
+            cut_off_ms: is_cut_off.then_some(session_ms),
             has_level_3: self.0.log_dirs.has_level_3(),
         };
-        self.0.look(look).await;
+        self.0.begin_housekeeping(look).await;
         Ok(())
     }
 }
@@ -54,10 +56,16 @@ impl Task for Checkpoints {
     type Error = Incomplete;
 
     async fn run(&mut self, _: &Node) -> Result<(), Incomplete> {
-        let partitions = self.0.clone();
-        let failures = tokio::task::spawn_blocking(move || partitions.try_write_checkpoints());
+        let partitions = &self.0;
+        let writes = (0..partitions.log_dirs.dirs.len()).map(|log_dir| async move {
+            let disks = &partitions.log_dirs.health.disks;
+            disks
+                .unless_hung(&[log_dir], partitions.checkpoint(log_dir))
+                .await
+                .unwrap_or(1)
+        });
         Incomplete::check(
-            failures.await.unwrap_or(1),
+            join_all(writes).await.iter().sum(),
             "checkpoint(s) were not written",
         )
     }

@@ -1,6 +1,29 @@
-//! The offset at which a follower's log diverges from its leader's.
+//! The offsets from which a follower fetches, and at which its log diverges from its leader's.
 
-use strandline_types::{LeaderEpoch, Offset};
+use strandline_types::{LeaderEpoch, Offset, is_named_mutant};
+
+/// The offset below which a replica's records count towards the high watermark. A follower fetches
+/// only when this is its log end offset.
+#[doc(hidden)]
+pub fn durable_end(flush_messages: i64, flushed_offset: Offset, log_end_offset: Offset) -> Offset {
+    if flush_messages <= 1 && !is_named_mutant("trust-unflushed-records") {
+        flushed_offset
+    } else {
+        log_end_offset
+    }
+}
+
+/// Whether a fetcher's log diverges. `leaders_end` is the leader's last epoch up to `last_fetched_epoch`,
+/// with its end offset.
+#[doc(hidden)]
+pub fn diverges(
+    last_fetched_epoch: LeaderEpoch,
+    fetch_offset: Offset,
+    leaders_end: (LeaderEpoch, Offset),
+) -> bool {
+    (leaders_end.0 < last_fetched_epoch || leaders_end.1 < fetch_offset)
+        && !is_named_mutant("never-truncate")
+}
 
 /// Where to truncate, given that epoch `diverging.0` ends at `diverging.1` in the leader's log.
 ///

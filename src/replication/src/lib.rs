@@ -1,15 +1,21 @@
-//! Replication as pure state: a leader's knowledge of its followers, the offset at which a follower must truncate its
-//! log, and the claim of directories ([`directories`]).
+//! The decisions of replication. Nothing here does I/O or reads a clock.
 //!
-//! [`LeaderState`] turns the positions that followers fetch from into the high watermark and into wishes about the ISR;
-//! the controller decides about the wishes, and the metadata brings the answer. [`truncation_offset`] is KIP-101's and
-//! KIP-320's rule: by leader epoch, never by high watermark. Offsets, epochs and times come in; nothing here acts.
+//! `machine` is the state machine of one replica. Its [`LeaderState`] turns the fetch offsets of followers into the high
+//! watermark and into AlterPartition requests. [`truncation_offset`] is the rule of KIP-101 and KIP-320: by leader epoch,
+//! never by high watermark. [`directories`] decides which of the directories on a disk a replica opens.
 
 pub mod directories;
 mod follower;
+mod hang_detector;
 mod leader;
+#[doc(hidden)]
+pub mod machine;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use follower::{diverges, durable_end};
 pub use follower::{must_begin_again, truncation_offset};
+#[doc(hidden)]
+pub use hang_detector::{DiskState, HangDetector};
 pub use leader::{IsrWish, LeaderState, Leadership, Replica, end_is_known};

@@ -41,6 +41,8 @@ pub use internal_topic::{
 };
 pub use log_window::{AdmittedLine, LogWindow, SharedLogWindow};
 pub use moment::{MonotonicMs, Now};
+#[doc(hidden)]
+pub use mutant::is_named_mutant;
 pub use mutant::{Mutant, is_mutant};
 pub use piece::{FileRange, Piece};
 pub use prefix::{Generation, NewGeneration, PrefixChange, PrefixHistory, PrefixView};

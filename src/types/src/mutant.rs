@@ -46,6 +46,30 @@ pub enum Mutant {
     AcceptLostProducers,
 }
 
+/// The defects for which the released [`Mutant`] has no variant.
+#[cfg(feature = "mutants")]
+const NAMED: [&str; 3] = [
+    "never-truncate",
+    "trust-unflushed-records",
+    "commit-at-log-end",
+];
+
+/// Whether this process has the defect of this name.
+#[cfg(feature = "mutants")]
+#[doc(hidden)]
+pub fn is_named_mutant(name: &str) -> bool {
+    static CHOSEN: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    debug_assert!(NAMED.contains(&name));
+    CHOSEN.get_or_init(|| std::env::var("STRANDLINE_MUTANT").unwrap_or_default()) == name
+}
+
+#[cfg(not(feature = "mutants"))]
+#[inline]
+#[doc(hidden)]
+pub const fn is_named_mutant(_: &str) -> bool {
+    false
+}
+
 /// Whether this process has the defect.
 #[cfg(feature = "mutants")]
 pub fn is_mutant(mutant: Mutant) -> bool {
@@ -73,7 +97,7 @@ pub fn is_mutant(mutant: Mutant) -> bool {
             "ignore-restore-points" => Mutant::IgnoreRestorePoints,
             "expire-without-owner-check" => Mutant::ExpireWithoutOwnerCheck,
             "accept-lost-producers" => Mutant::AcceptLostProducers,
-
+            other if NAMED.contains(&other) => return None,
             other => panic!("STRANDLINE_MUTANT: no defect is called {other}"),
         })
     });

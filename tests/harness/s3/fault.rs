@@ -28,6 +28,8 @@ pub enum Fault {
     SayDone,
     /// No answer comes.
     Hang,
+    /// The request is served when the sender is dropped.
+    HangUntilClosed(tokio::sync::watch::Receiver<()>),
     /// The connection ends before anything is done.
     DropBefore,
     /// The request is done, and then the connection ends.
@@ -151,6 +153,7 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
             // Until the client gives up, and then the future is dropped.
             std::future::pending::<()>().await;
         }
+        Some(Fault::HangUntilClosed(end)) => drop(end.clone().changed().await),
         Some(Fault::SlowFirstByte(delay)) => tokio::time::sleep(*delay).await,
         Some(Fault::WhiteSpace(delay, Some(code))) => {
             // InvalidPart names the ETag of the part.

@@ -49,7 +49,10 @@ fn queries() -> Vec<(PathBuf, String)> {
     let text = std::fs::read_to_string(&rules).unwrap();
     let expressions = text.split("expr: ").skip(1);
     found.extend(expressions.map(|e| {
-        let end = e.find("\n        for:").or(e.find("\n        labels:"));
+        let end = ["\n        for:", "\n        labels:"]
+            .iter()
+            .filter_map(|key| e.find(key))
+            .min();
         (rules.clone(), e[..end.unwrap()].to_owned())
     }));
     found

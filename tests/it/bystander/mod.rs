@@ -7,12 +7,15 @@ mod connections;
 mod coordinators;
 mod fetch_sessions;
 mod full_pools;
+#[cfg(target_os = "linux")]
+mod hung_disks;
 mod job;
 mod lanes;
 mod long_requests;
 mod producer_ids;
 mod request_memory;
 mod response_memory;
+mod slow_parts;
 mod storage;
 mod tables;
 mod unread_responses;

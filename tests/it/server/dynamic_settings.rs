@@ -163,6 +163,7 @@ async fn a_setting_without_a_row_is_reported() {
         crate::coordinators::dead_letters::BROKER_SETTINGS.into(),
         vec![
             UNCLEAN,
+            crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
             ("strandline.log.dir.eviction.percent", "0"),
             ("strandline.remote.cache.retention.ms", "3000"),

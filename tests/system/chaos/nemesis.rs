@@ -38,7 +38,10 @@ pub enum Nemesis {
     StoreAmbiguous,
     /// Bits are wrong on both ways, pages come in place of answers, and deletes are said to be done.
     StoreLies,
+    StoreHangs,
     SlowFlush,
+    /// Outlasts `strandline.log.dir.hang.timeout.ms`.
+    HungFlush,
     FailingFlush,
     DiskFull,
     /// One of a node's two log directories dies, becomes read-only, fills up or is unmounted.
@@ -63,7 +66,7 @@ pub enum Nemesis {
 pub const CLOCK_STEPS: [i64; 4] = [600_000, -600_000, 86_400_000, -86_400_000];
 
 impl Nemesis {
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::KillLeader,
         Self::KillController,
         Self::KillCoordinator,
@@ -80,7 +83,9 @@ impl Nemesis {
         Self::StoreSlow,
         Self::StoreAmbiguous,
         Self::StoreLies,
+        Self::StoreHangs,
         Self::SlowFlush,
+        Self::HungFlush,
         Self::FailingFlush,
         Self::DiskFull,
         Self::DirectoryDies,
@@ -231,6 +236,22 @@ impl Nemesis {
                 store.inject("DELETE", "cold", 5, Fault::SayDone);
                 tokio::time::sleep(lasts).await;
                 store.heal();
+                Ok(())
+            }
+            Self::StoreHangs => {
+                let (_hang, end) = tokio::sync::watch::channel(());
+                for method in ["PUT", "GET", "POST", "DELETE"] {
+                    store.inject(method, "", u32::MAX, Fault::HangUntilClosed(end.clone()));
+                }
+                tokio::time::sleep(lasts * 2).await;
+                store.heal();
+                Ok(())
+            }
+            Self::HungFlush => {
+                let node =
+                    cluster.node_directory(leader.filter(|_| random.random()).unwrap_or(any));
+                let _hang = crate::shims::hang_flushes(&node).map_err(|error| error.to_string())?;
+                tokio::time::sleep(lasts + Duration::from_secs(13)).await;
                 Ok(())
             }
             Self::SlowFlush => {

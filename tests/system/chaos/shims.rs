@@ -6,7 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
-const SHIMS: [&str; 2] = ["flush_shim", "clock_shim"];
+use strandline_tests::flush_shim::{self, HungFlushes};
+
 const CLOCK: &str = "clock-offset";
 
 pub struct Shims {
@@ -16,19 +17,15 @@ pub struct Shims {
 impl Shims {
     /// Compiles the libraries into `directory`.
     pub fn build(directory: &Path) -> Result<Self, String> {
-        let mut built = Vec::new();
-        for name in SHIMS {
-            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("chaos/{name}.c"));
-            let library = directory.join(format!("{name}.so"));
-            super::cluster::run(&format!(
-                "gcc -shared -fPIC -O1 -o {} {} -ldl",
-                library.display(),
-                source.display()
-            ))?;
-            built.push(library.display().to_string());
-        }
+        let flushes = flush_shim::build(directory).map_err(|error| error.to_string())?;
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/chaos/clock_shim.c");
+        let clock = directory.join("clock_shim.so");
+        super::cluster::run(&format!(
+            "gcc -shared -fPIC -O1 -o {} {source} -ldl",
+            clock.display()
+        ))?;
         Ok(Self {
-            preloaded: built.join(":"),
+            preloaded: format!("{}:{}", flushes.display(), clock.display()),
         })
     }
 
@@ -38,6 +35,7 @@ impl Shims {
             .env("LD_PRELOAD", &self.preloaded)
             .env("FLUSH_SLOW", node.join("flush-slow"))
             .env("FLUSH_FAILS", node.join("flush-fails"))
+            .env("FLUSH_HANGS", node.join("flush-hangs"))
             .env("CLOCK_OFFSET", node.join(CLOCK))
     }
 }
@@ -50,6 +48,11 @@ pub fn disturb_flushes(node: &Path, how: &str, on: bool) {
     } else {
         fs::remove_file(&file)
     };
+}
+
+/// Blocks every flush of a node.
+pub fn hang_flushes(node: &Path) -> std::io::Result<HungFlushes> {
+    HungFlushes::begin(node.join("flush-hangs"), &[node.to_owned()])
 }
 
 /// Makes every flush of a node take this much longer.

@@ -17,6 +17,7 @@ use rustix::process::Signal;
 
 use crate::client::DEADLINE;
 use crate::disk::Disk;
+use crate::flush_shim::{self, HungFlushes};
 use crate::options::Options;
 use crate::process::BrokerProcess;
 use crate::random::pick;
@@ -64,6 +65,7 @@ strandline.remote.bundle.rewrite.delay.ms=1000
 strandline.remote.cache.retention.ms=4000
 strandline.remote.compaction.min.bytes=0
 strandline.log.dir.reserved.bytes=1048576
+strandline.log.dir.hang.timeout.ms=1500
 strandline.log.dir.journal.retention.ms=5000
 strandline.stray.retention.ms=5000
 strandline.producer.memory.bytes=1048576
@@ -111,6 +113,7 @@ pub struct Cluster {
     /// The file in which the test has changed a byte.
     pub corrupt_file: OnceLock<PathBuf>,
     binary: PathBuf,
+    flush_shim: PathBuf,
     directory: PathBuf,
     /// Node N listens on this address plus N.
     network: Ipv4Addr,
@@ -133,6 +136,7 @@ impl Cluster {
             security: None,
             corrupt_file: OnceLock::new(),
             binary: options.binary.clone(),
+            flush_shim: flush_shim::build(directory)?,
             directory: directory.to_owned(),
             network: Ipv4Addr::new(127, 64 + high % 128, low, job * 4),
             nodes: Vec::new(),
@@ -201,6 +205,22 @@ impl Cluster {
         LOG_DIRS.map(|name| self.path(node, "").join(name))
     }
 
+    pub fn hang_flushes(&self, node: NodeId, log_dirs: &[PathBuf]) -> Result<HungFlushes> {
+        Ok(HungFlushes::begin(self.path(node, ".hangs"), log_dirs)?)
+    }
+
+    /// Delays each flush of the node while `meanwhile` runs.
+    pub fn with_slow_flushes(
+        &self,
+        node: NodeId,
+        delay_ms: u64,
+        meanwhile: impl FnOnce(),
+    ) -> Result<()> {
+        fs::write(self.path(node, ".slow"), delay_ms.to_string())?;
+        meanwhile();
+        Ok(fs::remove_file(self.path(node, ".slow"))?)
+    }
+
     pub fn disk(&self, node: NodeId) -> Result<&Disk> {
         let disk = self.node(node).disk.as_ref();
         disk.context("a power cut needs --power-loss")
@@ -217,7 +237,9 @@ impl Cluster {
         command.args(words).arg(self.path(node, ".properties"));
         command.env_clear();
         command.envs(std::env::var_os("RUST_LOG").map(|filter| ("RUST_LOG", filter)));
-        command.envs(self.node(node).disk.iter().flat_map(Disk::environment));
+        command.env("LD_PRELOAD", &self.flush_shim);
+        command.env("FLUSH_SLOW", self.path(node, ".slow"));
+        command.env("FLUSH_HANGS", self.path(node, ".hangs"));
         Ok(BrokerProcess::spawn(
             &mut command,
             &self.path(node, ".log"),

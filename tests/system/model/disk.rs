@@ -17,8 +17,6 @@ use rand::rngs::StdRng;
 
 const IMAGE_BYTES: u64 = 2 << 30;
 const UNMOUNT_DEADLINE: Duration = Duration::from_secs(10);
-/// Delays every flush of a process while a file exists.
-const FLUSH_SHIM: &str = include_str!("../chaos/flush_shim.c");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum FileSystem {
@@ -55,10 +53,6 @@ impl Disk {
     /// Creates the image beside `mount_point`, and mounts it there.
     pub fn new(file_system: FileSystem, mount_point: &Path) -> Result<Self> {
         let beside = |extension| mount_point.with_extension(extension);
-        fs::write(beside("c"), FLUSH_SHIM)?;
-        let mut compile = Command::new("cc");
-        compile.args(["-shared", "-fPIC", "-o"]).arg(beside("so"));
-        run(compile.arg(beside("c")).arg("-ldl"))?;
         File::create(beside("img"))?.set_len(IMAGE_BYTES)?;
         let (program, arguments): (_, &[_]) = match file_system {
             FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-E", "lazy_itable_init=0"]),
@@ -70,14 +64,6 @@ impl Disk {
         };
         disk.mount()?;
         Ok(disk)
-    }
-
-    /// The environment of a broker on this disk.
-    pub fn environment(&self) -> [(&'static str, PathBuf); 2] {
-        [
-            ("LD_PRELOAD", self.beside("so")),
-            ("FLUSH_SLOW", self.beside("slow")),
-        ]
     }
 
     /// Delays the broker's flushes until the next cut, so that the cut finds some in flight.

@@ -8,6 +8,9 @@ mod client;
 mod cluster;
 mod corruption;
 mod disk;
+#[allow(dead_code, reason = "the integration tests use the rest")]
+#[path = "../../harness/flush_shim.rs"]
+mod flush_shim;
 mod history;
 mod layout;
 mod model;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use strandline_log::LogView;
 use strandline_replica::partition::{Partition, Role};
 use strandline_replica::{Freshness, LeaderClaim};
+use strandline_replication::diverges;
 use strandline_types::acl::AclOperation;
 use strandline_types::{BrokerId, LeaderEpoch};
 use strandline_wire::ErrorCode;
@@ -217,7 +218,7 @@ fn history(view: &LogView, wanted: &FetchPartition) -> History {
     let last = LeaderEpoch(wanted.last_fetched_epoch);
     match view.epochs.end_offset_for(last, view.log_end_offset) {
         None => History::Unknown,
-        Some((epoch, end)) if epoch < last || end < wanted.fetch_offset => {
+        Some((epoch, end)) if diverges(last, wanted.fetch_offset, (epoch, end)) => {
             History::Diverges(epoch.0, end)
         }
         Some(_) => History::Shared,

@@ -117,7 +117,7 @@ pub(crate) async fn admit(call: &Call, request: &ProduceRequest) -> Admission {
         if is_withheld || call.authorize(AclOperation::Write, topic).is_err() {
             continue;
         }
-        let begun = partition.run(move |owned| owned.begin_verification(&header, adds));
+        let begun = partition.run_in_memory(move |owned| owned.begin_verification(&header, adds));
         // A stale epoch is refused when the batch is appended.
         if let Ok(Ok(Some(number))) = begun.await {
             let place = (topic.clone(), index);

@@ -139,7 +139,7 @@ async fn verify(
     }
     let adds = call.version >= ADDS;
     let header = BatchHeader::in_transaction(producer.id, producer.epoch);
-    let begun = found.run(move |owned| owned.begin_verification(&header, adds));
+    let begun = found.run_in_memory(move |owned| owned.begin_verification(&header, adds));
     let begun = begun.await.map_err(|_| ErrorCode::NotCoordinator)?;
     let Some(number) = begun.map_err(|error| error.code())? else {
         return Ok(None);

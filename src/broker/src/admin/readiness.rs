@@ -33,6 +33,7 @@ pub(crate) enum Trouble {
     Absent(String),
     Failed(String),
     Full,
+    Hung,
 }
 
 /// Everything that is missing; empty when clients can be served.
@@ -56,6 +57,9 @@ pub(crate) fn reasons(facts: &Facts) -> Vec<String> {
             Trouble::Absent(reason) => reason.clone(),
             Trouble::Failed(reason) => format!(
                 "log directory {path} has failed: {reason}; replace the disk, or repair it, and start again"
+            ),
+            Trouble::Hung => format!(
+                "log directory {path} hangs: a flush has taken longer than strandline.log.dir.hang.timeout.ms"
             ),
             Trouble::Full => format!(
                 "log directory {path} is full: free space on its file system (strandline.log.dir.reserved.bytes stay free)"
@@ -120,6 +124,9 @@ pub(crate) fn facts(broker: &Services) -> Facts {
         } else if log_dirs.health.is_full(index) {
             directories.push((path, Trouble::Full));
         }
+    }
+    for path in log_dirs.hung_paths(&broker.node) {
+        directories.push((path.display().to_string(), Trouble::Hung));
     }
     let open = broker.partitions.table();
     let mut offline = 0;

@@ -19,8 +19,8 @@ use strandline_replica::partition::{PartitionActivation, UnsavedLogRemoval};
 use strandline_replica::retention::LocalRetention;
 use strandline_replica::timers::{Checkpoints, Housekeeping};
 use strandline_replica::{
-    BrokerConnections, FetcherParts, LeadershipCheck, RemoteStates, ReplicaFetchers,
-    forward_isr_requests, monitor_log_dirs,
+    BrokerConnections, FetcherParts, LeadershipCheck, LogDirMonitor, RemoteStates, ReplicaFetchers,
+    forward_isr_requests,
 };
 use strandline_security::ClientSecurity;
 use strandline_types::BrokerId;
@@ -82,7 +82,7 @@ pub(super) struct Components {
     pub publisher: Arc<MetadataPublisher>,
 }
 
-/// Threads that own partitions.
+/// The append threads of each log directory.
 fn shards() -> usize {
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
     processors.clamp(1, 8)
@@ -283,7 +283,12 @@ impl Components {
         tasks.spawn("metadata", |stop| self.publisher.clone().run(stop));
         tasks.spawn("takeovers", |stop| take_over_partitions(reconciler, stop));
         tasks.spawn("log-dirs", |stop| {
-            monitor_log_dirs(node.clone(), partitions(), stop)
+            let monitor = LogDirMonitor {
+                node: node.clone(),
+                partitions: partitions(),
+                peers: Some(self.handler.services().connections.clone()),
+            };
+            monitor.run(stop)
         });
         tasks.spawn("registration", |stop| {
             lifecycle.clone().keep_registered(partitions(), stop)

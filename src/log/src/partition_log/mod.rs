@@ -39,6 +39,9 @@ pub struct PartitionLog {
     pub topic_partition: TopicPartition,
     directory: PathBuf,
     pub config: LogConfig,
+    /// `segment.jitter.ms`. The released [`LogConfig`] cannot get a field.
+    #[doc(hidden)]
+    pub segment_jitter_ms: i64,
     segments: Vec<Arc<Segment>>,
     shared_segments: Arc<Vec<Arc<Segment>>>,
     first_segment: FirstSegmentMarker,

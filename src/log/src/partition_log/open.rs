@@ -123,6 +123,7 @@ impl PartitionLog {
             topic_partition,
             directory: directory.to_path_buf(),
             config: options.config,
+            segment_jitter_ms: 0,
             shared_segments: Arc::new(segments.clone()),
             first_segment: FirstSegmentMarker::find(directory)?,
             log_start_offset,

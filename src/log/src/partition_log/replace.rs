@@ -195,6 +195,7 @@ impl PartitionLog {
             options,
             Offset::MAX,
         )?;
+        moved.segment_jitter_ms = self.segment_jitter_ms;
         if moved.log_end_offset() != self.log_end_offset() {
             return Err(LogError::Corrupt {
                 path: to.to_path_buf(),

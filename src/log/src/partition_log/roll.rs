@@ -1,5 +1,6 @@
 //! Rolling: the active segment is sealed with complete indexes and a producer snapshot, and a new one begins.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,6 +14,34 @@ use crate::segment::{Segment, TIME_INDEX, file_name};
 use crate::transaction_repair::has_markers;
 
 impl PartitionLog {
+    /// Whether an append of these batches would roll the active segment, and so flush.
+    #[doc(hidden)]
+    pub fn may_roll(&self, mut headers: impl Iterator<Item = BatchHeader>) -> bool {
+        let mut pending = 0;
+        let mut end = self.log_end_offset;
+        headers.any(|header| {
+            // A fetched batch can follow a gap.
+            end = end.max(header.base_offset.min(Offset::MAX / 2));
+            let rolls = self.must_roll(&header, pending, end);
+            pending += header.size() as u64;
+            end += i64::from(header.last_offset_delta) + 1;
+            rolls
+        })
+    }
+
+    /// Whether [`PartitionLog::roll_if_overdue`] would roll.
+    #[doc(hidden)]
+    pub fn is_roll_overdue(&mut self, now: Now) -> bool {
+        self.active().bytes() > 0
+            && now.monotonic.ms_since(self.active_since(now)) > self.roll_after_ms()
+    }
+
+    /// Whether [`PartitionLog::checkpoint_transaction_indexes`] may write its file.
+    #[doc(hidden)]
+    pub fn has_outdated_checksums(&self) -> bool {
+        !self.checksums.has_seen(&self.shared_segments)
+    }
+
     pub(super) fn must_roll(&self, next: &BatchHeader, pending: u64, end: Offset) -> bool {
         let active = self.active();
         let bytes = active.bytes() + pending;
@@ -27,11 +56,23 @@ impl PartitionLog {
             || end + i64::from(next.last_offset_delta) - active.base_offset > i64::from(i32::MAX)
     }
 
+    /// `segment.ms` less the jitter of the active segment, which a restart does not change.
+    fn roll_after_ms(&self) -> i64 {
+        let segment_ms = self.config.segment_ms;
+        let limit_ms = self.segment_jitter_ms.min(segment_ms);
+        if limit_ms <= 0 {
+            return segment_ms;
+        }
+        let segment = (&self.topic_partition, self.active().base_offset);
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(segment);
+        segment_ms - hash.checked_rem(limit_ms as u64).unwrap_or(0) as i64
+    }
+
     /// `segment.ms` has passed between the timestamps of the segment's first batch and of the next one.
     fn is_overdue_by_records(&self, timestamp_ms: TimestampMs) -> bool {
         self.active_first_timestamp_ms
             .filter(|first| *first >= 0 && timestamp_ms >= 0)
-            .is_some_and(|first| timestamp_ms.saturating_sub(first) > self.config.segment_ms)
+            .is_some_and(|first| timestamp_ms.saturating_sub(first) > self.roll_after_ms())
     }
 
     /// The time of the active segment's first write. The wall clock gives the time if an earlier process wrote the
@@ -87,8 +128,7 @@ impl PartitionLog {
     /// Rolls an active segment that is not empty and older than `segment.ms` by the broker's clock, even without
     /// appends. Called every second. Returns whether it rolled the segment.
     pub fn roll_if_overdue(&mut self, now: Now) -> Result<bool, LogError> {
-        let due = self.active().bytes() > 0
-            && now.monotonic.ms_since(self.active_since(now)) > self.config.segment_ms;
+        let due = self.is_roll_overdue(now);
         if due {
             self.roll()?;
         }

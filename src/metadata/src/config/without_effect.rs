@@ -187,10 +187,6 @@ const REASONS: &[(&str, &str)] = &[
     ("compression.gzip.level", LEVELS),
     ("compression.lz4.level", LEVELS),
     ("compression.zstd.level", LEVELS),
-    (
-        "log.roll.jitter.",
-        "segments roll by their own first records, so they do not roll at once",
-    ),
     ("controller.quorum.append.linger.ms", RAFT),
     (
         "controller.quorum.auto.join.enable",

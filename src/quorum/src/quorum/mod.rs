@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use self::start::spawn_start;
 use self::submit::SUBMIT_TIMEOUT;
+use crate::alive::SlowDisk;
 use crate::guard::LinkGuard;
 use crate::link::CallError;
 use crate::node::Node;
@@ -249,7 +250,35 @@ impl Quorum {
             ..Presence::new(self.node.incarnation, String::new())
         };
         presences.is(self.node.member.node_id, own);
+        presences.note_disk(
+            self.node.member.node_id,
+            self.node.incarnation,
+            self.slow_disk(),
+        );
         presences
+    }
+
+    /// When the write of the metadata log began that is in flight.
+    #[doc(hidden)]
+    pub fn writing_since(&self) -> Option<Instant> {
+        self.node.log.activity().writing_since
+    }
+
+    /// The report that this process sends with its heartbeats.
+    #[doc(hidden)]
+    pub fn slow_disk(&self) -> Option<SlowDisk> {
+        *self.node.slow_disk.borrow()
+    }
+
+    #[doc(hidden)]
+    pub fn set_slow_disk(&self, report: Option<SlowDisk>) {
+        self.node.slow_disk.send_replace(report);
+    }
+
+    /// Whether the image is out of date, because the quorum continues while this member's log hangs.
+    #[doc(hidden)]
+    pub fn is_left_behind(&self) -> bool {
+        self.node.is_left_behind()
     }
 
     /// Notes whether a leader leaves a fetch of this process unanswered; the controllers are told at once of a new suspicion.

@@ -126,6 +126,8 @@ async fn start(
         last_contact: StdMutex::new(None),
         speaks_every: options.heartbeat_interval.min(SIGN_OF_LIFE),
         suspects: StdMutex::default(),
+        slow_disk: tokio::sync::watch::Sender::default(),
+        last_working_leader: tokio::sync::watch::Sender::default(),
         rejections: Rejections::new(),
         refused_links: Arc::new(RefusedLinks::new()),
         remembers: options.remembers,

@@ -40,13 +40,11 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
     let busy = Arc::new(Mutex::new(HashSet::new()));
     // When the set is dropped at the end, it aborts running work.
     let mut work = JoinSet::new();
-    let mut next = 0;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = reconciler.partitions.wait_until_applied(next) => {}
+            () = reconciler.partitions.takeover_began() => {}
         }
-        next = reconciler.partitions.applied_index() + 1;
         while work.try_join_next().is_some() {}
         for partition in reconciler.partitions.new_takeovers() {
             let key = partition.key();
@@ -180,8 +178,7 @@ async fn step(
                 })
             };
             change(partition, leader_epoch, restart).await?;
-            let manager = reconciler.partitions.clone();
-            tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;
+            reconciler.partitions.checkpoint(partition.log_dir()).await;
             tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
         }
     }

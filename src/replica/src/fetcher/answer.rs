@@ -5,20 +5,20 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::Connection;
 use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
-use super::append::append;
+use super::append::{FLUSH_PATIENCE, PendingAppend};
 use super::error::FollowError;
 use super::missing_marker::transaction_without_marker;
 use super::positions::throttle_of;
+use super::resync::Mismatch;
 use super::round::{BACKOFF, Fetcher};
-use super::truncation::{Cut, Truncation};
-use crate::partition::{Partition, PartitionError, has_gaps};
+use super::tasks::Outcome;
+use crate::partition::{Partition, has_gaps};
 
 /// A partition that a round works on, and the leader epoch that its request named.
 #[derive(Clone)]
@@ -41,6 +41,9 @@ impl Fetcher {
                 else {
                     continue;
                 };
+                if self.tasks.has(id) {
+                    continue;
+                }
                 self.session.changed.insert(id);
                 let one = RequestedPartition {
                     partition: partition.clone(),
@@ -50,13 +53,15 @@ impl Fetcher {
             }
         }
         let mut appends = Vec::new();
-        let mut truncations = Vec::new();
-        let mut has_new_gaps = false;
+        let mut response_bytes = 0;
+        let checks_end = tokio::time::Instant::now() + FLUSH_PATIENCE;
         for (one, mut answer) in asked {
             let bytes = answer.records.as_ref().map_or(0, Bytes::len);
             answer.records = answer
                 .records
                 .map(|records| self.relayed.resolve(self.leader, records));
+            response_bytes += bytes.max(answer.records.as_ref().map_or(0, Bytes::len));
+            let log_start = answer.log_start_offset;
             let code =
                 ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
             let diverging = Some(&answer.diverging_epoch).filter(|d| d.epoch >= 0);
@@ -71,15 +76,20 @@ impl Fetcher {
                 ErrorCode::None => {
                     if let Some(diverging) = diverging {
                         let epoch = LeaderEpoch(diverging.epoch);
-                        truncations.push(Truncation {
+                        self.resync(
                             one,
-                            cut: Cut::Diverging(epoch, diverging.end_offset),
-                            leaders_log_start: answer.log_start_offset,
-                        });
-                    } else if let Some(first_offset) =
-                        transaction_without_marker(&one.partition, &answer).await
-                    {
-                        self.copy_again(&one, first_offset, &answer, open).await;
+                            Mismatch::Diverging(epoch, diverging.end_offset),
+                            log_start,
+                        );
+                        continue;
+                    }
+                    let check = transaction_without_marker(&one.partition, &answer);
+                    let Ok(unfinished) = tokio::time::timeout_at(checks_end, check).await else {
+                        self.leave_alone(&one, "the replica waits for its disk");
+                        continue;
+                    };
+                    if let Some(first_offset) = unfinished {
+                        self.copy_again(one, first_offset, log_start);
                     } else {
                         let counter = &self.parts.node.metrics.replication_bytes_in;
                         counter.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -91,58 +101,58 @@ impl Fetcher {
                         let records = answer.records.as_deref().unwrap_or_default();
                         match self.leader_epochs_for(&one, records, open).await {
                             Ok(leader_epochs) => {
-                                has_new_gaps |= note_gaps(&one.partition, &answer);
-                                appends.push(append(one, answer, leader_epochs));
+                                let has_new_gaps = note_gaps(&one.partition, &answer);
+                                let mut append = PendingAppend::of(one, answer, leader_epochs);
+                                if let Some(append) = append.as_mut().filter(|_| has_new_gaps) {
+                                    // After a kill, the gaps must still be known.
+                                    append.after_checkpoint(self.parts.partitions.clone());
+                                }
+                                appends.extend(append);
                             }
                             Err(error) => self.does_not_follow(&one, &error),
                         }
                     }
                 }
+                ErrorCode::OffsetOutOfRange if one.partition.view().log_end_offset >= log_start => {
+                    self.resync(one, Mismatch::Ahead, log_start);
+                }
                 ErrorCode::OffsetMovedToTieredStorage | ErrorCode::OffsetOutOfRange => {
-                    let began = self.begin_again(&one, code, &answer, open).await;
-                    if let Err(error) = began {
-                        self.does_not_follow(&one, &error);
-                    }
+                    self.resync(one, Mismatch::Behind, log_start);
                 }
                 // The leader epoch changed since the request was sent; ignore the error.
                 _ if one.partition.role().leader_epoch != one.leader_epoch => {}
                 code => self.leave_alone(&one, &code.to_string()),
             }
         }
-        if has_new_gaps {
-            // After a kill, the gaps must still be known.
-            self.write_checkpoints().await;
-        }
-        let failed: Vec<(RequestedPartition, PartitionError)> = join_all(appends)
-            .await
-            .into_iter()
-            .filter_map(|(one, result)| Some((one, result.err()?)))
-            .collect();
-        for (one, error) in failed {
-            // A change of roles is no failure.
-            if error.code() == ErrorCode::NotLeaderOrFollower {
-                self.leave_alone(&one, &error.to_string());
-            } else {
-                self.does_not_follow(&one, &error.into());
-            }
-        }
-        self.truncate(truncations, open).await;
+        self.append_all(appends, response_bytes).await;
+    }
+
+    fn resync(&mut self, one: RequestedPartition, mismatch: Mismatch, log_start: Offset) {
+        let resynchroniser = self.resynchroniser.clone();
+        self.tasks.spawn(one.partition.id(), |obsolete| async move {
+            let result = resynchroniser
+                .run(&one, mismatch, log_start, &obsolete)
+                .await;
+            (one, result)
+        });
     }
 
     /// Drops a log that lacks the marker of the transaction at `first_offset`. The replica is not in sync.
-    async fn copy_again(
-        &mut self,
-        one: &RequestedPartition,
-        first_offset: Offset,
-        answer: &PartitionData,
-        open: &mut Connection,
-    ) {
+    fn copy_again(&mut self, one: RequestedPartition, first_offset: Offset, log_start: Offset) {
         tracing::warn!(partition = %one.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open on this replica; the log is copied again");
-        let begun = self.begin_where_leader_begins(one, answer.log_start_offset, open);
-        let begun = begun.await;
-        self.write_checkpoints().await;
-        if let Err(error) = begun {
-            self.does_not_follow(one, &error);
+        self.resync(one, Mismatch::Behind, log_start);
+    }
+
+    pub(super) fn note_outcome(&mut self, (one, result): Outcome) {
+        match result {
+            Ok(()) => {}
+            // A change of roles is no failure.
+            Err(FollowError::Partition(error))
+                if error.code() == ErrorCode::NotLeaderOrFollower =>
+            {
+                self.leave_alone(&one, &error.to_string());
+            }
+            Err(error) => self.does_not_follow(&one, &error),
         }
     }
 

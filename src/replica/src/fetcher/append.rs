@@ -1,36 +1,112 @@
-//! The append step of a round.
+//! The append step of a round. The round waits for the flush that its partitions share, but not for
+//! a replica that rolls or has other work on its files, nor for one slow disk of several.
 
-use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_types::EpochStart;
 
 use super::answer::RequestedPartition;
-use crate::partition::{FetchedRecords, PartitionError};
+use super::positions::pauses_for_hang;
+use super::round::Fetcher;
+use super::tasks::Outcome;
+use crate::partition::{FetchedRecords, Partition, PartitionManager};
 
-/// Appends one answer. Completes when the records are durable.
-pub(super) fn append(
-    one: RequestedPartition,
-    answer: PartitionData,
-    leader_epochs: Vec<EpochStart>,
-) -> impl Future<Output = (RequestedPartition, Result<(), PartitionError>)> {
-    let records = answer.records.unwrap_or_default();
-    let view = one.partition.view();
-    let news = !records.is_empty()
-        || answer.high_watermark.min(view.log_end_offset) > view.high_watermark
-        || answer.log_start_offset > view.log_start_offset;
-    async move {
-        if !news {
-            return (one, Ok(()));
-        }
+/// Shorter work on the disk costs less than leaving the fetch session.
+const DISK_PATIENCE: Duration = Duration::from_millis(10);
+/// The partitions of one log directory wait this long for the flush of another.
+pub(super) const FLUSH_PATIENCE: Duration = Duration::from_millis(100);
+
+pub(super) struct PendingAppend {
+    partition: Arc<Partition>,
+    /// Completes when the records are durable. `None` from then on.
+    durable: Option<BoxFuture<'static, Outcome>>,
+}
+
+impl PendingAppend {
+    /// `None` if the response has nothing new.
+    pub fn of(
+        one: RequestedPartition,
+        response: PartitionData,
+        leader_epochs: Vec<EpochStart>,
+    ) -> Option<Self> {
         let fetched = FetchedRecords {
             leader_epoch: one.leader_epoch,
-            records,
+            records: response.records.unwrap_or_default(),
             leader_epochs,
-            high_watermark: answer.high_watermark,
-            log_start_offset: answer.log_start_offset,
+            high_watermark: response.high_watermark,
+            log_start_offset: response.log_start_offset,
         };
-        let appended = one.partition.append_fetched(fetched).await;
-        (one, appended)
+        let view = one.partition.view();
+        let is_new = !fetched.records.is_empty()
+            || fetched.high_watermark.min(view.log_end_offset) > view.high_watermark
+            || fetched.log_start_offset > view.log_start_offset;
+        let partition = is_new.then(|| one.partition.clone())?;
+        let durable = async move {
+            let appended = one.partition.append_fetched(fetched).await;
+            (one, appended.map_err(Into::into))
+        };
+        Some(Self {
+            partition,
+            durable: Some(durable.boxed()),
+        })
+    }
+
+    pub fn after_checkpoint(&mut self, partitions: Arc<PartitionManager>) {
+        let partition = self.partition.clone();
+        let checkpoint = async move { partitions.run_and_checkpoint(&partition, |_| ()).await };
+        self.durable = self
+            .durable
+            .take()
+            .map(|durable| checkpoint.then(|_| durable).boxed());
+    }
+
+    /// Cancel safe.
+    async fn outcome(&mut self) -> Option<Outcome> {
+        let outcome = self.durable.as_mut()?.await;
+        self.durable = None;
+        Some(outcome)
+    }
+}
+
+impl Fetcher {
+    /// The records of all appends lie in one response of `bytes`.
+    pub(super) async fn append_all(&mut self, mut appends: Vec<PendingAppend>, bytes: usize) {
+        let began = Instant::now();
+        let mut memory = None;
+        while !appends.is_empty() {
+            let waiting = async {
+                let mut outcomes: FuturesUnordered<_> =
+                    appends.iter_mut().map(PendingAppend::outcome).collect();
+                while let Some(Some(outcome)) = outcomes.next().await {
+                    self.note_outcome(outcome);
+                }
+            };
+            let _ = tokio::time::timeout(DISK_PATIENCE, waiting).await;
+            let has_others =
+                self.followed.len() > 1 || self.receiver.has_changed().unwrap_or(false);
+            let delays_other_disks =
+                self.parts.partitions.log_dirs.dirs.len() > 1 && began.elapsed() > FLUSH_PATIENCE;
+            appends.retain_mut(|append| {
+                let partition = &append.partition;
+                let is_slow = has_others && (delays_other_disks || partition.waits_for_disk());
+                if is_slow && memory.is_none() {
+                    memory = self.tasks.reserve(bytes).map(Arc::new);
+                }
+                // Nothing more is fetched for a hung disk, so it exceeds the limit by one response.
+                if (is_slow && memory.is_some() || pauses_for_hang(&self.parts, partition))
+                    && let Some(durable) = append.durable.take()
+                {
+                    let memory = memory.clone();
+                    self.tasks
+                        .spawn(partition.id(), |_| durable.inspect(|_| drop(memory)));
+                }
+                append.durable.is_some()
+            });
+        }
     }
 }

@@ -17,7 +17,7 @@ use super::error::FollowError;
 use super::round::Fetcher;
 
 /// First flexible version of `OffsetForLeaderEpoch`.
-const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
+pub(super) const EPOCH_END_API: (ApiKey, i16) = (ApiKey::OffsetForLeaderEpoch, 4);
 
 impl Fetcher {
     /// The leader's epochs from this log's end to the last gap of `records` in which an epoch began, ascending. Empty where
@@ -37,7 +37,9 @@ impl Fetcher {
         while let Some(epoch) = next.filter(|epoch| Some(*epoch) > own) {
             let (before, start_offset) = if epoch.0 > 0 {
                 let previous = LeaderEpoch(epoch.0.saturating_sub(1));
-                self.leaders_end_of(one, previous, open).await?
+                let request = epoch_end_request(self.parts.node.id(), one, previous);
+                let (key, version) = EPOCH_END_API;
+                epoch_end_in(&open.call(key, version, &request).await?, previous)?
             } else {
                 (epoch, log_end)
             };
@@ -57,43 +59,41 @@ impl Fetcher {
         epochs.reverse();
         Ok(epochs)
     }
+}
 
-    /// The leader's largest epoch at or below `epoch`, and where it ends (exclusive).
-    pub(super) async fn leaders_end_of(
-        &self,
-        one: &RequestedPartition,
-        epoch: LeaderEpoch,
-        open: &mut Connection,
-    ) -> Result<(LeaderEpoch, Offset), FollowError> {
-        let tp = &one.partition.topic_partition;
-        let wanted = OffsetForLeaderPartition::default()
-            .with_partition(tp.partition)
-            .with_current_leader_epoch(one.leader_epoch.0)
-            .with_leader_epoch(epoch.0);
-        let topic = OffsetForLeaderTopic::default()
-            .with_topic(m::TopicName(text(tp.topic.to_string())))
-            .with_partitions(vec![wanted]);
-        let request = m::OffsetForLeaderEpochRequest::default()
-            .with_replica_id(m::BrokerId(self.parts.node.id()))
-            .with_topics(vec![topic]);
-        let response: m::OffsetForLeaderEpochResponse = open
-            .call(
-                ApiKey::OffsetForLeaderEpoch,
-                OFFSET_FOR_LEADER_EPOCH_VERSION,
-                &request,
-            )
-            .await?;
-        match response.topics.iter().flat_map(|t| &t.partitions).next() {
-            Some(found) if found.error_code == 0 && found.end_offset >= 0 => {
-                Ok((LeaderEpoch(found.leader_epoch), found.end_offset))
-            }
-            Some(found) => Err(FollowError::EpochEnd {
-                epoch,
-                code: found.error_code,
-                end_offset: found.end_offset,
-            }),
-            None => Err(FollowError::NoPartition),
+pub(super) fn epoch_end_request(
+    replica_id: i32,
+    one: &RequestedPartition,
+    epoch: LeaderEpoch,
+) -> m::OffsetForLeaderEpochRequest {
+    let tp = &one.partition.topic_partition;
+    let wanted = OffsetForLeaderPartition::default()
+        .with_partition(tp.partition)
+        .with_current_leader_epoch(one.leader_epoch.0)
+        .with_leader_epoch(epoch.0);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(m::TopicName(text(tp.topic.to_string())))
+        .with_partitions(vec![wanted]);
+    m::OffsetForLeaderEpochRequest::default()
+        .with_replica_id(m::BrokerId(replica_id))
+        .with_topics(vec![topic])
+}
+
+/// The leader's largest epoch at or below `epoch`, and where it ends (exclusive).
+pub(super) fn epoch_end_in(
+    response: &m::OffsetForLeaderEpochResponse,
+    epoch: LeaderEpoch,
+) -> Result<(LeaderEpoch, Offset), FollowError> {
+    match response.topics.iter().flat_map(|t| &t.partitions).next() {
+        Some(found) if found.error_code == 0 && found.end_offset >= 0 => {
+            Ok((LeaderEpoch(found.leader_epoch), found.end_offset))
         }
+        Some(found) => Err(FollowError::EpochEnd {
+            epoch,
+            code: found.error_code,
+            end_offset: found.end_offset,
+        }),
+        None => Err(FollowError::NoPartition),
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) async fn transaction_without_marker(
     if headers().last()?.1.end_offset() < response.high_watermark {
         return None;
     }
-    let open = partition.run(|owned| {
+    let open = partition.run_in_memory(|owned| {
         let producers = owned.log().producers().active();
         let open =
             producers.filter_map(|p| Some((p.producer_id, p.current_transaction_first_offset?)));

@@ -2,8 +2,8 @@
 //! appends the records, and fetches again from the new ends of the logs.
 //!
 //! The position in a fetch is a promise: all records below it are in the log, and on disk where the topic flushes
-//! before it acknowledges. So a round ends when its appends are durable. A log that has diverged from its leader's is
-//! truncated by leader epoch, and the recovery point is written before anything is appended behind the truncation.
+//! before it acknowledges. So a round ends when its appends are durable. A partition that must truncate, roll or
+//! read from the store continues in a task (`tasks.rs`), and the rounds go on without it.
 //!
 //! The leader keeps a fetch session (KIP-227): after the first request, a request names only positions that have
 //! changed. So the cost of a round depends on how many partitions have changed, not on how many there are.
@@ -20,9 +20,11 @@ mod missing_marker;
 mod positions;
 mod refused;
 mod request;
+mod resync;
 mod round;
 mod session;
 mod suspicion;
+mod tasks;
 mod truncation;
 
 use std::collections::{BTreeMap, HashMap};
@@ -44,11 +46,13 @@ pub use known_producers::KnownProducers;
 use known_producers::ProducerComparisons;
 use refused::RefusedBatches;
 use request::FetchLimits;
+use resync::Resynchroniser;
 use round::Fetcher;
 use session::Session;
 use strandline_node::Node;
 use strandline_node::limits::throttle::Throttle;
 use suspicion::Suspicion;
+use tasks::PartitionTasks;
 
 type Followed = Arc<Vec<Arc<Partition>>>;
 
@@ -136,6 +140,8 @@ impl ReplicaFetchers {
                     followed: HashMap::new(),
                     backoff: HashMap::new(),
                     session: Session::default(),
+                    tasks: PartitionTasks::default(),
+                    resynchroniser: Arc::new(Resynchroniser::new(parts.clone(), leader)),
                     refused: RefusedBatches::default(),
                     comparisons: ProducerComparisons::default(),
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),

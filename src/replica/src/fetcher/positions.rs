@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_node::limits::throttle::Throttle;
+use strandline_replication::durable_end;
 use strandline_types::{BrokerId, TopicIdPartition};
 
 use super::FetcherParts;
@@ -11,7 +12,7 @@ use super::round::{BACKOFF, Fetcher};
 use super::session::{Position, SessionUpdate};
 use crate::partition::{Partition, Wait};
 
-/// Before a partition is asked for again whose disk is full.
+/// Before a partition is asked for again whose disk is full or hangs.
 const FULL_BACKOFF: Duration = Duration::from_millis(250);
 
 impl Fetcher {
@@ -40,7 +41,10 @@ impl Fetcher {
         session.all_changed = false;
         session.changed.clear();
         for id in candidates {
-            let partition = self.followed.get(&id).filter(|p| p.fetches());
+            let partition = self
+                .followed
+                .get(&id)
+                .filter(|p| p.fetches() && !self.tasks.has(id));
             let Some(partition) = partition.filter(|_| !self.backoff.contains_key(&id)) else {
                 if session.told.contains_key(&id) {
                     telling.forgotten.push(id);
@@ -74,9 +78,18 @@ impl Fetcher {
     }
 }
 
-/// How long a partition is left out of the requests: its disk is full, its rate is limited, or its log has gaps to close.
+/// An in-sync follower that need not flush can still replicate on a hung disk.
+pub(super) fn pauses_for_hang(parts: &FetcherParts, partition: &Partition) -> bool {
+    partition.is_on_hung_disk()
+        && (partition.config().flush_messages <= 1
+            || !parts
+                .node
+                .is_in_sync(partition.id(), BrokerId(parts.node.id())))
+}
+
+/// How long a partition is left out of the requests: its disk is full or hangs, its rate is limited, or its log has gaps to close.
 fn must_wait(parts: &FetcherParts, partition: &Arc<Partition>, now: Instant) -> Option<Duration> {
-    if !partition.has_room() {
+    if !partition.has_room() || pauses_for_hang(parts, partition) {
         return Some(FULL_BACKOFF);
     }
     if let Some(wait) = throttle_of(parts, partition).and_then(|throttle| throttle.wait(now)) {
@@ -129,8 +142,9 @@ pub(super) fn throttle_of<'a>(
 fn position(partition: &Partition, leader: BrokerId) -> Option<Position> {
     let role = partition.role();
     let view = partition.view();
-    let flushes = partition.config().flush_messages == 1;
-    let durable = !flushes || view.flushed_offset >= view.log_end_offset;
+    let flush_messages = partition.config().flush_messages;
+    let durable = durable_end(flush_messages, view.flushed_offset, view.log_end_offset)
+        >= view.log_end_offset;
     (role.leader == Some(leader) && durable).then(|| Position {
         leader_epoch: role.leader_epoch,
         offset: view.log_end_offset,

@@ -15,8 +15,10 @@ use super::Followed;
 use super::known_producers::ProducerComparisons;
 use super::refused::RefusedBatches;
 use super::request::FetchLimits;
+use super::resync::Resynchroniser;
 use super::session::Session;
 use super::suspicion::{LATE, Suspicion};
+use super::tasks::PartitionTasks;
 use super::{FetcherParts, RelayedBodies};
 use crate::partition::Partition;
 
@@ -43,6 +45,8 @@ pub(super) struct Fetcher {
     pub refused: RefusedBatches,
     pub comparisons: ProducerComparisons,
     pub suspicion: Suspicion,
+    pub tasks: PartitionTasks,
+    pub resynchroniser: Arc<Resynchroniser>,
 }
 
 impl Fetcher {
@@ -79,12 +83,19 @@ impl Fetcher {
             let followed = self.receiver.borrow_and_update().clone();
             self.follow(&followed);
         }
+        for outcome in self.tasks.take_ended() {
+            self.session.changed.insert(outcome.0.partition.id());
+            self.note_outcome(outcome);
+        }
         let telling = self.what_to_tell();
         if telling.positions.is_empty() && telling.forgotten.len() >= self.session.told.len() {
             *connection = None;
-            // Every partition is being flushed, or its leader has not yet learnt that it leads.
+            // Every partition is being flushed or has a task, or its leader has not yet learnt that it leads.
             let mut changes = self.receiver.clone();
-            let _ = tokio::time::timeout(BACKOFF, changes.changed()).await;
+            tokio::select! {
+                _ = tokio::time::timeout(BACKOFF, changes.changed()) => {}
+                () = self.tasks.wait() => {}
+            }
             return Ok(());
         }
         let mut open = match connection.take() {
@@ -103,10 +114,10 @@ impl Fetcher {
         let request = self.request(&telling);
         let mut changes = self.receiver.clone();
         let patience = async {
-            if changes.changed().await.is_err() {
-                std::future::pending::<()>().await;
+            tokio::select! {
+                Ok(()) = changes.changed() => tokio::time::sleep(PATIENCE).await,
+                () = self.tasks.wait() => {}
             }
-            tokio::time::sleep(PATIENCE).await;
         };
         let (suspicion, address) = (&mut self.suspicion, open.address().to_owned());
         let late = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)) + LATE;
@@ -116,7 +127,7 @@ impl Fetcher {
             tokio::time::sleep(CALL_TIMEOUT.saturating_sub(late)).await;
         };
         let response: m::FetchResponse = tokio::select! {
-            // Newly followed partitions do not wait for a long poll of the others.
+            // New and returning partitions do not wait for a long poll of the others.
             answered = open.call_until(ApiKey::Fetch, FETCH_VERSION, &request, patience) => answered?,
             () = too_late => {
                 let source = std::io::ErrorKind::TimedOut.into();
@@ -143,6 +154,7 @@ impl Fetcher {
             let id = partition.id();
             let known = self.followed.get(&id);
             if !known.is_some_and(|known| Arc::ptr_eq(known, partition)) {
+                self.tasks.cancel(id);
                 self.followed.insert(id, partition.clone());
                 self.session.changed.insert(id);
             }
@@ -153,6 +165,7 @@ impl Fetcher {
             self.followed.retain(|id, _| {
                 let stays = stay.contains(id);
                 if !stays {
+                    self.tasks.cancel(*id);
                     changed.insert(*id);
                 }
                 stays

@@ -5,13 +5,17 @@
 //! keeps its entries: without a recovery point, the next start would truncate bytes that this start refused to
 //! truncate.
 
+use std::collections::HashSet;
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions};
 use strandline_types::{Offset, TopicPartition};
 
-use super::handle::Partition;
+use super::handle::{Partition, PartitionError};
+use super::owned::OwnedPartition;
 use super::table::PartitionManager;
 
 /// The checkpoints of one directory.
@@ -135,55 +139,158 @@ impl DirectoryCheckpoints {
     }
 }
 
+/// Orders the writes of one directory's checkpoints. No other directory waits for them.
+#[derive(Default)]
+pub(super) struct CheckpointWriter {
+    /// Held during a write.
+    turn: Mutex<()>,
+    contents: Mutex<Contents>,
+    begun: AtomicU64,
+    /// The number of the last shared write that has ended, and its failures.
+    ended: Arc<tokio::sync::Mutex<(u64, usize)>>,
+}
+
+#[derive(Default)]
+struct Contents {
+    written: Arc<DirectoryCheckpoints>,
+    /// The replicas of the write in flight.
+    writing: Arc<Vec<Arc<Partition>>>,
+}
+
+impl CheckpointWriter {
+    pub fn new(written: DirectoryCheckpoints) -> Self {
+        let writer = Self::default();
+        writer.contents.lock().written = Arc::new(written);
+        writer
+    }
+
+    fn names_any(&self, names: &HashSet<TopicPartition>) -> bool {
+        let contents = self.contents.lock();
+        names.iter().any(|name| contents.written.knows(name))
+            || contents
+                .writing
+                .iter()
+                .any(|partition| names.contains(&partition.topic_partition))
+    }
+
+    fn written(&self) -> Arc<DirectoryCheckpoints> {
+        self.contents.lock().written.clone()
+    }
+
+    /// The caller has the turn.
+    fn replace(&self, dir: &LogDir, checkpoints: DirectoryCheckpoints) -> io::Result<()> {
+        if *self.written() != checkpoints {
+            checkpoints.write(dir)?;
+            self.contents.lock().written = Arc::new(checkpoints);
+        }
+        Ok(())
+    }
+}
+
 impl PartitionManager {
-    fn written(&self) -> MutexGuard<'_, Vec<DirectoryCheckpoints>> {
-        self.written.lock().expect("no holder panics")
+    /// Waits for a write of a directory's checkpoints that has begun after the call, and returns its
+    /// failures. Callers that arrive during a write share the next one.
+    #[doc(hidden)]
+    pub async fn checkpoint(self: &Arc<Self>, log_dir: usize) -> usize {
+        let Some(writer) = self.checkpoint_writers.get(log_dir) else {
+            return 0;
+        };
+        let earlier = writer.begun.load(Ordering::SeqCst);
+        let mut ended = writer.ended.clone().lock_owned().await;
+        if ended.0 > earlier {
+            return ended.1;
+        }
+        let number = writer.begun.fetch_add(1, Ordering::SeqCst) + 1;
+        let manager = self.clone();
+        let write = tokio::task::spawn_blocking(move || {
+            *ended = (number, manager.write_checkpoints_of(log_dir));
+            ended.1
+        });
+        write.await.unwrap_or(1)
+    }
+
+    /// Runs a change, such as a truncation, that the checkpoints must show before the next append.
+    /// If the call is cancelled, that append writes them.
+    pub(crate) async fn run_and_checkpoint<T: Send + 'static>(
+        self: &Arc<Self>,
+        partition: &Partition,
+        change: impl FnOnce(&mut OwnedPartition) -> T + Send + 'static,
+    ) -> Result<T, PartitionError> {
+        let manager = Arc::downgrade(self);
+        let changed = partition.run(move |owned| {
+            owned.due_checkpoint = Some(manager);
+            (change(owned), owned.log.cuts())
+        });
+        let (result, truncations) = changed.await?;
+        if self.checkpoint(partition.log_dir()).await == 0 {
+            let written = partition.run_in_memory(move |owned| {
+                owned
+                    .due_checkpoint
+                    .take_if(|_| owned.log.cuts() == truncations);
+            });
+            written.await?;
+        }
+        Ok(result)
     }
 
     /// Writes the checkpoints of every directory in which they have changed. Blocks.
     pub fn write_checkpoints(&self) {
-        self.try_write_checkpoints();
+        for log_dir in 0..self.log_dirs.dirs.len() {
+            self.write_checkpoints_of(log_dir);
+        }
+    }
+
+    fn usable_writer(&self, log_dir: usize) -> Option<(&LogDir, &CheckpointWriter)> {
+        let dir = self
+            .log_dirs
+            .dirs
+            .get(log_dir)
+            .filter(|_| !self.log_dirs.is_failed(log_dir));
+        dir.zip(self.checkpoint_writers.get(log_dir))
     }
 
     /// Returns the number of failures, each of which is logged.
-    pub(crate) fn try_write_checkpoints(&self) -> usize {
+    pub(super) fn write_checkpoints_of(&self, log_dir: usize) -> usize {
+        let Some((dir, writer)) = self.usable_writer(log_dir) else {
+            return 0;
+        };
+        let _turn = writer.turn.lock();
+        let replicas = {
+            let mut contents = writer.contents.lock();
+            // Loaded behind the lock: a name that was forgotten is in no table that is loaded later.
+            contents.writing = Arc::new(self.in_log_dir(log_dir));
+            contents.writing.clone()
+        };
+        let before = writer.written();
+        let mut now = DirectoryCheckpoints::default();
         let mut failures = 0;
-        let mut written = self.written();
-        // Loaded behind the lock: a name that was forgotten is in no table that is loaded later.
-        let table = self.table.load();
-        for (index, dir) in self.log_dirs.usable() {
-            let mut now = DirectoryCheckpoints::default();
-            let Some(before) = written.get_mut(index) else {
-                continue;
-            };
-            for partition in table.values().filter(|p| p.log_dir() == index) {
-                let tp = &partition.topic_partition;
-                // Recovery does not read batches below a recovery point again, so their epochs must be on disk first.
-                match partition.store_epochs() {
-                    Ok(view) => now.note(partition, &view),
-                    Err(error) => {
-                        partition.report(&error);
-                        tracing::error!(partition = %tp, %error, "the leader epochs were not written");
-                        now.keep(tp, before);
-                        failures += 1;
-                    }
-                }
-            }
-            for tp in self.failed_in(index) {
-                now.keep(&tp, before);
-            }
-            if *before == now {
-                continue;
-            }
-            match now.write(dir) {
-                Ok(()) => *before = now,
+        for partition in replicas.iter() {
+            let tp = &partition.topic_partition;
+            // Recovery does not read batches below a recovery point again, so their epochs must be on disk first.
+            match partition.store_epochs() {
+                Ok(view) => now.note(partition, &view),
                 Err(error) => {
-                    self.log_dirs.health.report_io(&dir.path, &error);
-                    tracing::error!(directory = %dir.path.display(), %error, "checkpoints were not written");
+                    partition.report(&error);
+                    tracing::error!(partition = %tp, %error, "the leader epochs were not written");
+                    now.keep(tp, &before);
                     failures += 1;
                 }
             }
         }
+        for tp in self.failed_in(log_dir) {
+            now.keep(&tp, &before);
+        }
+        for tp in before.recovery_points.keys() {
+            if !now.knows(tp) && self.has_moved_without_checkpoint(tp) {
+                now.keep(tp, &before);
+            }
+        }
+        if let Err(error) = writer.replace(dir, now) {
+            self.log_dirs.health.report_io(&dir.path, &error);
+            tracing::error!(directory = %dir.path.display(), %error, "checkpoints were not written");
+            failures += 1;
+        }
+        writer.contents.lock().writing = Arc::default();
         failures
     }
 
@@ -198,9 +305,16 @@ impl PartitionManager {
                 .any(|offset| *offset > end_offset)
         };
         if self.all().iter().any(is_shorter) {
-            let manager = self.clone();
-            let _ = tokio::task::spawn_blocking(move || manager.write_checkpoints()).await;
+            for log_dir in 0..self.log_dirs.dirs.len() {
+                self.checkpoint(log_dir).await;
+            }
         }
+    }
+
+    fn has_moved_without_checkpoint(&self, name: &TopicPartition) -> bool {
+        let replica = self.get(&name.topic, name.partition);
+        let writer = replica.and_then(|replica| self.checkpoint_writers.get(replica.log_dir()));
+        writer.is_some_and(|writer| !writer.written().knows(name))
     }
 
     fn failed_in(&self, log_dir: usize) -> Vec<TopicPartition> {
@@ -213,26 +327,46 @@ impl PartitionManager {
 
     /// Removes these names from the checkpoints of all directories, durably: the entries belong to directories that are
     /// gone. Blocks.
-    pub(super) fn forget_checkpoints(&self, names: &[TopicPartition]) -> io::Result<()> {
-        let mut written = self.written();
-        for ((index, dir), before) in self
-            .log_dirs
-            .dirs
-            .iter()
-            .enumerate()
-            .zip(written.iter_mut())
-        {
-            if self.log_dirs.is_failed(index) || !names.iter().any(|tp| before.knows(tp)) {
-                continue;
-            }
-            let mut now = before.clone();
+    pub(super) fn forget_checkpoints(&self, names: &HashSet<TopicPartition>) -> io::Result<()> {
+        let log_dirs = self.checkpoints_naming(names).into_iter();
+        for (dir, writer) in log_dirs.filter_map(|log_dir| self.usable_writer(log_dir)) {
+            let _turn = writer.turn.lock();
+            let mut now = DirectoryCheckpoints::clone(&writer.written());
             names.iter().for_each(|tp| now.forget(tp));
-            now.write(dir).inspect_err(|error| {
+            writer.replace(dir, now).inspect_err(|error| {
                 self.log_dirs.health.report_io(&dir.path, error);
             })?;
-            *before = now;
         }
         Ok(())
+    }
+
+    pub(super) fn is_in_hung_checkpoint(&self, name: &TopicPartition) -> bool {
+        let mut writers = self.checkpoint_writers.iter().enumerate();
+        writers.any(|(log_dir, writer)| {
+            self.log_dirs.health.disks.is_hung(log_dir) && writer.written().knows(name)
+        })
+    }
+
+    /// The log directories whose checkpoints have one of these names, or are about to.
+    pub(super) fn checkpoints_naming(&self, names: &HashSet<TopicPartition>) -> Vec<usize> {
+        let names_any = |log_dir: &usize| {
+            self.usable_writer(*log_dir)
+                .is_some_and(|(_, writer)| writer.names_any(names))
+        };
+        (0..self.log_dirs.dirs.len()).filter(names_any).collect()
+    }
+}
+
+impl OwnedPartition {
+    /// Precedes each append. Blocks if a checkpoint is due.
+    pub(super) fn write_due_checkpoint(&mut self) {
+        if let Some(manager) = self
+            .due_checkpoint
+            .take()
+            .and_then(|manager| manager.upgrade())
+        {
+            manager.write_checkpoints_of(self.handle.log_dir());
+        }
     }
 }
 

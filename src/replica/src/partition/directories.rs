@@ -90,7 +90,7 @@ impl PartitionManager {
             let membership = self.membership_at_start(&tp, image, broker);
             moved.extend(self.claim_name(&tp, &located, wanted, membership));
         }
-        if let Err(error) = self.sync_names() {
+        if let Err(error) = self.sync_names(|_| true) {
             tracing::error!(%error, "renames of partition directories may not be durable");
             return;
         }
@@ -193,7 +193,7 @@ impl PartitionManager {
         Vec::new()
     }
 
-    /// Directories take turns; a failed one gets nothing new, and a cordoned or full one only as the last resort.
+    /// Directories take turns; a failed one gets nothing new, and a hung, cordoned, full or slow one only as the last resort.
     pub(super) fn next_directory(&self, broker: &BrokerConfig) -> usize {
         let ranked: Vec<_> = self
             .log_dirs
@@ -201,8 +201,10 @@ impl PartitionManager {
             .map(|(index, dir)| {
                 (
                     (
+                        self.log_dirs.health.disks.is_hung(index),
                         is_cordoned(broker, &dir.path),
                         self.log_dirs.health.is_full(index),
+                        self.log_dirs.health.disks.of(index),
                     ),
                     index,
                 )
@@ -226,7 +228,7 @@ impl PartitionManager {
     }
 
     /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved topics. Blocks.
-    pub fn remove_strays(&self, age_ms: i64) {
+    pub(crate) fn remove_strays_in(&self, dir: &LogDir, age_ms: i64) {
         let until_ms = now_ms().saturating_sub(age_ms);
         // An operator may have linked the same target under a partition's name again.
         let is_in_use = |path: &Path| {
@@ -234,17 +236,15 @@ impl PartitionManager {
             path.is_symlink() && dirs.any(|(_, dir)| dir.uses_target_of(path).unwrap_or(true))
         };
         let is_needed = |path: &Path| self.may_be_unsaved(path) || is_in_use(path);
-        for (_, dir) in self.log_dirs.usable() {
-            match dir.remove_strays_except(until_ms, is_needed) {
-                Ok(removed) => {
-                    for path in removed {
-                        tracing::info!(path = %path.display(), "a directory that was set aside is removed");
-                    }
+        match dir.remove_strays_except(until_ms, is_needed) {
+            Ok(removed) => {
+                for path in removed {
+                    tracing::info!(path = %path.display(), "a directory that was set aside is removed");
                 }
-                Err(error) => {
-                    self.log_dirs.health.report_io(&dir.path, &error);
-                    tracing::warn!(directory = %dir.path.display(), %error, "directories that were set aside could not be removed");
-                }
+            }
+            Err(error) => {
+                self.log_dirs.health.report_io(&dir.path, &error);
+                tracing::warn!(directory = %dir.path.display(), %error, "directories that were set aside could not be removed");
             }
         }
     }

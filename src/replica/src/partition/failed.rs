@@ -5,8 +5,8 @@
 //! postponed, and tried again with each image.
 
 use std::collections::HashSet;
-use std::path::PathBuf;
-use std::sync::{MutexGuard, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
@@ -36,7 +36,7 @@ impl PartitionManager {
 
     /// Whether the current image should be applied again in a while.
     pub fn has_postponed(&self) -> bool {
-        !self.postponed().is_empty()
+        !(self.updates.is_empty() && self.late_jobs.is_empty() && self.postponed().is_empty())
     }
 
     pub(super) fn has_failed(&self, id: &TopicIdPartition) -> bool {
@@ -60,34 +60,52 @@ impl PartitionManager {
     }
 
     /// Sets the directories of failed replicas aside that the metadata does not want here any more, so that their names are
-    /// free. Blocks.
-    pub(super) fn release_failed(&self, image: &ClusterImage) {
-        let mut failed = self.failed.lock().expect("no holder panics");
+    /// free.
+    pub(super) async fn release_failed(self: &Arc<Self>, image: &ClusterImage) {
         let wanted = |id: &TopicIdPartition| {
             let state = image.partition(*id);
             state.is_some_and(|s| s.replicas.contains(&self.node_id))
         };
         self.postponed().retain(wanted);
-        failed.retain(|id, replica| {
-            if wanted(id) {
-                return true;
+        let unwanted: Vec<_> = self
+            .failed
+            .lock()
+            .expect("no holder panics")
+            .extract_if(|id, _| !wanted(id))
+            .collect();
+        for (id, replica) in unwanted {
+            for (log_dir, path) in replica.directories {
+                let manager = self.clone();
+                let job = async move {
+                    let _ = tokio::task::spawn_blocking(move || {
+                        manager.set_aside_failed(id, log_dir, &path);
+                    })
+                    .await;
+                    Vec::new()
+                };
+                self.run_job(
+                    log_dir,
+                    [replica.topic_partition.clone()].into(),
+                    Box::pin(job),
+                )
+                .await;
             }
-            for (log_dir, path) in &replica.directories {
-                if self.log_dirs.is_failed(*log_dir) {
-                    continue;
-                }
-                let renamed = LogDir::quarantine(path, now_ms())
-                    .and_then(|aside| self.sync_names().map(|()| aside));
-                match renamed {
-                    Ok(aside) => {
-                        tracing::warn!(partition = %id, path = %aside.display(), "the directory of a failed replica is set aside");
-                    }
-                    Err(error) => {
-                        tracing::error!(path = %path.display(), %error, "the directory of a failed replica could not be renamed");
-                    }
-                }
+        }
+    }
+
+    fn set_aside_failed(&self, id: TopicIdPartition, log_dir: usize, path: &Path) {
+        if self.log_dirs.is_failed(log_dir) {
+            return;
+        }
+        let renamed = LogDir::quarantine(path, now_ms())
+            .and_then(|aside| self.sync_names(|index| index == log_dir).map(|()| aside));
+        match renamed {
+            Ok(aside) => {
+                tracing::warn!(partition = %id, path = %aside.display(), "the directory of a failed replica is set aside");
             }
-            false
-        });
+            Err(error) => {
+                tracing::error!(path = %path.display(), %error, "the directory of a failed replica could not be renamed");
+            }
+        }
     }
 }

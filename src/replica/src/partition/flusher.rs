@@ -1,7 +1,7 @@
 //! Makes the appends of a log directory durable (ADR 46).
 //!
 //! One thread commits small appends to the flush journal: those that gather in the [`CommitQueue`]
-//! share a commit. A large append goes to the [`FlushPool`], which flushes its segment. A partition has at
+//! share a commit. A large append goes to a [`ThreadPool`], which flushes its segment. A partition has at
 //! most one request in either, so its results arrive in order.
 
 use std::collections::HashMap;
@@ -12,35 +12,28 @@ use std::time::{Duration, Instant};
 
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
-use strandline_types::Offset;
+use strandline_replication::machine::{Flush, FlushResult};
 
 use super::commit_queue::{CommitQueue, ExpectedGroup};
-use super::flush_pool::FlushPool;
+use super::handle::Partition;
 use super::health::Health;
-use super::owner::WeakOwner;
-use super::shard::ShardMessage;
+use super::message::Message;
+use super::thread_pool::{PoolSize, ThreadPool};
 
 /// After this time without a commit, the write buffers are written into their segments.
 const IDLE: Duration = Duration::from_millis(250);
 /// The pause before a postponed flush is requested again.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A request to make these segments durable and to report the result to the owner.
-pub struct FlushRequest {
-    pub key: u64,
-    /// The generation of the directory that the partition was in at the time of the request.
-    pub generation: u64,
-    /// [`strandline_log::PartitionLog::cuts`] at that time.
-    pub cuts: u64,
-    pub segments: Vec<Arc<Segment>>,
-    /// The log is durable up to this offset when the flush has succeeded.
-    pub offset: Offset,
-    pub owner: WeakOwner,
-}
+/// Flushes of segments in flight. More of them gained nothing on the disks that were measured.
+const THREADS: usize = 12;
 
-/// The flush has failed, or the log directory had failed before. [`Health`] has logged the cause.
-#[derive(Clone, Copy, Debug)]
-pub struct FlushFailed;
+/// A request to make these segments durable and to report the result to the owner.
+pub(super) struct FlushRequest {
+    pub(super) partition: Arc<Partition>,
+    pub(super) flush: Flush,
+    pub(super) segments: Vec<Arc<Segment>>,
+}
 
 /// Why segments are not durable.
 #[derive(Clone, Copy, Debug)]
@@ -53,19 +46,13 @@ enum NotFlushed {
 impl FlushRequest {
     fn report(self, result: Result<(), NotFlushed>) {
         let result = match result {
-            Ok(()) => Ok(self.offset),
-            // The flushed offset stays, so the owner requests the flush again.
-            Err(NotFlushed::Postponed) => Ok(0),
-            Err(NotFlushed::Failed) => Err(FlushFailed),
+            Ok(()) => FlushResult::Durable,
+            Err(NotFlushed::Postponed) => FlushResult::Postponed,
+            Err(NotFlushed::Failed) => FlushResult::Failed,
         };
-        if let Some(owner) = self.owner.upgrade() {
-            let _ = owner.do_or_blocking_send(ShardMessage::Flushed {
-                key: self.key,
-                generation: self.generation,
-                cuts: self.cuts,
-                result,
-            });
-        }
+        self.partition
+            .mailbox
+            .deliver(Message::Flushed(self.flush, result));
     }
 }
 
@@ -76,7 +63,7 @@ type PoolJob = (FlushRequest, Vec<SegmentFlush>);
 #[derive(Clone)]
 pub(super) struct FlushQueue {
     journal: Arc<CommitSender>,
-    pool: Arc<FlushPool<PoolJob>>,
+    pool: Arc<ThreadPool<PoolJob>>,
 }
 
 /// Closes the queue when the last partition is gone.
@@ -92,7 +79,9 @@ impl FlushQueue {
     pub fn send(&self, request: FlushRequest) {
         let large = request.segments.iter().map(SegmentFlush::of_large_append);
         match large.collect() {
-            Some(flushes) => self.pool.push((request, flushes)),
+            Some(flushes) => self
+                .pool
+                .push(request.partition.topic_id, (request, flushes)),
             None => self.journal.0.push(request),
         }
     }
@@ -122,7 +111,7 @@ impl Flusher {
             health,
             times,
         };
-        let pool = FlushPool::start({
+        let pool = ThreadPool::start("flush", PoolSize::fixed(THREADS), {
             let disk = disk.clone();
             move |(request, flushes): PoolJob| {
                 request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
@@ -212,7 +201,7 @@ fn run(
     mut journal: FlushJournal,
     disk: &Disk,
     requests: &CommitQueue<FlushRequest>,
-    pool: &FlushPool<PoolJob>,
+    pool: &ThreadPool<PoolJob>,
     has_level_3: &AtomicBool,
 ) {
     let mut group = ExpectedGroup::default();
@@ -248,7 +237,7 @@ fn run(
             if own.is_empty() {
                 request.report(Ok(()));
             } else {
-                pool.push((request, own));
+                pool.push(request.partition.topic_id, (request, own));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The gate that every append of a leader passes on its way to a shard, markers and the records of
+//! The gate that every append of a leader passes on its way to a mailbox, markers and the records of
 //! coordinators included. A restore point closes it for an instant; a restore closes it for good,
 //! in the old cluster and for the old cluster's producers (ADR 67). A mirror admits only its link.
 
@@ -17,14 +17,13 @@ use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, oneshot};
 
 use super::handle::{Partition, PartitionError};
-use super::leadership::ReplicaState;
+use super::message::Message;
 use super::owned::OwnedPartition;
-use super::shard::ShardMessage;
 use super::table::PartitionManager;
 
 #[derive(Default)]
 pub(super) struct AppendGate {
-    /// An append holds a read lock until the shard has its message.
+    /// An append holds a read lock until the mailbox has its message.
     lock: Arc<RwLock<()>>,
     pub recovery: ArcSwap<RecoveryState>,
     pub links: ArcSwap<LinkImage>,
@@ -88,7 +87,7 @@ impl Partition {
         &self,
         batches: &[ValidatedBatch],
     ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
-        let gate = self.owner.gate();
+        let gate = &self.gate;
         gate.check(batches)?;
         loop {
             let entered = gate.lock.read().await;
@@ -102,7 +101,7 @@ impl Partition {
 
     /// The restore from which the cluster came.
     pub fn restore(&self) -> Option<RestoreState> {
-        self.owner.gate().recovery.load().restore
+        self.gate.recovery.load().restore
     }
 
     pub fn lost_producers(&self) -> LostProducers {
@@ -112,9 +111,7 @@ impl Partition {
 
 impl OwnedPartition {
     pub(super) fn leader_log(&self) -> Option<LeaderLog> {
-        let ReplicaState::Leader(state) = &self.state else {
-            return None;
-        };
+        let state = self.machine.leader()?;
         Some(LeaderLog {
             partition: self.handle.clone(),
             leader_epoch: state.leader_epoch(),
@@ -130,13 +127,14 @@ impl OwnedPartition {
 }
 
 impl PartitionManager {
-    /// Cancel safe. The caller sets a deadline, because a shard may hang on its disk.
+    /// Cancel safe. The caller sets a deadline, because an append may hang on its disk.
     pub async fn pause_appends(&self) -> AppendPause {
         AppendPause {
             _locks: join_all(
                 self.shards
-                    .owners()
-                    .map(|owner| owner.gate().lock.clone().write_owned()),
+                    .gates
+                    .iter()
+                    .map(|gate| gate.lock.clone().write_owned()),
             )
             .await,
         }
@@ -144,21 +142,31 @@ impl PartitionManager {
 
     /// The logs that this broker leads, with every append that has passed the gate.
     pub async fn leader_logs(&self) -> Option<Vec<LeaderLog>> {
-        let logs = self.shards.owners().map(|owner| async {
-            let (reply, logs) = oneshot::channel();
-            owner.send(ShardMessage::LeaderLogs(reply)).await.ok()?;
-            logs.await.ok()
-        });
-        let logs: Option<Vec<_>> = join_all(logs).await.into_iter().collect();
-        Some(logs?.into_iter().flatten().collect())
+        let mut replies = Vec::new();
+        for partition in self.shards.partitions()? {
+            let is_settled = partition.is_on_hung_disk() || !self.updates.has(&partition);
+            if is_settled && partition.role().leader != Some(self.node_id) {
+                continue;
+            }
+            let (reply, log) = oneshot::channel();
+            partition.mailbox.deliver(Message::LeaderLog(reply));
+            replies.push(log);
+            tokio::task::consume_budget().await;
+        }
+        let mut logs = Vec::new();
+        for log in replies {
+            // A replica that is closed meanwhile leads no more.
+            logs.extend(log.await.ok().flatten());
+        }
+        self.shards.is_running().then_some(logs)
     }
 
     pub(super) fn update_gates(&self, image: &ClusterImage) {
         let state = Arc::new(image.recovery().state.clone());
         let links = Arc::new(image.links().clone());
-        for owner in self.shards.owners() {
-            owner.gate().recovery.store(state.clone());
-            owner.gate().links.store(links.clone());
+        for gate in &self.shards.gates {
+            gate.recovery.store(state.clone());
+            gate.links.store(links.clone());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Appends of one drain of a mailbox that go to the same partition: they share one write and one flush.
+//! Appends that follow each other in a mailbox share one write and one flush.
 
 use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
@@ -6,7 +6,6 @@ use tokio::sync::oneshot;
 use super::handle::{Acks, AppendReply, PartitionError};
 use super::refusals::ConnectionId;
 
-/// Appends of one drain that go to the same partition.
 #[derive(Default)]
 pub(super) struct Gathered {
     pub batches: Vec<ValidatedBatch>,
@@ -22,6 +21,14 @@ pub(super) struct AppendRequest {
 }
 
 impl Gathered {
+    pub fn with_connections(&self) -> impl Iterator<Item = (&ValidatedBatch, ConnectionId)> {
+        let connections = self
+            .requests
+            .iter()
+            .flat_map(|request| std::iter::repeat_n(request.connection, request.count));
+        self.batches.iter().zip(connections)
+    }
+
     /// Splits the appends into requests with `acks=all` and the others.
     pub fn split_by_acks(self) -> (Self, Self) {
         let (mut all, mut others) = (Self::default(), Self::default());

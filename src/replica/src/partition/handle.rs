@@ -1,8 +1,7 @@
-//! The handle by which the rest of the broker uses a partition: its published view, and a way to ask its owner.
+//! The handle by which the rest of the broker uses a partition: its published view, role and state.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -15,21 +14,21 @@ use strandline_types::{
     TopicPartition,
 };
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::{BatchHeader, ValidatedBatch};
+use strandline_wire::batch::BatchHeader;
 use thiserror::Error;
-use tokio::sync::oneshot;
 
 use super::cleaned::{CleanedOffsets, Reach};
 use super::gaps::Gaps;
+use super::gate::AppendGate;
 use super::health::Health;
 use super::idle::Idleness;
 use super::lost_records::LostRecords;
+use super::mailbox::Mailbox;
+use super::message::Message;
 use super::open_transactions::OpenTransactions;
-use super::owned::OwnedPartition;
-use super::owner::Owner;
-use super::refusals::{ConnectionId, NO_CONNECTION, Refusals};
+use super::refusals::Refusals;
 use super::relocate::Move;
-use super::shard::ShardMessage;
+use super::shard::ShardPool;
 use super::watch::{WaitingFollower, Watch, Watchers};
 
 /// When a producer is answered.
@@ -106,11 +105,17 @@ pub struct ReplicaFetch {
     pub log_start_offset: Offset,
 }
 
+impl ReplicaFetch {
+    fn repeats(&self, earlier: &Self) -> bool {
+        self.offset == earlier.offset
+            && self.log_start_offset == earlier.log_start_offset
+            && self.leader_epoch == earlier.leader_epoch
+            && self.broker_epoch == earlier.broker_epoch
+    }
+}
+
 /// The same position is noted again after this long, so that the follower counts as caught up.
 const NOTE_AGAIN_MS: i64 = 500;
-
-/// How long a full mailbox may keep the news that a partition is offline.
-const TELL_OFFLINE: Duration = Duration::from_millis(100);
 
 /// The records and offsets that a leader sent in answer to a fetch.
 #[derive(Clone, Debug)]
@@ -136,9 +141,12 @@ pub struct Partition {
     view: RwLock<Arc<LogView>>,
     config: ArcSwap<TopicConfig>,
     role: ArcSwap<Role>,
+    /// A role of an earlier epoch is void. The lock orders the changes of `role`.
+    fence: parking_lot::Mutex<LeaderEpoch>,
     offline: AtomicBool,
     pub(super) taking_over: AtomicBool,
-    pub(super) owner: Owner,
+    pub(super) mailbox: Mailbox,
+    pub(super) gate: Arc<AppendGate>,
     /// Of all log directories.
     pub(super) health: Arc<Health>,
     /// Fetches that wait for news.
@@ -159,7 +167,7 @@ pub struct Partition {
     /// Set when the log gets its owner.
     pub(super) epoch_checkpoint: OnceLock<Arc<EpochCheckpoint>>,
     /// A reader did not find a file; the owner has not looked for it yet.
-    misses_file: AtomicBool,
+    pub(super) misses_file: AtomicBool,
 }
 
 impl std::fmt::Debug for Partition {
@@ -177,7 +185,7 @@ impl Partition {
         key: u64,
         view: LogView,
         config: TopicConfig,
-        owner: Owner,
+        shards: &ShardPool,
         health: Arc<Health>,
     ) -> Self {
         Self {
@@ -196,9 +204,11 @@ impl Partition {
                 is_leader: false,
                 enough_in_sync: false,
             }),
+            fence: LeaderEpoch(-1).into(),
             offline: AtomicBool::new(false),
             taking_over: AtomicBool::new(false),
-            owner,
+            mailbox: shards.new_mailbox(),
+            gate: shards.gate_of(key),
             health,
             watchers: Watchers::default(),
             refusals: Refusals::default(),
@@ -249,6 +259,10 @@ impl Partition {
         self.config.load_full()
     }
 
+    pub(crate) fn min_insync_replicas(&self) -> usize {
+        self.config.load().min_insync_replicas.max(1) as usize
+    }
+
     pub(super) fn set_config(&self, config: TopicConfig) {
         self.config.store(Arc::new(config));
     }
@@ -266,6 +280,31 @@ impl Partition {
     }
 
     pub(super) fn set_role(&self, role: Role) {
+        let fence = self.fence.lock();
+        self.store_role(role, *fence);
+    }
+
+    /// Ends the published role of a replica that is too busy to take that of `epoch`.
+    pub(super) fn fence_below(&self, epoch: LeaderEpoch) {
+        let mut fence = self.fence.lock();
+        if *fence < epoch {
+            *fence = epoch;
+            self.store_role(*self.role(), epoch);
+        }
+    }
+
+    /// Whether the metadata have ended this replica's role while it waits for its disk.
+    #[doc(hidden)]
+    pub fn is_fenced(&self) -> bool {
+        self.leader_epoch() < *self.fence.lock()
+    }
+
+    fn store_role(&self, mut role: Role, fence: LeaderEpoch) {
+        if role.leader_epoch < fence {
+            role.leader = None;
+            role.is_leader = false;
+            role.enough_in_sync = false;
+        }
         self.role.store(Arc::new(role));
         // Waiting readers must look again: most likely another broker leads now.
         self.wake_all();
@@ -288,15 +327,9 @@ impl Partition {
         self.wake_all();
     }
 
-    /// Has the owner answer whatever waits: the partition is offline. Does not wait for that, because the owner may hang on
-    /// the disk that has failed.
-    pub(super) async fn tell_offline(&self) {
-        let task = Box::new(|owned: &mut OwnedPartition, _: &_| owned.go_offline());
-        let message = ShardMessage::Run {
-            key: self.key,
-            task,
-        };
-        let _ = tokio::time::timeout(TELL_OFFLINE, self.owner.send(message)).await;
+    /// Whether the replica's next messages wait for a roll or other work on its files.
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        self.mailbox.waits_for_disk()
     }
 
     /// Reports an error of this partition's log; an I/O error takes the log directory offline. Returns whether it has.
@@ -447,130 +480,17 @@ impl Partition {
     }
 
     /// Tells the owner a follower's position, unless the owner got the same position a moment ago.
+    #[expect(clippy::unused_async, reason = "the signature is released")]
     pub async fn note_replica_fetch(&self, fetch: ReplicaFetch, now: MonotonicMs) {
         {
             let mut noted = self.noted.lock().expect("no holder panics");
-            let same = |f: &ReplicaFetch| {
-                f.offset == fetch.offset
-                    && f.log_start_offset == fetch.log_start_offset
-                    && f.leader_epoch == fetch.leader_epoch
-                    && f.broker_epoch == fetch.broker_epoch
-            };
             match noted.iter_mut().find(|(f, _)| f.replica == fetch.replica) {
-                Some((f, at)) if same(f) && now.ms_since(*at) < NOTE_AGAIN_MS => return,
+                Some((f, at)) if fetch.repeats(f) && now.ms_since(*at) < NOTE_AGAIN_MS => return,
                 Some(known) => *known = (fetch, now),
                 None => noted.push((fetch, now)),
             }
         }
-        let message = ShardMessage::ReplicaFetched {
-            key: self.key,
-            fetch,
-        };
-        // A failed send is ignored: the partition is gone.
-        let _ = self.owner.do_or_send(message, 0).await;
-    }
-
-    /// Hands over records that the leader sent. Returns when they are in the log, and on disk where the topic flushes
-    /// before it acknowledges.
-    pub async fn append_fetched(&self, fetched: FetchedRecords) -> Result<(), PartitionError> {
-        let (reply, receiver) = oneshot::channel();
-        let bytes = fetched.records.len();
-        let message = ShardMessage::AppendFetched {
-            key: self.key,
-            fetched,
-            reply,
-        };
-        self.owner
-            .do_or_send(message, bytes)
-            .await
-            .map_err(|_| PartitionError::Gone)?;
-        receiver.await.map_err(|_| PartitionError::Gone)?
-    }
-
-    /// Hands batches to the owner. When this returns, their order behind earlier calls is settled; the receiver gets
-    /// the answer. Waits while the owner's mailbox is full.
-    pub async fn append(
-        &self,
-        batches: Vec<ValidatedBatch>,
-        acks: Acks,
-    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        self.append_from(NO_CONNECTION, batches, acks).await
-    }
-
-    /// As [`Partition::append`], for the batches of a client.
-    #[doc(hidden)]
-    pub async fn append_from(
-        &self,
-        connection: ConnectionId,
-        batches: Vec<ValidatedBatch>,
-        acks: Acks,
-    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        self.send_append(connection, None, batches, acks).await
-    }
-
-    /// As [`Partition::append`], for batches that derive from state of one leader epoch. They are
-    /// rejected in a later epoch, even if this broker still leads.
-    pub async fn append_in_epoch(
-        &self,
-        leader_epoch: LeaderEpoch,
-        batches: Vec<ValidatedBatch>,
-        acks: Acks,
-    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        self.send_append(NO_CONNECTION, Some(leader_epoch), batches, acks)
-            .await
-    }
-
-    async fn send_append(
-        &self,
-        connection: ConnectionId,
-        leader_epoch: Option<LeaderEpoch>,
-        batches: Vec<ValidatedBatch>,
-        acks: Acks,
-    ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        if self.is_offline() {
-            return Err(PartitionError::Refused {
-                code: ErrorCode::KafkaStorageError,
-                message: "the log directory of this partition has failed".into(),
-            });
-        }
-        let _gate = self.enter_gate(&batches).await?;
-        let (reply, receiver) = oneshot::channel();
-        let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
-        let message = ShardMessage::Append {
-            key: self.key,
-            leader_epoch,
-            batches,
-            acks,
-            connection,
-            reply,
-        };
-        self.owner
-            .do_or_send(message, bytes)
-            .await
-            .map_err(|_| PartitionError::Gone)?;
-        Ok(receiver)
-    }
-
-    /// Runs `task` on the owner's thread. When this returns, the published view shows the effects of the task.
-    pub async fn run<T: Send + 'static>(
-        &self,
-        task: impl FnOnce(&mut OwnedPartition) -> T + Send + 'static,
-    ) -> Result<T, PartitionError> {
-        let (reply, receiver) = oneshot::channel();
-        let task = Box::new(move |owned: &mut OwnedPartition, shard: &_| {
-            let result = task(owned);
-            owned.after_change(shard);
-            // The caller may have gone away, so a failed send is ignored.
-            let _ = reply.send(result);
-        });
-        let message = ShardMessage::Run {
-            key: self.key,
-            task,
-        };
-        self.owner
-            .send(message)
-            .await
-            .map_err(|_| PartitionError::Gone)?;
-        receiver.await.map_err(|_| PartitionError::Gone)
+        self.mailbox
+            .deliver_records(Message::ReplicaFetched(fetch), 0);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! A failed directory stays failed until the next start, because nobody knows what of it reached the disk. A full one has
 //! lost nothing: an append that did not fit is not in the log. A full directory is well again as soon as there is room. The reader of
-//! [`Health::changed`] takes replicas offline and tells the controller (`log_dir_monitor.rs`).
+//! [`Health::changed`] takes replicas offline and tells the controller (`log_dir_monitor`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use strandline_types::TopicPartition;
 use tokio::sync::Notify;
 
 use super::corrupt::CorruptSegments;
+use super::disk_states::DiskStates;
 use super::other_disks::OtherDisks;
 
 /// The meaning of an I/O error for its directory.
@@ -61,6 +62,7 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
 #[derive(Debug)]
 pub struct Health {
     pub corrupt: CorruptSegments,
+    pub(crate) disks: DiskStates,
     directories: Vec<Directory>,
     changed: Notify,
 }
@@ -103,6 +105,7 @@ impl Health {
             directories: directories.collect(),
             changed: Notify::new(),
             corrupt: CorruptSegments::default(),
+            disks: DiskStates::default(),
         })
     }
 
@@ -220,7 +223,7 @@ impl Health {
     }
 
     /// Looks whether a directory is still the one that was opened, and how much room it has. Blocks.
-    pub(super) fn look_at(&self, index: usize, dir: &LogDir) {
+    pub(crate) fn look_at(&self, index: usize, dir: &LogDir) {
         let Some(directory) = self.directories.get(index) else {
             return;
         };

@@ -1,9 +1,12 @@
 //! The work of every second on each partition, in the hands of its owner: who is in sync, segments that are overdue.
 
+use std::sync::atomic::Ordering;
+
 use strandline_log::PartitionLog;
+use strandline_replication::LeaderState;
+use strandline_replication::machine::Event;
 use strandline_types::Now;
 
-use super::leadership::ReplicaState;
 use super::owned::OwnedPartition;
 
 /// A look at all partitions.
@@ -19,6 +22,13 @@ pub struct Look {
 }
 
 impl OwnedPartition {
+    pub(super) fn look_may_flush(&mut self, look: &Look) -> bool {
+        !self.handle.is_offline()
+            && (self.handle.misses_file.load(Ordering::Acquire)
+                || look.has_level_3 && self.log.has_outdated_checksums()
+                || self.log.is_roll_overdue(look.now))
+    }
+
     /// Does what is due. Returns whether [`OwnedPartition::after_change`] is.
     pub(super) fn look(&mut self, look: &Look) -> bool {
         if self.handle.is_offline() {
@@ -30,7 +40,8 @@ impl OwnedPartition {
         if look.has_level_3 {
             self.checkpoint_transaction_indexes();
         }
-        let changed = self.review_probation(look) | self.look_at_followers(look);
+        let changed = self.review_probation(look);
+        self.look_at_followers(look);
         let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
             && self.log.config.flush_ms < i64::MAX;
         changed | may_flush | self.roll_if_overdue(look.now)
@@ -43,23 +54,30 @@ impl OwnedPartition {
         }
     }
 
-    fn look_at_followers(&mut self, look: &Look) -> bool {
-        let ReplicaState::Leader(state) = &mut self.state else {
-            return false;
-        };
-        if !state.has_followers() {
-            return false;
+    fn look_at_followers(&mut self, look: &Look) {
+        if !self
+            .machine
+            .leader()
+            .is_some_and(LeaderState::has_followers)
+        {
+            return;
         }
-        let end = self.log.log_end_offset();
         for follower in self.handle.waiting_followers() {
-            state.follower_waits(follower.id, follower.broker_epoch, end, follower.at);
+            self.step(Event::FollowerPolled(
+                follower.id,
+                follower.broker_epoch,
+                follower.at,
+            ));
         }
-        self.review_isr(look.max_lag_ms);
-        let silence = look.cut_off_ms;
-        let aside = silence.is_some_and(|silence_ms| !self.hears_from_followers(silence_ms));
-        let changed = aside != self.aside;
-        self.step_aside(aside);
-        changed
+        self.step(Event::CheckIsr {
+            max_lag_ms: look.max_lag_ms,
+        });
+        let is_cut_off = look
+            .cut_off_ms
+            .is_some_and(|silence_ms| !self.hears_from_followers(silence_ms));
+        if is_cut_off != self.machine.serving_leader().is_none() {
+            self.set_cut_off(is_cut_off);
+        }
     }
 
     fn roll_if_overdue(&mut self, now: Now) -> bool {

@@ -140,8 +140,8 @@ impl LogDirs {
     }
 
     /// Blocks.
-    pub(crate) fn expire_journals(&self, retention: Duration) {
-        for flusher in &self.flushers {
+    pub(crate) fn expire_journal(&self, index: usize, retention: Duration) {
+        if let Some(flusher) = self.flushers.get(index) {
             flusher.expire_journal(retention);
         }
     }

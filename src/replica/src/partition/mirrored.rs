@@ -5,17 +5,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use strandline_log::FetchedError;
 use strandline_metadata::link::{Mirror, MirrorState};
 use strandline_node::runtime::clock::now_ms;
+use strandline_replication::machine::{Event, Rejection, RequiredAcks};
 use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::split_batches;
 use tokio::sync::oneshot;
 
-use super::handle::{Acks, AppendReply, Partition, PartitionError};
-use super::leadership::ReplicaState;
-use super::owned::{OwnedPartition, fetched_error, not_enough_replicas, not_leader};
+use super::effects::{Waiter, error_of};
+use super::handle::{AppendReply, Partition, PartitionError};
+use super::message::Message;
+use super::owned::OwnedPartition;
 
 /// Copied batches are never retried by their producers, and years of producers may pass in a day.
 pub(super) const PRODUCER_EXPIRATION_MS: i64 = 60_000;
@@ -23,7 +24,7 @@ pub(super) const PRODUCER_EXPIRATION_MS: i64 = 60_000;
 impl Partition {
     /// `None` for an ordinary topic, which a promoted mirror is.
     pub fn mirror(&self) -> Option<Arc<Mirror>> {
-        let links = self.owner.gate().links.load();
+        let links = self.gate.links.load();
         links
             .mirror(self.topic_id)
             .filter(|mirror| mirror.is_read_only())
@@ -55,11 +56,14 @@ impl Partition {
         records: Bytes,
         log_start_offset: Offset,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        let _gate = self.pass_gate(&[]).await?;
+        let gate = self.pass_gate(&[]).await?;
         let append = move |owned: &mut OwnedPartition| {
             owned.append_mirrored(leader_epoch, end_offset, &records, log_start_offset)
         };
-        self.run(append).await?
+        let appended = self.submit(Message::Run, append).await?;
+        // The gate is shared, so the append must not wait inside it for the disk.
+        drop(gate);
+        appended.await.map_err(|_| PartitionError::Gone)?
     }
 }
 
@@ -71,25 +75,20 @@ impl OwnedPartition {
         records: &Bytes,
         log_start_offset: Offset,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        let ReplicaState::Leader(state) = &self.state else {
-            return Err(not_leader());
-        };
         let copies = self
             .handle
             .mirror()
             .is_some_and(|mirror| mirror.state.copies());
         let is_current =
-            (state.leader_epoch(), self.log.log_end_offset()) == (leader_epoch, end_offset);
-        if !copies || !is_current || self.aside || self.handle.is_offline() {
-            return Err(not_leader());
-        } else if !state.has_enough_replicas() {
-            return Err(not_enough_replicas(ErrorCode::NotEnoughReplicas));
-        } else if !self.handle.take_room(records.len() as u64) {
-            return Err(PartitionError::Refused {
-                code: ErrorCode::KafkaStorageError,
-                message: self.handle.lack_of_room().into(),
-            });
+            self.machine.leads_in(leader_epoch) && self.log.log_end_offset() == end_offset;
+        if !copies || !is_current || self.handle.is_offline() {
+            return Err(error_of(Rejection::NotLeader));
         }
+        self.machine
+            .admit(RequiredAcks::All, &self.log_state())
+            .map_err(error_of)?;
+        self.take_space(records.len())?;
+        self.write_due_checkpoint();
         let appended = self.log.append_fetched(records, now_ms());
         for (_, header) in split_batches(records).flatten() {
             if header.end_offset() <= self.log.log_end_offset() {
@@ -97,19 +96,17 @@ impl OwnedPartition {
             }
         }
         let started = appended.and_then(|()| Ok(self.log.advance_log_start(log_start_offset)?));
-        if let Err(error) = started {
-            if let FetchedError::Log(error) = &error {
-                self.report(error);
-            }
-            return Err(fetched_error(error));
-        }
+        started.map_err(|error| self.report_fetched(error))?;
         let (reply, committed) = oneshot::channel();
         let response = AppendReply {
             results: Vec::new(),
             log_start_offset: self.log.log_start_offset(),
         };
-        self.waiting
-            .produced(self.log.log_end_offset(), Acks::All, response, reply);
+        self.step(Event::Appended {
+            end_offset: self.log.log_end_offset(),
+            acks: RequiredAcks::All,
+            waiter: Waiter::Producer(response, reply),
+        });
         Ok(committed)
     }
 }

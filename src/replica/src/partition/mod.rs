@@ -1,16 +1,17 @@
 //! Partitions at run time: the owners of logs, the flushers, and the views that the rest of the broker reads.
 
-mod acks;
+mod append;
 mod by_name;
 mod checkpoints;
 mod cleaned;
 mod closing;
 mod commit_queue;
 mod corrupt;
-mod deletions;
 mod directories;
+mod directory_jobs;
+mod disk_states;
+mod effects;
 mod failed;
-mod flush_pool;
 mod flusher;
 mod gaps;
 mod gate;
@@ -22,13 +23,14 @@ mod idle;
 mod leadership;
 mod log_dirs;
 mod lost_records;
+mod mailbox;
 mod membership;
+mod message;
 mod mirrored;
 mod open_transactions;
 mod opening;
 mod other_disks;
 mod owned;
-mod owner;
 mod probation;
 mod producer_admission;
 mod producer_expiry;
@@ -37,22 +39,28 @@ mod read;
 mod refusals;
 mod relocate;
 mod removal;
+mod requests;
 mod restoring;
 mod shard;
 mod standing;
 mod table;
 mod takeover;
+mod thread_pool;
 mod unsaved;
+mod updates;
 mod watch;
 
 #[cfg(test)]
 mod creation_tests;
+#[cfg(test)]
+mod mailbox_tests;
 #[cfg(test)]
 mod reassignment_tests;
 #[cfg(test)]
 mod table_tests;
 
 pub use cleaned::Reach;
+pub(crate) use disk_states::metadata_disk;
 pub use gaps::{Wait, has_gaps};
 pub use gate::{AppendPause, LeaderLog};
 pub use handle::{
@@ -61,11 +69,15 @@ pub use handle::{
 pub use housekeeping::Look;
 pub use idle::PartitionActivation;
 pub use leadership::IsrRequest;
+#[doc(hidden)]
+pub use leadership::leadership_of;
 pub use log_dirs::{LogDirs, SetApart, UntouchedLogDirs};
 pub use open_transactions::{OpenTransaction, Trust};
 pub use owned::OwnedPartition;
 pub use read::read_batches;
 pub use standing::{Standing, Statement, statement};
+#[doc(hidden)]
+pub use standing::{hung_replica_resigns, may_return};
 pub use table::PartitionManager;
 pub use unsaved::UnsavedLogRemoval;
 pub use watch::{Interest, WaitingFollower, Watch};

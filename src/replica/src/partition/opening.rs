@@ -1,5 +1,6 @@
 //! Opening logs: where a partition's log lies, from which offsets it opens, and the threads that open many.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +11,7 @@ use strandline_log::{
     Segment, flush_segments,
 };
 use strandline_metadata::config::keys;
-use strandline_metadata::config::{BrokerConfig, TopicConfig};
+use strandline_metadata::config::{BrokerConfig, TopicConfig, topic_value};
 use strandline_metadata::{ClusterImage, PartitionImage, RemoteLogImage, TopicImage};
 use strandline_types::{Offset, TopicId, TopicIdPartition, TopicPartition};
 
@@ -20,7 +21,6 @@ use super::handle::Partition;
 use super::health::{errno_of, is_shortage};
 use super::owned::OwnedPartition;
 use super::producer_pool::ProducerAccount;
-use super::shard::ShardMessage;
 use super::table::PartitionManager;
 
 /// A partition to be opened, and how.
@@ -50,10 +50,11 @@ pub(super) struct ToOpen {
     pub committed_end: Offset,
     /// The log may have lost records in a corrupt flush journal.
     is_suspect: bool,
+    segment_jitter_ms: i64,
 }
 
 impl ToOpen {
-    fn id(&self) -> TopicIdPartition {
+    pub fn id(&self) -> TopicIdPartition {
         TopicIdPartition {
             topic_id: self.topic_id,
             partition: self.topic_partition.partition,
@@ -115,6 +116,7 @@ impl PartitionManager {
             partition: topic_partition.partition,
         };
         if self.has_failed(&id) {
+            self.postponed().remove(&id);
             return None;
         }
         let (found, missing) = {
@@ -122,8 +124,10 @@ impl PartitionManager {
             let missing = claimed.missing.remove(&topic_partition);
             (claimed.to_open.remove(&id), missing)
         };
-        let is_missed =
-            state.offline_replicas.contains(&self.node_id) && !self.postponed().contains(&id);
+        // A later image can mark a replica that this broker has not heard of yet.
+        let is_missed = self.applied_index() == 0
+            && state.offline_replicas.contains(&self.node_id)
+            && !self.postponed().contains(&id);
         if found.is_none() && is_missed {
             tracing::error!(partition = %topic_partition, "the replica's log directory is missing; the replica is offline until that directory is in log.dirs again, or is replaced");
             let directories = Vec::new();
@@ -141,7 +145,9 @@ impl PartitionManager {
         } else {
             let mut preferred = self.preferred.lock().expect("no holder panics");
             let wanted = preferred.remove(&topic_partition);
-            let wanted = wanted.filter(|index| !self.log_dirs.is_failed(*index));
+            let wanted = wanted.filter(|index| {
+                !self.log_dirs.is_failed(*index) && !self.log_dirs.health.disks.is_hung(*index)
+            });
             (wanted.unwrap_or_else(|| self.next_directory(broker)), None)
         };
         let checkpoints = &self.checkpoints[log_dir];
@@ -201,6 +207,7 @@ impl PartitionManager {
             distrusts_gaps: has_other_copy
                 || !config.cleanup_policy.compact && cleaned_offset.is_none(),
             is_suspect: point_anywhere(|c| &c.suspects).is_some(),
+            segment_jitter_ms: segment_jitter_ms(image, &topic.name, broker),
             committed_end: missing.unwrap_or(options.high_watermark),
             topic_partition,
             topic_id: topic.id,
@@ -236,9 +243,7 @@ impl PartitionManager {
             account,
         } in opened
         {
-            self.postponed().remove(&wanted.id());
             let key = self.next_key.fetch_add(1, Ordering::Relaxed);
-            let owner = self.shards.owner_of(key);
             let partition = Arc::new(Partition::new(
                 wanted.topic_partition,
                 wanted.topic_id,
@@ -246,7 +251,7 @@ impl PartitionManager {
                 key,
                 log.view(),
                 wanted.config,
-                owner.clone(),
+                &self.shards,
                 self.log_dirs.health.clone(),
             ));
             let (committed_end, log_end_offset) = (wanted.committed_end, log.log_end_offset());
@@ -269,7 +274,8 @@ impl PartitionManager {
                 partition.restore_cleaner_checkpoint(offset);
             }
             // No flusher: the broker is stopping.
-            let Some(flusher) = self.log_dirs.flusher(wanted.log_dir) else {
+            let flusher = self.log_dirs.flusher(wanted.log_dir);
+            let Some((flusher, shard)) = flusher.zip(self.shards.of(wanted.log_dir)) else {
                 continue;
             };
             let requests = self.isr_requests.clone();
@@ -280,8 +286,9 @@ impl PartitionManager {
                 self.node_id,
                 requests,
                 flusher,
+                shard,
             );
-            if owner.send(ShardMessage::Add(Box::new(owned))).await.is_ok() {
+            if self.shards.add(owned) {
                 partitions.push((partition, wanted.state));
             }
         }
@@ -305,7 +312,7 @@ impl PartitionManager {
 
     fn open_blocking(&self, to_open: Vec<ToOpen>, threads_per_directory: usize) -> Vec<Opened> {
         let new = to_open.iter().filter(|wanted| wanted.is_new);
-        let new: Vec<_> = new.map(|wanted| wanted.topic_partition.clone()).collect();
+        let new: HashSet<_> = new.map(|wanted| wanted.topic_partition.clone()).collect();
         if new.len() < to_open.len() {
             tracing::info!(
                 logs = to_open.len() - new.len(),
@@ -342,7 +349,11 @@ impl PartitionManager {
         });
         for (index, dir) in self.log_dirs.dirs.iter().enumerate() {
             let here = opened.iter().filter(|o| o.wanted.log_dir == index);
-            let Err(error) = flush_opened(dir, &here.collect::<Vec<_>>()) else {
+            let here: Vec<_> = here.collect();
+            if here.is_empty() {
+                continue;
+            }
+            let Err(error) = flush_opened(dir, &here) else {
                 continue;
             };
             // Without a file descriptor, no flush was attempted, so the kernel has dropped no page.
@@ -366,6 +377,7 @@ impl PartitionManager {
     fn open_one(&self, mut wanted: ToOpen) -> Option<Opened> {
         let error = match self.open_whole(&mut wanted) {
             Ok(mut log) => {
+                log.segment_jitter_ms = wanted.segment_jitter_ms;
                 for segment in log.view().short_segments() {
                     tracing::warn!(path = %segment.log_path.display(), "records are missing between this segment and the next");
                     if wanted.distrusts_gaps {
@@ -504,4 +516,9 @@ pub(super) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
         flush_ms: topic.flush_ms,
         producer_id_expiration_ms: broker.number_of(keys::PRODUCER_ID_EXPIRATION_MS),
     }
+}
+
+pub(super) fn segment_jitter_ms(image: &ClusterImage, topic: &str, broker: &BrokerConfig) -> i64 {
+    let value = topic_value("segment.jitter.ms", image.topic_configs(topic), broker);
+    value.and_then(|ms| ms.trim().parse().ok()).unwrap_or(0)
 }

@@ -11,7 +11,7 @@ use strandline_node::runtime::clock::monotonic;
 use strandline_replication::Leadership;
 use strandline_types::{BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
-use super::handle::{Partition, Role};
+use super::handle::Partition;
 use super::housekeeping::Look;
 use super::lost_records::LogEnd;
 use super::owned::OwnedPartition;
@@ -132,16 +132,10 @@ impl OwnedPartition {
             return;
         }
         tracing::warn!(partition = %self.handle.topic_partition, "the replica may have lost records, and leads only when no other replica has more");
-        self.stop_leading();
         let others = leadership.replicas.iter().map(|replica| replica.id);
         let others = others.filter(|id| *id != self.node_id).collect();
         self.handle.lost_records.begin_comparison(others);
-        self.publish_role(Role {
-            leader: Some(self.node_id),
-            leader_epoch: leadership.leader_epoch,
-            is_leader: false,
-            enough_in_sync: false,
-        });
+        self.follow(Some(self.node_id), leadership.leader_epoch);
         self.probation = Some(Probation {
             leadership,
             since: monotonic(),

@@ -89,10 +89,16 @@ impl PartitionManager {
 impl PartitionManager {
     /// The checkpoints name the new directory, and the old one is gone for good, before the mark goes that says which of
     /// the two is older. Blocks.
-    fn finish_move(&self, retired: io::Result<PathBuf>, new: &Path) -> io::Result<()> {
+    fn finish_move(
+        &self,
+        retired: io::Result<PathBuf>,
+        new: &Path,
+        target: usize,
+    ) -> io::Result<()> {
+        self.write_checkpoints_of(target);
         self.write_checkpoints();
         let retired = retired?;
-        self.sync_names()?;
+        self.sync_names(|_| true)?;
         self.removals.push(retired);
         LogDir::replaced(new)?;
         // After the next move, two marked directories would both claim to be the newer one.
@@ -110,7 +116,9 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
     match result {
         Ok(retired) => {
             let (manager, new) = (manager.clone(), dir.partition_path(tp));
-            let finish = tokio::task::spawn_blocking(move || manager.finish_move(retired, &new));
+            let target = moving.target;
+            let finish =
+                tokio::task::spawn_blocking(move || manager.finish_move(retired, &new, target));
             let finished = finish.await.map_err(|error| error.to_string());
             if let Err(error) =
                 finished.and_then(|result| result.map_err(|error| error.to_string()))
@@ -187,12 +195,13 @@ async fn relocate(
                 break;
             }
         }
-        let Some(flusher) = manager.log_dirs.flusher(target) else {
+        let flusher = manager.log_dirs.flusher(target);
+        let Some((flusher, shard)) = flusher.zip(manager.shards.of(target)) else {
             return Err(Failure::CalledOff);
         };
         let to = to.clone();
         let moved = partition.run(move |owned| {
-            let moved = owned.relocate(relocation, &to, target, flusher);
+            let moved = owned.relocate(relocation, &to, target, flusher, shard);
             if let Err(error @ LogError::Unfinished { .. }) = &moved {
                 // The next start may open the copy, which would lack later records.
                 owned.handle.fail_replica(error);

@@ -14,11 +14,9 @@ use std::time::Duration;
 
 use strandline_log::{LogDir, flush_logs};
 use strandline_node::runtime::clock::now_ms;
-use tokio::sync::oneshot;
 
 use super::handle::Partition;
 use super::health::is_shortage;
-use super::shard::ShardMessage;
 use super::table::PartitionManager;
 
 /// Between attempts to unlink a directory while the process has no file descriptor left.
@@ -108,14 +106,7 @@ impl PartitionManager {
     pub(super) async fn close_all(self: &Arc<Self>, gone: Vec<(Arc<Partition>, Disposal)>) {
         let mut closed = Vec::new();
         for (partition, disposal) in gone {
-            let owner = self.shards.owner_of(partition.key());
-            let (reply, path) = oneshot::channel();
-            let key = partition.key();
-            let sent = owner.send(ShardMessage::Remove { key, reply }).await;
-            // Without an answer the broker is stopping.
-            if sent.is_ok()
-                && let Ok(path) = path.await
-            {
+            if let Some(path) = self.shards.close(&partition).await {
                 closed.push((partition, path, disposal));
             }
         }
@@ -131,7 +122,7 @@ impl PartitionManager {
 
     fn retire_all(&self, closed: Vec<(Arc<Partition>, PathBuf, Disposal)>) {
         // A start takes a checkpoint without a directory for a loss.
-        let names: Vec<_> = closed
+        let names: HashSet<_> = closed
             .iter()
             .map(|(p, ..)| p.topic_partition.clone())
             .collect();
@@ -140,7 +131,12 @@ impl PartitionManager {
         }
         // The journal replays nothing into a directory that was renamed.
         let mut flushed = HashSet::new();
-        for (index, _) in self.log_dirs.usable() {
+        let log_dirs: HashSet<_> = closed.iter().map(|(p, ..)| p.log_dir()).collect();
+        for (index, _) in self
+            .log_dirs
+            .usable()
+            .filter(|(index, _)| log_dirs.contains(index))
+        {
             let kept = closed.iter().filter(|(partition, _, disposal)| {
                 *disposal == Disposal::KeepUnsaved && partition.log_dir() == index
             });
@@ -169,7 +165,7 @@ impl PartitionManager {
                 tracing::error!(path = %path.display(), %error, "the directory of a removed replica could not be renamed");
             }
         }
-        if let Err(error) = self.sync_names() {
+        if let Err(error) = self.sync_names(|index| log_dirs.contains(&index)) {
             tracing::error!(%error, "renames of partition directories may not be durable");
         }
         for path in retired {

@@ -4,15 +4,14 @@
 
 use bytes::Bytes;
 use strandline_coordinator::{Producer, ProducerMarker};
-use strandline_log::{AppendError, FetchedError};
+use strandline_log::AppendError;
 use strandline_metadata::recovery::PendingTail;
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{EpochStart, LeaderEpoch, Offset};
-use strandline_wire::ErrorCode;
 use strandline_wire::batch::{TransactionResult, split_batches};
 
 use super::handle::PartitionError;
-use super::owned::{OwnedPartition, fetched_error};
+use super::owned::OwnedPartition;
 
 impl OwnedPartition {
     /// Appends whole batches, without those that the log has already.
@@ -25,20 +24,10 @@ impl OwnedPartition {
             return Ok(());
         };
         let records = records.split_off(at);
-        if !self.handle.take_room(records.len() as u64) {
-            return Err(PartitionError::Refused {
-                code: ErrorCode::KafkaStorageError,
-                message: self.handle.lack_of_room().into(),
-            });
-        }
+        self.take_space(records.len())?;
         self.log
             .append_fetched(&records, now_ms())
-            .map_err(|error| {
-                if let FetchedError::Log(error) = &error {
-                    self.report(error);
-                }
-                fetched_error(error)
-            })
+            .map_err(|error| self.report_fetched(error))
     }
 
     /// Ends the tail, and requests a flush. Returns the log end offset.

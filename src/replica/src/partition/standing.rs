@@ -4,6 +4,7 @@
 //! aside, because only a member of the ISR takes over.
 
 use strandline_metadata::PartitionImage;
+use strandline_replication::DiskState;
 use strandline_types::BrokerId;
 
 /// A replica as this broker finds it.
@@ -35,6 +36,39 @@ pub fn statement(own: BrokerId, state: &PartitionImage, standing: Standing) -> O
         Standing::Full if is_marked => state.leader.is_none().then_some(Statement::Usable),
         Standing::Full => (!is_alone).then_some(Statement::Full),
         Standing::Well => is_marked.then_some(Statement::Usable),
+    }
+}
+
+/// Whether a replica on a hung disk resigns. A leader needs one healthy successor. A follower
+/// stays unless the healthy replicas can acknowledge writes without it.
+#[doc(hidden)]
+pub fn hung_replica_resigns(
+    own: BrokerId,
+    state: &PartitionImage,
+    min_isr: usize,
+    is_healthy: impl Fn(BrokerId) -> bool,
+) -> bool {
+    let others = state
+        .isr
+        .iter()
+        .filter(|id| **id != own && is_healthy(**id));
+    let needed = if state.leader == Some(own) {
+        1
+    } else {
+        min_isr.max(1)
+    };
+    state.replicas.contains(&own)
+        && !state.offline_replicas.contains(&own)
+        && others.count() >= needed
+}
+
+/// Whether a replica that has resigned may return. On a slow disk, the partition must need it.
+#[doc(hidden)]
+pub fn may_return(disk: DiskState, state: &PartitionImage, min_isr: usize) -> bool {
+    match disk {
+        DiskState::Healthy => true,
+        DiskState::Slow => state.leader.is_none() || state.isr.len() < min_isr,
+        DiskState::Hung => state.leader.is_none(),
     }
 }
 

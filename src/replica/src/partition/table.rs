@@ -8,33 +8,33 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use futures::future::join_all;
 use strandline_metadata::config::keys;
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::{ClusterImage, PartitionImage};
 use strandline_node::limits::throttle::Throttle;
-use strandline_replication::{Leadership, Replica};
-use strandline_types::{BrokerEpoch, BrokerId, TopicIdPartition, TopicPartition};
-use tokio::sync::{Semaphore, mpsc, watch};
+use strandline_types::{BrokerId, TopicIdPartition, TopicPartition};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::by_name::ByName;
-use super::checkpoints::DirectoryCheckpoints;
+use super::checkpoints::{CheckpointWriter, DirectoryCheckpoints};
 use super::directories::{Claimed, Located, Unclaimed};
+use super::directory_jobs::LateJobs;
 use super::failed::FailedReplica;
 use super::flusher::Flusher;
 use super::handle::Partition;
 use super::housekeeping::Look;
 use super::idle::Activations;
-use super::leadership::{Assignment, IsrRequest};
+use super::leadership::{Assignment, IsrRequest, leadership_of};
 use super::log_dirs::LogDirs;
 use super::membership::disposal;
-use super::opening::log_config;
-use super::owned::not_leader;
+use super::message::Message;
+use super::opening::{log_config, segment_jitter_ms};
 use super::producer_pool::ProducerPool;
 use super::removal::{Disposal, Removals};
 use super::shard::ShardPool;
 use super::unsaved::{UnsavedLog, takes_restore_points};
+use super::updates::{PendingUpdates, Update};
 
 /// The partitions that live here.
 pub type Table = ByName<Arc<Partition>>;
@@ -54,6 +54,7 @@ pub struct PartitionManager {
     pub(super) postponed: Mutex<HashSet<TopicIdPartition>>,
     /// The replicas that began a takeover since [`Self::new_takeovers`], by their keys.
     takeovers: Mutex<HashMap<u64, Arc<Partition>>>,
+    takeover_began: Notify,
     pub(super) removals: Removals,
     pub(super) unsaved: Mutex<HashMap<TopicIdPartition, UnsavedLog>>,
     pub(super) activations: Arc<Activations>,
@@ -72,12 +73,13 @@ pub struct PartitionManager {
     pub(super) last: Mutex<Option<(Arc<ClusterImage>, BrokerConfig)>>,
     /// The checkpoints of each directory as they were at start.
     pub(super) checkpoints: Vec<DirectoryCheckpoints>,
-    /// The checkpoints of each directory as they were written last.
-    pub(super) written: Mutex<Vec<DirectoryCheckpoints>>,
+    pub(super) checkpoint_writers: Vec<CheckpointWriter>,
+    pub(super) updates: PendingUpdates,
+    pub(super) late_jobs: LateJobs,
 }
 
 impl PartitionManager {
-    /// `isr_requests` takes the leaders' wishes for the controller.
+    /// `isr_requests` takes the leaders' AlterPartition requests. Each log directory gets `shards` append threads.
     pub fn new(
         node_id: BrokerId,
         mut log_dirs: LogDirs,
@@ -109,8 +111,8 @@ impl PartitionManager {
         };
         Ok(Self {
             node_id,
+            shards: ShardPool::start(log_dirs.dirs.len(), shards)?,
             log_dirs,
-            shards: ShardPool::start(shards)?,
             isr_requests,
             table: ArcSwap::default(),
             unclaimed: Mutex::new(unclaimed),
@@ -118,6 +120,7 @@ impl PartitionManager {
             failed: Mutex::default(),
             postponed: Mutex::default(),
             takeovers: Mutex::default(),
+            takeover_began: Notify::new(),
             removals,
             unsaved: Mutex::default(),
             activations: Arc::default(),
@@ -130,7 +133,13 @@ impl PartitionManager {
             next_directory: AtomicUsize::new(0),
             applied: watch::Sender::new(0),
             last: Mutex::new(None),
-            written: Mutex::new(checkpoints.clone()),
+            checkpoint_writers: checkpoints
+                .iter()
+                .cloned()
+                .map(CheckpointWriter::new)
+                .collect(),
+            updates: PendingUpdates::default(),
+            late_jobs: LateJobs::default(),
             checkpoints,
         })
     }
@@ -141,6 +150,15 @@ impl PartitionManager {
 
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.table.load().values().cloned().collect()
+    }
+
+    pub(crate) fn in_log_dir(&self, log_dir: usize) -> Vec<Arc<Partition>> {
+        let table = self.table.load();
+        table
+            .values()
+            .filter(|partition| partition.log_dir() == log_dir)
+            .cloned()
+            .collect()
     }
 
     pub fn of_topic(&self, topic: &str) -> Vec<Arc<Partition>> {
@@ -156,7 +174,8 @@ impl PartitionManager {
         *self.applied.borrow()
     }
 
-    /// Waits until everything up to `index` of the quorum's log is reflected here.
+    /// Waits until everything up to `index` of the quorum's log is reflected here. A replica that
+    /// waits for its disk may have no role yet.
     pub async fn wait_until_applied(&self, index: u64) {
         // The sender lives as long as `self`, so this cannot fail.
         let _ = self
@@ -169,6 +188,7 @@ impl PartitionManager {
     /// Brings the table in line with an image. Called by one task, image after image.
     pub async fn apply(self: &Arc<Self>, image: Arc<ClusterImage>, broker: BrokerConfig) {
         self.update_gates(&image);
+        self.late_jobs.forget_ended();
         self.producer_pool.configure(&broker);
         self.move_throttle
             .set_rate(broker.number_of(keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
@@ -195,7 +215,7 @@ impl PartitionManager {
             }
             self.table.store(table.clone());
             // A topic of the same name may be opened below: nothing of the old one may have its name by then.
-            self.close_all(gone).await;
+            self.close_by_directory(gone).await;
         }
         self.free_names(&image, &broker, old.is_none()).await;
         let topic_of = |id: &TopicIdPartition| Some(&*image.topic_by_id(id.topic_id)?.name);
@@ -228,7 +248,7 @@ impl PartitionManager {
                     continue;
                 };
                 if reconfigured {
-                    reconfigure(known, config(), &broker).await;
+                    self.reconfigure(known, config(), &image, &broker);
                 }
                 let old_state = old_topic.and_then(|t| t.partitions.get(number));
                 if brokers_changed || old_state.is_none_or(|old| !Arc::ptr_eq(old, state)) {
@@ -242,9 +262,10 @@ impl PartitionManager {
         if let Ok(mut claimed) = self.claimed.lock() {
             claimed.missing.clear();
         }
-        let opened = self.open_all(to_open, &broker).await;
+        let opened = self.open_by_directory(to_open, &broker).await;
         let new: Vec<_> = opened.iter().map(|(p, _)| p.clone()).collect();
         for (partition, state) in opened {
+            self.postponed().remove(&partition.id());
             to_assign.push((
                 partition.clone(),
                 self.assignment(&image, &partition, &state),
@@ -256,21 +277,44 @@ impl PartitionManager {
                 self.note_idle_mark(partition);
             }
         }
-        join_all(
-            to_assign
-                .into_iter()
-                .map(|(partition, assignment)| async move {
-                    // A partition that is gone needs no role.
-                    let _ = partition.run(|owned| owned.assign(assignment)).await;
-                    if partition.is_taking_over() {
-                        self.takeovers().insert(partition.key(), partition);
-                    }
-                }),
-        )
-        .await;
+        for (partition, assignment) in to_assign {
+            self.updates.send(&partition, Update::of_role(assignment));
+        }
+        let ended = self.updates.wait(old.is_none()).await;
+        if ended.any_was_late {
+            // A new table makes the fetchers look at the roles again.
+            table = Arc::new(Table::clone(&table));
+        }
         self.table.store(table);
         self.resume_moves(&new);
+        for partition in ended
+            .partitions
+            .into_iter()
+            .filter(|partition| partition.is_taking_over())
+        {
+            self.takeovers().insert(partition.key(), partition);
+            self.takeover_began.notify_one();
+        }
         self.applied.send_replace(image.applied_index);
+    }
+
+    fn reconfigure(
+        &self,
+        partition: &Arc<Partition>,
+        config: TopicConfig,
+        image: &ClusterImage,
+        broker: &BrokerConfig,
+    ) {
+        let jitter_ms = segment_jitter_ms(image, &partition.topic_partition.topic, broker);
+        let update = Update::of_config(log_config(&config, broker), jitter_ms);
+        partition.set_config(config);
+        self.updates.send(partition, update);
+    }
+
+    /// Returns when [`Self::new_takeovers`] may have some. For one task.
+    #[doc(hidden)]
+    pub async fn takeover_began(&self) {
+        self.takeover_began.notified().await;
     }
 
     /// The replicas that have begun a takeover since the last call.
@@ -293,17 +337,19 @@ impl PartitionManager {
         broker: &BrokerConfig,
         is_first: bool,
     ) {
-        let (manager, image, broker) = (self.clone(), image.clone(), broker.clone());
-        let renaming = tokio::task::spawn_blocking(move || {
-            manager.claim_found(&image, &broker);
-            manager.release_failed(&image);
-            if is_first {
+        if is_first {
+            let manager = self.clone();
+            let image = image.clone();
+            let broker = broker.clone();
+            let renaming = tokio::task::spawn_blocking(move || {
+                manager.claim_found(&image, &broker);
                 manager.find_unsaved(&image);
+            });
+            if let Err(error) = renaming.await {
+                tracing::error!(%error, "directories of other topics could not be renamed");
             }
-        });
-        if let Err(error) = renaming.await {
-            tracing::error!(%error, "directories of other topics could not be renamed");
         }
+        self.release_failed(image).await;
     }
 
     /// Partitions whose replica on this broker the metadata has removed, also where it has added the replica again.
@@ -346,18 +392,7 @@ impl PartitionManager {
             };
         }
         partition.lost_records.note_election(state);
-        let replica = |id: &BrokerId| Replica {
-            id: *id,
-            broker_epoch: image.brokers.get(id).map_or(BrokerEpoch(-1), |b| b.epoch),
-            is_eligible: image.is_active(*id) && !state.offline_replicas.contains(id),
-        };
-        let leadership = Leadership {
-            leader_epoch: state.leader_epoch,
-            partition_epoch: state.partition_epoch,
-            isr: state.isr.clone(),
-            replicas: state.replicas.iter().map(replica).collect(),
-            recovering: state.leader_recovering,
-        };
+        let leadership = leadership_of(image, state);
         Assignment::Lead(leadership, image.remote_state(partition.id()).cloned())
     }
 
@@ -371,21 +406,26 @@ impl PartitionManager {
         for partition in self.all() {
             if partition.is_on_failed_directory() && !partition.is_offline() {
                 partition.set_offline();
-                partition.tell_offline().await;
+                partition.mailbox.deliver(Message::Offline);
+                tokio::task::consume_budget().await;
                 any = true;
             }
         }
         any
     }
 
-    /// The work of every second on all partitions.
-    pub async fn look(&self, look: Look) {
+    /// Begins the work of every second on all partitions.
+    pub(crate) async fn begin_housekeeping(&self, look: Look) {
         self.shards.look(look).await;
     }
 
-    /// Makes renames of partition directories durable, in the log directories that have not failed. Blocks.
-    pub(super) fn sync_names(&self) -> std::io::Result<()> {
-        for (_, dir) in self.log_dirs.usable() {
+    /// Makes renames of partition directories durable, in the chosen log directories that have not failed. Blocks.
+    pub(super) fn sync_names(&self, is_chosen: impl Fn(usize) -> bool) -> std::io::Result<()> {
+        for (_, dir) in self
+            .log_dirs
+            .usable()
+            .filter(|(index, _)| is_chosen(*index))
+        {
             dir.sync_names().inspect_err(|error| {
                 self.log_dirs.health.report_io(&dir.path, error);
             })?;
@@ -396,6 +436,7 @@ impl PartitionManager {
     /// Closes every log, flushes, writes checkpoints and the clean-shutdown markers. Nothing may append any more.
     pub async fn shutdown(self: &Arc<Self>) {
         self.stop_moves.cancel();
+        self.late_jobs.join().await;
         // There is one permit for moves: a running move has ended as soon as this call has the permit.
         let _turn = self.moves.acquire().await;
         let mut closed: HashSet<usize> = (0..self.log_dirs.dirs.len()).collect();
@@ -427,19 +468,4 @@ impl PartitionManager {
         });
         let _ = finish.await;
     }
-}
-
-async fn reconfigure(partition: &Arc<Partition>, config: TopicConfig, broker: &BrokerConfig) {
-    let log = log_config(&config, broker);
-    partition.set_config(config);
-    let _ = partition
-        .run(move |owned| {
-            // Appends that wait for their flush are acknowledged now, and must survive a crash of the process.
-            if !log.flushes_every_append() && owned.change_log(|log| log.write_buffer()).is_err() {
-                owned.fail_waiting(&not_leader());
-            }
-            owned.log.config = log;
-            owned.configuration_changed();
-        })
-        .await;
 }

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use strandline_log::{LogDir, ProducerState};
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
+use strandline_node::runtime::clock::monotonic;
+use strandline_replication::machine::{Effect, Event, FlushResult};
 use strandline_types::{BrokerId, EpochStart, LeaderEpoch, TopicId, TopicIdPartition};
 use strandline_wire::batch::{BatchBuilder, BatchHeader, RecordToWrite, ValidatedBatch};
 use strandline_wire::compression::Compression;
@@ -16,7 +18,6 @@ use uuid::Uuid;
 
 use super::handle::Partition;
 use super::log_dirs::{LogDirs, SetApart};
-use super::owner::Owner;
 use super::table::PartitionManager;
 
 pub(super) const NODE: BrokerId = BrokerId(1);
@@ -452,10 +453,18 @@ async fn a_flush_that_was_under_way_at_a_truncation_vouches_for_no_later_record(
     }
     let partition = node.get().unwrap();
     let flushed = partition.run(|owned| {
-        let (cuts, end_offset) = (owned.log.cuts(), owned.log.log_end_offset());
+        let mut unflushed = owned.log_state();
+        unflushed.flushed_offset = 0;
+        // Ends any flush of the appends above.
+        owned.step(Event::Moved);
+        let effects = owned
+            .machine
+            .handle(Event::Changed, &unflushed, monotonic());
+        let Some(Effect::Flush(flush)) = effects.first() else {
+            panic!("no flush is requested")
+        };
         owned.log.truncate(1).unwrap();
-        let (shard, _mailbox) = Owner::new(Arc::default());
-        owned.flushed(cuts, Ok(end_offset), &shard.downgrade());
+        owned.step(Event::Flushed(*flush, FlushResult::Durable));
         owned.log.flushed_offset()
     });
     let flushed = flushed.await.unwrap();

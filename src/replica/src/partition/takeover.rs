@@ -15,7 +15,7 @@ use strandline_tiering::machine::{Takeover, take_over};
 use strandline_tiering::reconciliation::{Election, Reconciliation, reconcile};
 use strandline_types::{EpochStart, LeaderEpoch, Offset};
 
-use super::handle::{Partition, Role};
+use super::handle::Partition;
 use super::owned::OwnedPartition;
 
 impl Partition {
@@ -41,13 +41,7 @@ impl OwnedPartition {
             }
         }
         self.end_probation();
-        self.stop_leading();
-        self.publish_role(Role {
-            leader: Some(self.node_id),
-            leader_epoch: leadership.leader_epoch,
-            is_leader: false,
-            enough_in_sync: false,
-        });
+        self.follow(Some(self.node_id), leadership.leader_epoch);
         if self.handle.is_offline() {
             return self.forget_takeover();
         }
@@ -123,7 +117,9 @@ impl OwnedPartition {
         election: Election,
         remote: &RemoteLogImage,
     ) -> Result<(), LogError> {
-        if self.handle.role().leader == Some(self.node_id) {
+        let is_elected =
+            self.machine.leader().is_some() || self.takeover.is_some() || self.probation.is_some();
+        if is_elected || self.handle.role().leader == Some(self.node_id) {
             return Ok(());
         }
         let first_batch_from = |offset| self.log.first_batch_from(offset);

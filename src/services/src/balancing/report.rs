@@ -106,8 +106,10 @@ impl Balancer {
                 is_full.then_some(("full", &dir.path))
             }
         });
+        let hung = log_dirs.hung_paths(&self.node);
         let directories = absent
             .chain(unusable)
+            .chain(hung.iter().map(|path| ("hung", path)))
             .map(|(state, path)| format!("has the {state} log directory {}", path.display()));
         let journals = log_dirs.health.corrupt_journals();
         let journal = journals.first().map(|first| {

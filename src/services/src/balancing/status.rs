@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strandline_metadata::config::{BrokerConfig, topic_value};
+use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::recovery::PointState;
 use strandline_metadata::{BrokerImage, ClusterImage};
@@ -11,6 +11,7 @@ use strandline_quorum::QuorumDescription;
 
 use super::report::{DOES_NOT_SERVE, Reports};
 use super::{Balancer, ClusterPools, Operations, voters};
+use crate::cluster::min_isr_of;
 use strandline_remote::recovery_warning;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.
@@ -272,11 +273,6 @@ impl ClusterStatus {
             }
         }
     }
-}
-
-pub(super) fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {
-    let min_isr = topic_value("min.insync.replicas", image.topic_configs(topic), config);
-    min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1))
 }
 
 fn state_of(image: &ClusterImage, broker: &BrokerImage) -> &'static str {

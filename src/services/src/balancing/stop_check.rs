@@ -12,9 +12,9 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_quorum::{MemberProgress, QuorumDescription};
 use strandline_types::BrokerId;
 
-use super::status::min_isr_of;
 use super::voters::is_reachable;
 use super::{Balancer, BalancingError};
+use crate::cluster::min_isr_of;
 
 /// A voter that lacks more committed entries could not acknowledge the next one at once.
 const MOST_VOTER_LAG: i64 = 100;

@@ -16,6 +16,7 @@ use strandline_quorum::{Presence, Presences, Quorum, SIGN_OF_LIFE, SubmitError};
 use tokio_util::sync::CancellationToken;
 
 use super::attention::Attention;
+use super::hung_brokers::resign_hung_brokers;
 use super::verdict::{DetectorState, Limits, Signs, Verdict, judge};
 
 /// How often deadlines are looked at where nothing happens.
@@ -70,6 +71,7 @@ async fn keep_watch(
     let mut images = quorum.subscribe();
     let mut active: Option<(u64, Instant)> = None;
     let mut balanced = Instant::now();
+    let mut disks_seen = Instant::now();
     let mut tokens_seen = Instant::now();
     loop {
         if let Some(term) = quorum.active_controller_term() {
@@ -82,6 +84,7 @@ async fn keep_watch(
             };
             let duties = async {
                 watch_brokers(quorum, term, limits, since, attention).await;
+                resign_hung_brokers(quorum, term, config, &mut disks_seen).await;
                 balance_leaders(quorum, term, config, &mut balanced).await;
                 forget_tokens(quorum, term, config, &mut tokens_seen).await;
             };

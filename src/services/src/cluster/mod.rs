@@ -5,10 +5,19 @@ mod attention;
 pub mod controller;
 pub mod cordon;
 pub mod error_codes;
+mod hung_brokers;
 mod lifecycle;
 pub mod producer_ids;
 mod topic_creator;
 mod verdict;
 
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::{BrokerConfig, topic_value};
+
 pub use lifecycle::{Lifecycle, LifecycleError};
 pub use topic_creator::TopicCreator;
+
+pub(crate) fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {
+    let min_isr = topic_value("min.insync.replicas", image.topic_configs(topic), config);
+    min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1))
+}

@@ -1,4 +1,4 @@
-//! Clean restarts, `kill -9` and frozen processes. Every operation ends with all nodes up.
+//! Clean restarts, `kill -9`, frozen processes and slow disks. Every operation ends with all nodes up.
 
 use anyhow::Result;
 use rustix::process::Signal;
@@ -65,6 +65,34 @@ impl Worker<'_> {
         pause(&mut self.rng, max_ms);
         self.event(format!("resume node {node}"));
         self.run.cluster.signal(node, Signal::CONT)?;
+        self.client.await_node(node)
+    }
+
+    pub(super) fn slow_disk(&mut self) -> Result<()> {
+        let node = self.any_node();
+        let delay_ms = pick(&mut self.rng, &[10, 100, 900]);
+        self.event(format!("flushes of node {node} take {delay_ms} ms"));
+        self.run
+            .cluster
+            .with_slow_flushes(node, delay_ms, || pause(&mut self.rng, 3_000))?;
+        self.client.await_node(node)
+    }
+
+    /// Blocks the flushes of one log directory or both, mostly beyond the broker's deadline.
+    pub(super) fn hang_disk(&mut self) -> Result<()> {
+        let node = self.any_node();
+        let (from, to) = pick(&mut self.rng, &[(0, 1), (1, 2), (0, 2)]);
+        self.event(format!("log directories {from}..{to} of node {node} hang"));
+        let cluster = &self.run.cluster;
+        let hang = cluster.hang_flushes(node, &cluster.log_dirs(node)[from..to])?;
+        pause(&mut self.rng, 7_000);
+        if pick(&mut self.rng, &[false, false, true]) {
+            self.kill_nodes(&[node])?;
+            drop(hang);
+            return self.restart(&[node]);
+        }
+        drop(hang);
+        self.event(format!("the disks of node {node} respond"));
         self.client.await_node(node)
     }
 

@@ -19,6 +19,12 @@ impl Worker<'_> {
         Ok(())
     }
 
+    pub(super) fn hang_store(&mut self) -> Result<()> {
+        let (_hang, end) = tokio::sync::watch::channel(());
+        self.disturb_store(u32::MAX, Fault::HangUntilClosed(end), 5_000);
+        Ok(())
+    }
+
     /// Fails a few requests, before or after they have taken effect.
     pub(super) fn fail_requests(&mut self) -> Result<()> {
         let faults = [

@@ -1,6 +1,6 @@
 //! Log directories and what lies in them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prometheus::proto::MetricType;
@@ -40,6 +40,16 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     }
     for dir in &log_dirs.absent {
         family.sample(&[("dir", &dir.path.display().to_string())], 1);
+    }
+    let help = "1 while a flush in a log directory, or of the metadata log, hangs.";
+    let family = page.gauge("strandline_log_dir_hung", help);
+    let hung = log_dirs.hung_paths(&broker.node);
+    let paths = dirs.iter().map(|dir| &dir.path);
+    for path in paths.chain(&hung).collect::<BTreeSet<_>>() {
+        family.sample(
+            &[("dir", &path.display().to_string())],
+            u8::from(hung.contains(path)),
+        );
     }
     let name = "strandline_log_corrupt_segments";
     let help = "Local segments with a corrupt batch that is not repaired yet.";

@@ -1,13 +1,33 @@
 /* Preloaded into a broker: while the file named by FLUSH_SLOW exists, every flush takes longer, by the milliseconds
- * in that file or else by 300; while the file named by FLUSH_FAILS exists, every flush fails with EIO. */
+ * in that file or else by 300; while the file named by FLUSH_FAILS exists, every flush fails with EIO. A flush hangs
+ * while the file named by FLUSH_HANGS has a line with the flushed path, or with a directory above it. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
-static int interfere(void) {
+static int hangs(int fd) {
+    const char *list = getenv("FLUSH_HANGS");
+    FILE *file = list ? fopen(list, "re") : NULL;
+    if (!file) return 0;
+    char link[32], path[PATH_MAX] = "", line[PATH_MAX];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    int is_known = readlink(link, path, sizeof path - 1) > 0;
+    int is_listed = 0;
+    while (is_known && !is_listed && fgets(line, sizeof line, file)) {
+        size_t length = strcspn(line, "\n");
+        is_listed = strncmp(path, line, length) == 0 && (path[length] == '/' || path[length] == 0);
+    }
+    fclose(file);
+    return is_listed;
+}
+
+static int interfere(int fd) {
+    while (hangs(fd)) usleep(20000);
     const char *slow = getenv("FLUSH_SLOW");
     const char *fails = getenv("FLUSH_FAILS");
     FILE *file = slow ? fopen(slow, "re") : NULL;
@@ -28,7 +48,7 @@ static int interfere(void) {
     int name(int fd) {                                          \
         static int (*real)(int);                                \
         if (!real) real = (int (*)(int))dlsym(RTLD_NEXT, #name); \
-        if (interfere() != 0) return -1;                        \
+        if (interfere(fd) != 0) return -1;                      \
         return real(fd);                                        \
     }
 

@@ -1,0 +1,160 @@
+//! Tells the controller which replicas cannot serve, cannot append, or can again.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use strandline_metadata::controller::Command;
+use strandline_metadata::{ClusterImage, PartitionImage};
+use strandline_replication::DiskState;
+use strandline_types::{BrokerId, TopicIdPartition};
+use tokio::sync::Notify;
+
+use super::{LogDirMonitor, SlowReplicas};
+use crate::partition::{
+    Partition, Standing, Statement, hung_replica_resigns, may_return, metadata_disk, statement,
+};
+
+const REPLICAS_PER_COMMAND: usize = 10_000;
+/// The pause after a report that the controller has not committed.
+const RETRY: Duration = Duration::from_millis(100);
+/// Between two comparisons with the metadata, if no change is known.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The same while a disk is slow, because the report then depends on other replicas.
+const SLOW_DISK_INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl LogDirMonitor {
+    pub(super) async fn report_replicas(&self, changed: &Notify) {
+        loop {
+            let interval = match self.partitions.log_dirs.health.disks.worst() {
+                DiskState::Healthy => INTERVAL,
+                DiskState::Slow | DiskState::Hung => SLOW_DISK_INTERVAL,
+            };
+            let _ = tokio::time::timeout(interval, changed.notified()).await;
+            // The controller acts for a broker whose metadata log hangs.
+            while metadata_disk(&self.node) != DiskState::Hung && !self.report().await {
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+
+    /// Returns whether the controller has committed everything.
+    async fn report(&self) -> bool {
+        let image = self.node.quorum.image();
+        if self.partitions.applied_index() < image.applied_index {
+            return false;
+        }
+        let slow = match &self.peers {
+            Some(peers) if self.partitions.log_dirs.health.disks.worst() == DiskState::Hung => {
+                SlowReplicas::of_cluster(peers).await
+            }
+            _ => HashSet::new(),
+        };
+        let image = self.node.quorum.image();
+        if self.partitions.applied_index() < image.applied_index {
+            return false;
+        }
+        let mut is_complete = true;
+        for (state, replicas) in self.differences(&image, &slow) {
+            for part in replicas.chunks(REPLICAS_PER_COMMAND) {
+                is_complete &= self.submit(state, part.to_vec()).await;
+            }
+        }
+        is_complete
+    }
+
+    async fn submit(&self, state: Statement, partitions: Vec<TopicIdPartition>) -> bool {
+        let id = BrokerId(self.node.id());
+        let epoch = self.node.broker_epoch();
+        let count = partitions.len();
+        let command = match state {
+            Statement::Failed => Command::ReplicasFailed {
+                id,
+                epoch,
+                partitions,
+            },
+            Statement::Full => Command::ReplicasFull {
+                id,
+                epoch,
+                partitions,
+            },
+            Statement::Usable => Command::ReplicasUsable {
+                id,
+                epoch,
+                partitions,
+            },
+        };
+        let told = match state {
+            Statement::Failed => "Failed",
+            Statement::Full => "Full or hung",
+            Statement::Usable => "Usable",
+        };
+        let error = match tokio::time::timeout(RESPONSE_TIMEOUT, self.node.quorum.submit(command))
+            .await
+        {
+            Ok(Ok(_)) => {
+                tracing::info!(%told, count, "reported the log directory state of replicas to the controller");
+                return true;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "no response".to_owned(),
+        };
+        tracing::debug!(%told, count, %error, "the log directory state of replicas was not reported to the controller");
+        false
+    }
+
+    /// The replicas that have another state here than in the metadata.
+    fn differences(
+        &self,
+        image: &ClusterImage,
+        slow: &HashSet<(BrokerId, TopicIdPartition)>,
+    ) -> BTreeMap<Statement, Vec<TopicIdPartition>> {
+        let own = BrokerId(self.node.id());
+        let table = self.partitions.table();
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for topic in image.topics() {
+            for (number, state) in topic
+                .partitions
+                .iter()
+                .filter(|(_, state)| state.replicas.contains(&own))
+            {
+                let id = TopicIdPartition {
+                    topic_id: topic.id,
+                    partition: *number,
+                };
+                let is_healthy = |other| image.is_active(other) && !slow.contains(&(other, id));
+                let difference = match table.get(&topic.name, *number) {
+                    Some(replica) => self.difference(replica, state, is_healthy),
+                    None => statement(own, state, Standing::Offline),
+                };
+                if let Some(difference) = difference {
+                    all.entry(difference).or_default().push(id);
+                }
+            }
+        }
+        all
+    }
+
+    fn difference(
+        &self,
+        replica: &Partition,
+        state: &PartitionImage,
+        is_healthy: impl Fn(BrokerId) -> bool,
+    ) -> Option<Statement> {
+        let own = BrokerId(self.node.id());
+        let min_isr = || replica.min_insync_replicas();
+        if replica.is_offline() || replica.is_on_failed_directory() {
+            statement(own, state, Standing::Offline)
+        } else if !replica.has_room() {
+            statement(own, state, Standing::Full)
+        } else if replica.is_on_hung_disk()
+            && hung_replica_resigns(own, state, min_isr(), is_healthy)
+        {
+            // The controller treats a replica that cannot append alike, whatever the reason.
+            Some(Statement::Full)
+        } else {
+            let disk = || replica.disk_state().max(metadata_disk(&self.node));
+            statement(own, state, Standing::Well).filter(|_| may_return(disk(), state, min_isr()))
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Tells which log directories hang, and lets shared work stop waiting for them (ADR 85).
+
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+
+use strandline_node::Node;
+use strandline_replication::DiskState;
+use strandline_types::is_internal_topic;
+use strandline_wire::ErrorCode;
+use tokio::sync::watch;
+
+use super::handle::{Partition, PartitionError};
+use super::log_dirs::LogDirs;
+
+/// In the order of `log.dirs`. The released [`LogDirs`] must stay unwind safe.
+#[derive(Debug, Default)]
+pub(crate) struct DiskStates(AssertUnwindSafe<watch::Sender<Vec<DiskState>>>);
+
+impl DiskStates {
+    pub fn of(&self, log_dir: usize) -> DiskState {
+        self.0.borrow().get(log_dir).copied().unwrap_or_default()
+    }
+
+    pub fn is_hung(&self, log_dir: usize) -> bool {
+        self.of(log_dir) == DiskState::Hung
+    }
+
+    pub fn worst(&self) -> DiskState {
+        self.0.borrow().iter().copied().max().unwrap_or_default()
+    }
+
+    /// Returns whether a state has changed.
+    pub fn set(&self, states: Vec<DiskState>) -> bool {
+        self.0
+            .send_if_modified(|known| std::mem::replace(known, states) != *known)
+    }
+
+    /// `None` as soon as one of the directories hangs. `work` does not begin if one already does.
+    pub async fn unless_hung<T>(
+        &self,
+        log_dirs: &[usize],
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait_for(|states| any_hangs(states, log_dirs)) => None,
+            result = work => Some(result),
+        }
+    }
+
+    pub async fn until_none_hangs(&self, log_dirs: &[usize]) {
+        self.wait_for(|states| !any_hangs(states, log_dirs)).await;
+    }
+
+    async fn wait_for(&self, condition: impl Fn(&[DiskState]) -> bool) {
+        // The sender lives as long as `self`, so this cannot fail.
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|states| condition(states))
+            .await;
+    }
+}
+
+fn any_hangs(states: &[DiskState], log_dirs: &[usize]) -> bool {
+    log_dirs
+        .iter()
+        .any(|index| states.get(*index) == Some(&DiskState::Hung))
+}
+
+/// The state of the disk with the metadata log.
+pub(crate) fn metadata_disk(node: &Node) -> DiskState {
+    match node.quorum.slow_disk() {
+        None => DiskState::Healthy,
+        Some(disk) if disk.is_hung => DiskState::Hung,
+        Some(_) => DiskState::Slow,
+    }
+}
+
+impl LogDirs {
+    /// The directories that hang, with that of the metadata log.
+    #[doc(hidden)]
+    pub fn hung_paths(&self, node: &Node) -> Vec<PathBuf> {
+        let hung = self
+            .usable()
+            .filter(|(index, _)| self.health.disks.is_hung(*index));
+        let mut paths: Vec<_> = hung.map(|(_, dir)| dir.path.clone()).collect();
+        let metadata = &node.settings.metadata_dir;
+        if metadata_disk(node) == DiskState::Hung
+            && !paths.iter().any(|path| metadata.starts_with(path))
+        {
+            paths.push(metadata.clone());
+        }
+        paths
+    }
+}
+
+impl Partition {
+    pub(crate) fn disk_state(&self) -> DiskState {
+        self.health.disks.of(self.log_dir())
+    }
+
+    pub(crate) fn is_on_hung_disk(&self) -> bool {
+        self.disk_state() == DiskState::Hung
+    }
+
+    /// Rejects the appends that have not begun, because they hold memory that all clients share.
+    /// A coordinator's appends stay, because each builds on the one before it.
+    pub(crate) fn reject_queued_appends(&self) {
+        if is_internal_topic(&self.topic_partition.topic) {
+            return;
+        }
+        let code = ErrorCode::KafkaStorageError;
+        self.mailbox.reject_appends(|appends| {
+            for (batch, connection) in appends.with_connections() {
+                self.refusals.note_unknown(&batch.header, code, connection);
+            }
+            let message = "the log directory of this partition hangs".into();
+            appends.fail(&PartitionError::Refused { code, message });
+        });
+    }
+}

@@ -1,0 +1,257 @@
+//! The messages of one replica, and the choice of the thread that handles each (ADR 48).
+//!
+//! An idle replica lies in its mailbox. A message takes it out, and it returns when no message is
+//! left. So one thread at a time has the replica, messages keep their order, and no thread waits
+//! for a replica that another one has.
+//!
+//! | message | thread |
+//! |---|---|
+//! | may flush, as a roll or a task does | a disk thread of the log directory |
+//! | is short, and finds the replica idle | the sender's |
+//! | any other | an append thread of the log directory |
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::gathered::Gathered;
+use super::handle::PartitionError;
+use super::message::Message;
+use super::owned::OwnedPartition;
+
+/// Appends that wait for one replica, and again tasks. Further senders wait.
+pub(super) const PLACES: usize = 256;
+/// An append of this size ends sooner than another thread wakes up. With larger ones, one thread
+/// reads the socket while another writes.
+const SHORT_BYTES: usize = 32 << 10;
+/// Messages that an append thread handles before the next replica has its turn.
+const MESSAGES_PER_TURN: usize = 8;
+
+/// Counts the network threads that handle a message. One never does, because a write can hang.
+#[derive(Default)]
+pub(super) struct InlineWorkers(AtomicUsize);
+
+struct InlineWorker<'a>(&'a InlineWorkers);
+
+impl InlineWorkers {
+    fn enter(&self) -> Option<InlineWorker<'_>> {
+        let runtime = tokio::runtime::Handle::try_current().ok()?;
+        let limit = runtime.metrics().num_workers().saturating_sub(1);
+        let others = self.0.fetch_add(1, Ordering::AcqRel);
+        let worker = InlineWorker(self);
+        (others < limit).then_some(worker)
+    }
+}
+
+impl Drop for InlineWorker<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+pub(super) struct Mailbox {
+    state: Mutex<State>,
+    append_places: Semaphore,
+    /// Separate, because an append holds its place while it waits at the gate.
+    task_places: Semaphore,
+    waits_for_disk: AtomicBool,
+    inline_workers: Arc<InlineWorkers>,
+}
+
+#[derive(Default)]
+struct State {
+    messages: VecDeque<Message>,
+    /// `None` while a thread or a pool has the replica.
+    idle: Option<Box<OwnedPartition>>,
+    is_closed: bool,
+}
+
+impl Mailbox {
+    pub fn new(inline_workers: Arc<InlineWorkers>) -> Self {
+        Self {
+            state: Mutex::default(),
+            append_places: Semaphore::new(PLACES),
+            task_places: Semaphore::new(PLACES),
+            waits_for_disk: AtomicBool::new(false),
+            inline_workers,
+        }
+    }
+
+    /// Waits for the place of an append. The sender forgets the permit when it delivers the message.
+    pub async fn reserve(&self) -> Result<SemaphorePermit<'_>, PartitionError> {
+        self.append_places
+            .acquire()
+            .await
+            .map_err(|_| PartitionError::Gone)
+    }
+
+    /// Waits for a place, and delivers a task or fetched records.
+    pub async fn send(&self, message: Message, bytes: usize) -> Result<(), PartitionError> {
+        let place = self.task_places.acquire().await;
+        place.map_err(|_| PartitionError::Gone)?.forget();
+        self.deliver_records(message, bytes);
+        Ok(())
+    }
+
+    fn return_places(&self, message: &Message) {
+        match message {
+            Message::Append { appends, .. } => {
+                self.append_places.add_permits(appends.requests.len());
+            }
+            Message::AppendFetched { .. } | Message::Run(_) | Message::RunInMemory(_) => {
+                self.task_places.add_permits(1);
+            }
+            // These senders serve many partitions, and must not wait. Each sends its message once,
+            // or replaces the earlier one.
+            _ => {}
+        }
+    }
+
+    /// Whether the replica is on a disk thread, or waits for one.
+    pub fn waits_for_disk(&self) -> bool {
+        self.waits_for_disk.load(Ordering::Relaxed)
+    }
+
+    /// Delivers a message without records. A closed mailbox drops the message with its reply channel.
+    pub fn deliver(&self, message: Message) {
+        if let Some(replica) = self.push(message) {
+            self.work(replica, 1);
+        }
+    }
+
+    /// Delivers a message with so many bytes of records.
+    pub fn deliver_records(&self, message: Message, bytes: usize) {
+        let Some(replica) = self.push(message) else {
+            return;
+        };
+        if bytes <= SHORT_BYTES
+            && let Some(_worker) = self.inline_workers.enter()
+        {
+            self.work(replica, 1);
+        } else {
+            self.release(replica);
+        }
+    }
+
+    /// Delivers a message whose handler the sender must not run.
+    pub fn enqueue(&self, message: Message) {
+        if let Some(replica) = self.push(message) {
+            self.release(replica);
+        }
+    }
+
+    /// Removes the appends. No later one begins before `reject` has returned.
+    pub fn reject_appends(&self, reject: impl Fn(Gathered)) {
+        let messages = &mut self.state.lock().messages;
+        for message in std::mem::take(messages) {
+            if let Message::Append { appends, .. } = message {
+                self.append_places.add_permits(appends.requests.len());
+                reject(appends);
+            } else {
+                messages.push_back(message);
+            }
+        }
+    }
+
+    /// Returns the replica if it was idle.
+    fn push(&self, message: Message) -> Option<Box<OwnedPartition>> {
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            message.join(&mut state.messages);
+        }
+        state.idle.take()
+    }
+
+    /// Handles up to `limit` messages on a thread that must not flush.
+    fn work(&self, mut replica: Box<OwnedPartition>, limit: usize) {
+        for _ in 0..limit {
+            let Some(message) = self.state.lock().messages.pop_front() else {
+                break;
+            };
+            if replica.may_flush(&message) {
+                // The message waits here, where an append can still be rejected.
+                self.state.lock().messages.push_front(message);
+                self.waits_for_disk.store(true, Ordering::Relaxed);
+                let shard = replica.shard.clone();
+                return shard.disk_threads.push(replica.handle.topic_id, replica);
+            }
+            self.return_places(&message);
+            match replica.receive(message) {
+                Some(open) => replica = open,
+                None => return self.close(),
+            }
+        }
+        self.release(replica);
+    }
+
+    /// Keeps the replica for the next message, or passes it to an append thread if one waits.
+    pub fn release(&self, replica: Box<OwnedPartition>) {
+        let mut state = self.state.lock();
+        if state.messages.is_empty() {
+            state.messages.shrink_to(4);
+            state.idle = Some(replica);
+        } else {
+            drop(state);
+            let shard = replica.shard.clone();
+            shard.append_threads.push(replica.handle.topic_id, replica);
+        }
+    }
+
+    fn close(&self) {
+        self.append_places.close();
+        self.task_places.close();
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        let unhandled = std::mem::take(&mut state.messages);
+        drop(state);
+        drop(unhandled);
+    }
+}
+
+/// The job of an append thread.
+pub(super) fn take_turn(replica: Box<OwnedPartition>) {
+    let partition = replica.handle.clone();
+    partition.mailbox.work(replica, MESSAGES_PER_TURN);
+}
+
+/// The job of a disk thread.
+pub(super) fn take_disk_turn(replica: Box<OwnedPartition>) {
+    let partition = replica.handle.clone();
+    let mailbox = &partition.mailbox;
+    let message = mailbox.state.lock().messages.pop_front();
+    let open = match message {
+        Some(message) => {
+            mailbox.return_places(&message);
+            replica.receive(message)
+        }
+        None => Some(replica),
+    };
+    mailbox.waits_for_disk.store(false, Ordering::Relaxed);
+    match open {
+        Some(replica) => mailbox.work(replica, 1),
+        None => mailbox.close(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn a_thread_that_serves_connections_is_left_whatever_hangs() {
+        let inline_workers = InlineWorkers::default();
+        let hanging: Vec<_> = (0..2).map(|_| inline_workers.enter()).collect();
+        assert!(hanging.iter().all(Option::is_some));
+        assert!(inline_workers.enter().is_none());
+        drop(hanging);
+        assert!(inline_workers.enter().is_some());
+    }
+
+    #[tokio::test]
+    async fn the_only_network_thread_never_appends() {
+        assert!(InlineWorkers::default().enter().is_none());
+    }
+}

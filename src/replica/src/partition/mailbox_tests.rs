@@ -1,0 +1,117 @@
+//! Replicas whose work on the disk does not end, beside others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use strandline_node::runtime::clock::{monotonic, now};
+use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch};
+use strandline_wire::batch::{BatchBuilder, BatchHeader, RecordToWrite, ValidatedBatch};
+use strandline_wire::compression::Compression;
+use tokio::sync::oneshot;
+
+use super::mailbox::PLACES;
+use super::table_tests::{Node, create};
+use super::{Acks, Look, Partition, ReplicaFetch};
+
+fn batch() -> Vec<ValidatedBatch> {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(&RecordToWrite::default());
+    let bytes = builder.build();
+    let header = BatchHeader::decode(&bytes).unwrap();
+    vec![ValidatedBatch::new(bytes, header)]
+}
+
+/// The replica hangs until the result is dropped.
+fn hang(partition: &Arc<Partition>) -> oneshot::Sender<()> {
+    let (release, released) = oneshot::channel();
+    let task = tokio::task::unconstrained(partition.run(|_| released.blocking_recv()));
+    assert!(task.now_or_never().is_none());
+    release
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_mailbox_keeps_its_order_and_stops_no_task_that_serves_other_partitions() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    for round in 0..2 {
+        let hung = hang(&partition);
+        let mut replies = Vec::new();
+        for _ in 0..PLACES {
+            replies.push(partition.append(batch(), Acks::All).await.unwrap());
+        }
+        let mut last = std::pin::pin!(tokio::task::unconstrained(
+            partition.append(batch(), Acks::All)
+        ));
+        assert!(futures::poll!(&mut last).is_pending());
+        let shared_work = async {
+            let look = Look {
+                now: now(),
+                max_lag_ms: 0,
+                cut_off_ms: None,
+                has_level_3: true,
+            };
+            node.manager.begin_housekeeping(look).await;
+            node.manager.pause_appends().await;
+            let fetch = ReplicaFetch {
+                replica: BrokerId(2),
+                broker_epoch: BrokerEpoch(1),
+                leader_epoch: LeaderEpoch(1),
+                offset: 0,
+                log_start_offset: 0,
+            };
+            partition.note_replica_fetch(fetch, monotonic()).await;
+        };
+        tokio::time::timeout(Duration::from_secs(60), shared_work)
+            .await
+            .unwrap();
+        drop(hung);
+        replies.push(last.await.unwrap());
+        for (offset, reply) in (round * (PLACES as i64 + 1)..).zip(replies) {
+            let results = reply.await.unwrap().results;
+            assert_eq!(results[0].as_ref().unwrap().base_offset, offset);
+        }
+    }
+    node.manager.shutdown().await;
+    assert!(partition.run(|_| ()).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_writes_the_checkpoint_of_a_truncation_whose_caller_is_gone() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    for _ in 0..3 {
+        partition
+            .append(batch(), Acks::All)
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+    }
+    let manager = &node.manager;
+    let recovery_point = || {
+        manager.log_dirs.dirs[partition.log_dir()]
+            .read_recovery_points()
+            .unwrap()[&partition.topic_partition]
+    };
+    manager.write_checkpoints();
+    assert_eq!(recovery_point(), 3);
+    let hung = hang(&partition);
+    let truncation = manager.run_and_checkpoint(&partition, |owned| owned.log.truncate(1).unwrap());
+    assert!(
+        tokio::task::unconstrained(truncation)
+            .now_or_never()
+            .is_none()
+    );
+    drop(hung);
+    partition
+        .append(batch(), Acks::None)
+        .await
+        .unwrap()
+        .await
+        .unwrap();
+    assert_eq!(recovery_point(), 1);
+    manager.shutdown().await;
+}

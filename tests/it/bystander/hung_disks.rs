@@ -1,0 +1,296 @@
+//! Disks whose flushes hang for as long as the test likes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kafka_protocol::messages as m;
+use strandline_tests::flush_shim::HungFlushes;
+use strandline_tests::numbered::{expected, read, send};
+use strandline_tests::{Bystander, PATIENCE, TestCluster, eventually, produce_of, with_flush_shim};
+use strandline_wire::special_timestamp::EARLIEST;
+use strandline_wire::{ApiKey, ErrorCode};
+use tokio::time::timeout;
+
+use crate::cluster::three_brokers::set_configs;
+use crate::replica::replica_life_cycle::lead_with;
+use crate::{TIERED, delete_topic};
+
+/// Only the hang's deadline can remove a replica from an ISR.
+const PROPERTIES: [(&str, &str); 4] = [
+    ("strandline.log.dir.hang.timeout.ms", "4000"),
+    ("replica.lag.time.max.ms", "3600000"),
+    ("min.insync.replicas", "2"),
+    ("transaction.state.log.num.partitions", "3"),
+];
+
+fn log_dir_of(cluster: &TestCluster, id: i32, topic: &str) -> PathBuf {
+    let mut dirs = ["a", "b", "log"]
+        .map(|name| cluster.path(id).join(name))
+        .into_iter();
+    dirs.find(|dir| dir.join(format!("{topic}-0")).exists())
+        .unwrap()
+}
+
+async fn create_with_records(cluster: &TestCluster, topic: &str, replicas: &[i32]) {
+    cluster.create_on(topic, replicas).await;
+    send(cluster, topic, 0..10).await;
+}
+
+async fn expect_report(cluster: &TestCluster, id: i32, dir: &Path) {
+    let dir = dir.display();
+    eventually("the status names the directory", || async {
+        let status = cluster.http_get(cluster.any(), "/cluster/status").await;
+        status
+            .contains(&format!("broker {id} has the hung log directory {dir}"))
+            .then_some(())
+    })
+    .await;
+    let metrics = cluster.http_get(id, "/metrics").await;
+    assert!(metrics.contains(&format!("strandline_log_dir_hung{{dir=\"{dir}")));
+    assert!(
+        metrics
+            .lines()
+            .any(|line| line.starts_with("strandline_log_dir_hung") && line.ends_with(" 1"))
+    );
+}
+
+/// Broker `id` leads `t` and `alone`, and follows `followed`.
+async fn others_continue_and_the_replicas_return(
+    mut cluster: TestCluster,
+    id: i32,
+    names: &[&str],
+) {
+    let [second, third] = [id % 3 + 1, (id + 1) % 3 + 1];
+    let mut bystander = Bystander::start(&cluster.bootstrap()).await;
+    create_with_records(&cluster, "t", &[id, second, third]).await;
+    create_with_records(&cluster, "followed", &[second, id, third]).await;
+    create_with_records(&cluster, "alone", &[id]).await;
+
+    let dirs: Vec<_> = names
+        .iter()
+        .map(|name| cluster.path(id).join(name))
+        .collect();
+    let hang = HungFlushes::in_this_process(&dirs);
+    // A hung metadata log shows only at its next write.
+    let mut connection = cluster.connection(second).await;
+    if names == ["metadata"] {
+        set_configs(&mut connection, 2, "t", &[("retention.ms", "86400000")]).await;
+    }
+    tokio::join!(
+        send(&cluster, "t", 10..20),
+        send(&cluster, "followed", 10..20)
+    );
+    expect_report(&cluster, id, &dirs[0]).await;
+    cluster.create_on("new", &[second, third, id]).await;
+    for topic in ["t", "followed", "new"] {
+        cluster
+            .wait_for(topic, "the replica resigns", |p| !p.isr.contains(&id))
+            .await;
+    }
+    send(&cluster, "new", 0..20).await;
+    bystander.work().await;
+    assert_eq!(read(&cluster, "alone").await, expected(0..10));
+
+    drop(hang);
+    for topic in ["t", "followed", "new"] {
+        assert_ne!(cluster.wait_until_in_sync(topic).await, id);
+        assert_eq!(read(&cluster, topic).await, expected(0..20));
+    }
+    lead_with(&cluster, id).await;
+    assert_eq!(read(&cluster, "t").await, expected(0..20));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_on_a_hung_disk_resign_and_return() {
+    with_flush_shim(Box::pin(async {
+        let cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        others_continue_and_the_replicas_return(cluster, 3, &["a", "b"]).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_disk_of_the_active_controller_hangs() {
+    with_flush_shim(Box::pin(async {
+        let cluster = TestCluster::start(3, &PROPERTIES).await;
+        let (controller, _) = cluster.quorum(1).leader();
+        others_continue_and_the_replicas_return(cluster, controller, &["log"]).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_whose_metadata_log_hangs_resigns() {
+    with_flush_shim(Box::pin(async {
+        let cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        let (controller, _) = cluster.quorum(1).leader();
+        others_continue_and_the_replicas_return(
+            cluster,
+            if controller == 1 { 2 } else { 1 },
+            &["metadata"],
+        )
+        .await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_leadership_moves_while_all_disks_hang() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        create_with_records(&cluster, "t", &[1, 2, 3]).await;
+        let before = cluster.partition("t", 0).await;
+        let dirs = [1, 2, 3].map(|id| log_dir_of(&cluster, id, "t"));
+        let hang = HungFlushes::in_this_process(&dirs);
+        let observe = async {
+            for (id, dir) in (1..).zip(&dirs) {
+                expect_report(&cluster, id, dir).await;
+            }
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            assert_eq!(read(&cluster, "t").await, expected(0..10));
+            drop(hang);
+        };
+        tokio::join!(send(&cluster, "t", 10..20), observe);
+        assert_eq!(cluster.partition("t", 0).await, before);
+        assert_eq!(read(&cluster, "t").await, expected(0..20));
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_healthy_log_directory_works_beside_one_that_hangs() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        // The directories take turns.
+        for (topic, replicas) in [
+            ("hung", &[1, 2, 3][..]),
+            ("t", &[1, 2, 3]),
+            ("reborn", &[3]),
+            ("expiring", &[3]),
+        ] {
+            create_with_records(&cluster, topic, replicas).await;
+        }
+        let [hung, healthy] = ["hung", "t"].map(|topic| log_dir_of(&cluster, 3, topic));
+        assert!(hung != healthy && hung == log_dir_of(&cluster, 3, "reborn"));
+
+        let hang = HungFlushes::in_this_process(std::slice::from_ref(&hung));
+        tokio::join!(
+            cluster.create_on("early", &[3]),
+            send(&cluster, "hung", 10..20),
+            send(&cluster, "t", 10..20)
+        );
+        expect_report(&cluster, 3, &hung).await;
+        delete_topic(&cluster.address(3), "reborn").await;
+        cluster.create_on("reborn", &[3]).await;
+        for topic in ["new-1", "new-2"] {
+            create_with_records(&cluster, topic, &[3]).await;
+        }
+        lead_with(&cluster, 3).await;
+        send(&cluster, "t", 20..30).await;
+        set_configs(
+            &mut cluster.connection(3).await,
+            2,
+            "expiring",
+            &[("retention.ms", "1")],
+        )
+        .await;
+        eventually("retention and checkpoints continue", || async {
+            let start = cluster
+                .client(3)
+                .await
+                .list_offset("expiring", 0, EARLIEST)
+                .await
+                .ok()?;
+            let points =
+                std::fs::read_to_string(healthy.join("recovery-point-offset-checkpoint")).ok()?;
+            (start == 10 && points.contains("\nt 0 30\n")).then_some(())
+        })
+        .await;
+
+        drop(hang);
+        cluster.wait_until_in_sync("hung").await;
+        for topic in ["early", "reborn"] {
+            send(&cluster, topic, 50..60).await;
+        }
+        cluster.kill_all().await;
+        cluster.resume_together(&[1, 2, 3]).await;
+        for (topic, values) in [
+            ("hung", 0..20),
+            ("t", 0..30),
+            ("early", 50..60),
+            ("reborn", 50..60),
+            ("new-2", 0..10),
+        ] {
+            assert_eq!(read(&cluster, topic).await, expected(values), "{topic}");
+        }
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_hangs_in_a_roll_releases_its_producers() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        create_with_records(&cluster, "t", &[3, 1, 2]).await;
+        let mut connection = cluster.connection(3).await;
+        set_configs(&mut connection, 2, "t", &[TIERED[1]]).await;
+        let hang = HungFlushes::in_this_process(&[log_dir_of(&cluster, 3, "t")]);
+        let request = produce_of("t", 19_900)
+            .with_acks(-1)
+            .with_timeout_ms(3_600_000);
+        let response: m::ProduceResponse =
+            timeout(PATIENCE, connection.call(ApiKey::Produce, 9, &request))
+                .await
+                .unwrap()
+                .unwrap();
+        let code = ErrorCode::from_code(response.responses[0].partition_responses[0].error_code);
+        assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower));
+        send(&cluster, "t", 10..20).await;
+        create_with_records(&cluster, "new", &[3]).await;
+
+        drop(hang);
+        lead_with(&cluster, 3).await;
+        assert_eq!(read(&cluster, "t").await, expected(0..20));
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_stay_readable_while_all_metadata_logs_hang_too() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start(3, &PROPERTIES).await;
+        let (controller, _) = cluster.quorum(1).leader();
+        let leader = controller % 3 + 1;
+        create_with_records(&cluster, "t", &[leader, leader % 3 + 1, controller]).await;
+        let hang = HungFlushes::in_this_process(&[1, 2, 3].map(|id| cluster.path(id).to_owned()));
+        let observe = async {
+            let is_hung = |id| {
+                cluster
+                    .quorum(id)
+                    .slow_disk()
+                    .is_some_and(|disk| disk.is_hung)
+            };
+            eventually("all metadata logs hang", || async {
+                (1..=3).all(is_hung).then_some(())
+            })
+            .await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert_eq!(read(&cluster, "t").await, expected(0..10));
+            drop(hang);
+        };
+        // The creation only makes the controller write, and may time out.
+        let mut client = cluster.client(controller).await;
+        let _ = tokio::join!(
+            client.create_topic("other", 1, &[]),
+            send(&cluster, "t", 10..20),
+            observe
+        );
+        assert_eq!(read(&cluster, "t").await, expected(0..20));
+        cluster.stop_all().await;
+    }))
+    .await;
+}
