@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::world::{Mutant, World};
+use crate::world::World;
 use crate::{run, seeds};
 
 /// After healing, every replica has every acknowledged record at the acknowledged offset.
 pub fn check_acknowledged(world: &World) {
     for (value, offset) in &world.acknowledged {
         for node in &world.nodes {
-            let found = node.log.get(*offset as usize).map(|r| r.value);
+            let found = node.log.records.get(*offset as usize).map(|r| r.value);
             let seed = world.seed;
             assert_eq!(found, Some(*value), "seed {seed}, offset {offset}");
         }
@@ -22,7 +22,7 @@ fn acknowledged_records_are_never_lost() {
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     let mut acknowledged = 0;
     for seed in 0..seeds() {
-        let world = run(seed, Mutant::None, |_| {}).unwrap();
+        let world = run(seed, |_| {}).unwrap();
         check_acknowledged(&world);
         acknowledged += world.acknowledged.len();
         for (what, count) in world.seen {
@@ -41,6 +41,7 @@ fn acknowledged_records_are_never_lost() {
         "ISR changes",
         "leaders",
         "lost messages",
+        "resignations",
         "truncations",
     ] {
         assert!(

@@ -11,6 +11,7 @@ mod mutants_are_caught;
 mod no_bytes_make_a_decoder_panic;
 mod no_offset_is_given_to_two_records;
 mod producers_are_recognised;
+mod replica;
 mod replicas_agree_below_the_high_watermark;
 mod restore_points_and_clones_stay_readable;
 mod rewrites_lose_and_revive_nothing;
@@ -22,7 +23,7 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use world::{Mutant, World};
+use world::World;
 
 const STEPS: usize = 400;
 
@@ -32,9 +33,9 @@ fn seeds() -> u64 {
 }
 
 /// Runs one seed; the error says what does not hold.
-fn run(seed: u64, mutant: Mutant, mut check: impl FnMut(&World)) -> Result<World, String> {
+fn run(seed: u64, mut check: impl FnMut(&World)) -> Result<World, String> {
     catch(seed, || {
-        let mut world = World::new(seed, mutant);
+        let mut world = World::new(seed);
         for _ in 0..STEPS {
             world.step();
             check(&world);

@@ -1,14 +1,10 @@
 //! The simulation finds defects: each defect, put in on purpose, breaks an invariant within a bounded number of seeds.
 
-use std::panic::catch_unwind;
 use std::process::Command;
 
 use crate::acknowledged_records_are_never_lost::check_acknowledged;
 use crate::replicas_agree_below_the_high_watermark::check_agreement;
-use crate::world::Mutant;
-use crate::{run, seeds};
-
-const MOST_SEEDS: u64 = 5000;
+use crate::{catch, run, seeds};
 
 /// Defects in production code itself, by their names in `strandline_types::Mutant`.
 const OF_TRANSACTIONS: [&str; 6] = [
@@ -20,44 +16,27 @@ const OF_TRANSACTIONS: [&str; 6] = [
     "forget-markers",
 ];
 
-fn is_caught(seed: u64, mutant: Mutant) -> bool {
-    match run(seed, mutant, check_agreement) {
-        Err(_) => true,
-        Ok(world) => {
-            let world = std::panic::AssertUnwindSafe(world);
-            catch_unwind(move || check_acknowledged(&world)).is_err()
-        }
+#[test]
+#[ignore = "runs in the processes of mutants_of_replication_are_caught"]
+fn records_are_safe() {
+    for seed in 0..seeds() {
+        let checked =
+            run(seed, check_agreement).and_then(|world| catch(seed, || check_acknowledged(&world)));
+        checked.unwrap_or_else(|error| panic!("{error}"));
     }
 }
 
 #[test]
-fn mutants_are_caught() {
-    // Each catch is a panic: hide the messages, which would flood the output.
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let caught: Vec<(Mutant, Option<u64>)> = [
-        Mutant::AcknowledgeBeforeIsr,
-        Mutant::TruncateToHighWatermark,
-        Mutant::NeverTruncate,
-        Mutant::VouchUnflushed,
-        Mutant::CommitAtLogEnd,
-    ]
-    .into_iter()
-    .map(|mutant| {
-        (
-            mutant,
-            (0..MOST_SEEDS).find(|seed| is_caught(*seed, mutant)),
-        )
-    })
-    .collect();
-    std::panic::set_hook(hook);
-    println!("caught at seed: {caught:?}");
-    for (mutant, seed) in caught {
-        assert!(
-            seed.is_some(),
-            "{mutant:?} was not caught in {MOST_SEEDS} seeds"
-        );
-    }
+#[ignore = "needs a build with --features strandline-types/mutants"]
+fn mutants_of_replication_are_caught() {
+    let mutants = [
+        "acknowledge-before-isr",
+        "truncate-to-high-watermark",
+        "never-truncate",
+        "trust-unflushed-records",
+        "commit-at-log-end",
+    ];
+    are_caught("mutants_are_caught::records_are_safe", &mutants);
 }
 
 /// A process has one defect, so each defect runs in a process of its own, for ten times the seeds.
@@ -96,7 +75,7 @@ fn are_caught(test: &str, mutants: &[&str]) {
     let mut missed = Vec::new();
     for mutant in mutants {
         let output = Command::new(&program)
-            .args(["--exact", test])
+            .args(["--include-ignored", "--exact", test])
             .env("STRANDLINE_MUTANT", mutant)
             .env("STRANDLINE_SIM_SEEDS", most.to_string())
             .output()

@@ -1,13 +1,13 @@
 //! Invariant 3: two replicas never hold different records at one offset below the high watermark.
 
-use crate::world::{Mutant, World};
+use crate::world::World;
 use crate::{run, seeds};
 
 pub fn check_agreement(world: &World) {
     for (i, one) in world.nodes.iter().enumerate() {
         for other in &world.nodes[i + 1..] {
-            let both = one.high_watermark.min(other.high_watermark) as usize;
-            assert_eq!(one.log[..both], other.log[..both]);
+            let both = one.log.high_watermark.min(other.log.high_watermark) as usize;
+            assert_eq!(one.log.records[..both], other.log.records[..both]);
         }
     }
 }
@@ -15,6 +15,6 @@ pub fn check_agreement(world: &World) {
 #[test]
 fn replicas_agree_below_the_high_watermark() {
     for seed in 0..seeds() {
-        run(seed, Mutant::None, check_agreement).unwrap();
+        run(seed, check_agreement).unwrap();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::world::{Mutant, World};
+use crate::world::World;
 use crate::{run, seeds};
 
 /// The last high watermark of each epoch, with the node that led.
@@ -18,7 +18,7 @@ impl Shown {
             let Some((epoch, isr, min)) = node.leads() else {
                 continue;
             };
-            let now = node.high_watermark;
+            let now = node.log.high_watermark;
             let before = self.by_epoch.insert(epoch, (at, now));
             let Some((leader, before)) = before else {
                 continue;
@@ -45,7 +45,7 @@ fn the_high_watermark_never_moves_back() {
     let mut advances = 0;
     for seed in 0..seeds() {
         let mut shown = Shown::default();
-        run(seed, Mutant::None, |world| shown.check(world)).unwrap();
+        run(seed, |world| shown.check(world)).unwrap();
         advances += shown.advances;
     }
     println!("{} seeds, {advances} advances", seeds());

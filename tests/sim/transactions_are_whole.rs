@@ -8,6 +8,7 @@ mod client;
 mod home;
 mod markers;
 mod partition;
+mod replication;
 mod requests;
 mod restore;
 mod world;

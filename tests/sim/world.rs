@@ -1,26 +1,32 @@
-//! One replicated partition, simulated: the real controller's decisions, the real leader state, the real lineage and
-//! rule of truncation; around them a network that loses, delays and reorders messages, disks that lose unflushed
-//! records, and brokers that crash or are fenced although they are healthy. Everything follows from the seed.
+//! One replicated partition, with the real controller and the real state machine of each replica.
+//! The network loses, delays and reorders messages. Disks flush late, hang, and lose unflushed
+//! records. Brokers crash, or are fenced although they are healthy. Everything follows from the seed.
 
-mod mutant;
+mod hangs;
+mod log;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::{
-    Answer, Command, ControllerContext, IsrChange, NewTopic, Refusal, Registration, decide,
+    Answer, Command, ControllerContext, NewTopic, Refusal, Registration, decide,
 };
 use strandline_metadata::{ClusterImage, PartitionImage};
-use strandline_replication::{IsrWish, LeaderState, Leadership, Replica, truncation_offset};
+use strandline_replica::partition::leadership_of;
+use strandline_replication::machine::{
+    Effect, Event, FlushResult, FollowerFetch, LeaderOffsets, ReplicaMachine, RequiredAcks,
+};
+use strandline_replication::{IsrWish, diverges, truncation_offset};
 use strandline_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, TopicId, TopicIdPartition,
 };
 use uuid::Uuid;
 
-pub use mutant::Mutant;
+use self::hangs::Disk;
+use self::log::{Log, Record};
+use crate::replica::{SimulatedLog, alter_partition, step};
 
 pub const REPLICAS: i32 = 3;
 const LAG_MS: i64 = 100;
@@ -30,39 +36,20 @@ const PARTITION: TopicIdPartition = TopicIdPartition {
     partition: 0,
 };
 
-/// A record: the epoch that wrote it, and its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Record {
-    pub epoch: i32,
-    pub value: u32,
-}
-
-#[derive(Debug)]
-enum Role {
-    Leader {
-        state: LeaderState,
-        /// Values that wait for the high watermark, with their offsets.
-        waiting: Vec<(i64, u32)>,
-    },
-    Follower {
-        leader: Option<BrokerId>,
-    },
-}
+/// A producer's value and its offset.
+type Produced = (u32, i64);
 
 #[derive(Debug)]
 pub struct Node {
     id: BrokerId,
     up: bool,
-    pub log: Vec<Record>,
-    flushed: i64,
-    pub high_watermark: i64,
-    /// The high watermark on disk, which a crash leaves.
-    stored_high_watermark: i64,
-    epochs: LeaderEpochs,
-    leader_epoch: LeaderEpoch,
+    pub log: Log,
+    disk: Disk,
+    machine: ReplicaMachine<Produced>,
     broker_epoch: BrokerEpoch,
-    applied: u64,
-    role: Role,
+    image: Arc<ClusterImage>,
+    /// Producers that have no response yet.
+    waiting: usize,
     /// The fetch whose answer the node still accepts.
     outstanding: Option<u64>,
 }
@@ -99,7 +86,6 @@ enum Message {
 pub struct World {
     pub seed: u64,
     random: StdRng,
-    mutant: Mutant,
     image: ClusterImage,
     context: ControllerContext,
     pub nodes: Vec<Node>,
@@ -108,56 +94,26 @@ pub struct World {
     next_value: u32,
     next_fetch: u64,
     /// The records that clients know to be written: value and offset.
-    pub acknowledged: Vec<(u32, i64)>,
+    pub acknowledged: Vec<Produced>,
     /// How often something happened, so that a test can tell that its seeds reach it.
     pub seen: BTreeMap<&'static str, usize>,
 }
 
 impl Node {
-    fn end(&self) -> i64 {
-        self.log.len() as i64
-    }
-
     /// For a leader: its epoch, the size of its ISR, and the minimum size.
     pub fn leads(&self) -> Option<(i32, usize, usize)> {
-        match &self.role {
-            Role::Leader { state, .. } if self.up => {
-                Some((state.leader_epoch().0, state.isr().len(), state.min_isr()))
-            }
-            _ => None,
-        }
-    }
-
-    fn vouched(&self, mutant: Mutant) -> i64 {
-        if mutant == Mutant::VouchUnflushed {
-            self.end()
-        } else {
-            self.flushed
-        }
-    }
-
-    fn truncate(&mut self, to: i64) {
-        self.log.truncate(to as usize);
-        self.flushed = self.flushed.min(to);
-        self.high_watermark = self.high_watermark.min(to);
-        self.epochs.truncate_from_end(to);
-    }
-
-    fn push(&mut self, record: Record) {
-        let end = self.end();
-        self.epochs.assign(LeaderEpoch(record.epoch), end);
-        self.log.push(record);
+        let state = self.machine.leader()?;
+        Some((state.leader_epoch().0, state.isr().len(), state.min_isr()))
     }
 }
 
 impl World {
-    pub fn new(seed: u64, mutant: Mutant) -> Self {
+    pub fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let min = random.random_range(1..=2);
         let mut world = Self {
             seed,
             random,
-            mutant,
             image: ClusterImage::default(),
             context: ControllerContext::default(),
             nodes: Vec::new(),
@@ -169,18 +125,17 @@ impl World {
             seen: BTreeMap::new(),
         };
         for id in 1..=REPLICAS {
+            let mut log = Log::default();
+            log.min_insync_replicas = min;
             world.nodes.push(Node {
                 id: BrokerId(id),
                 up: true,
-                log: Vec::new(),
-                flushed: 0,
-                high_watermark: 0,
-                stored_high_watermark: 0,
-                epochs: LeaderEpochs::default(),
-                leader_epoch: LeaderEpoch(-1),
+                log,
+                disk: Disk::new(world.now),
+                machine: ReplicaMachine::new(BrokerId(id), false, world.now),
                 broker_epoch: BrokerEpoch(-1),
-                applied: 0,
-                role: Role::Follower { leader: None },
+                image: Arc::default(),
+                waiting: 0,
                 outstanding: None,
             });
             world.register(id as usize - 1);
@@ -252,10 +207,11 @@ impl World {
     pub fn step(&mut self) {
         self.now = self.now.plus_ms(self.random.random_range(0..10));
         let node = self.random.random_range(0..self.nodes.len());
-        match self.random.random_range(0..100) {
+        self.monitor_disk(node);
+        match self.random.random_range(0..103) {
             0..45 => self.deliver_any(),
             45..60 => self.produce(node),
-            60..75 => self.flush(node),
+            60..75 => self.end_flush(node, FlushResult::Durable),
             75..90 => self.fetch(node),
             90..93 => self.review(node),
             93..95 => self.crash(node),
@@ -266,8 +222,15 @@ impl World {
                     self.unfence(node);
                 }
             }
+            101 => self.handle(node, Event::CutOff(true)),
+            99 => self.end_flush(node, FlushResult::Postponed),
+            100 => {
+                self.nodes[node].disk.hang =
+                    self.now..self.now.plus_ms(self.random.random_range(0..300));
+            }
             _ => {
-                self.nodes[node].stored_high_watermark = self.nodes[node].high_watermark;
+                let log = &mut self.nodes[node].log;
+                log.checkpointed_high_watermark = log.high_watermark;
             }
         }
     }
@@ -338,17 +301,7 @@ impl World {
             } => self.take_fetched(to, number, leader_epoch, offset, result),
             Message::AlterIsr(node, broker_epoch, wish) => {
                 let epoch = wish.partition_epoch;
-                let command = Command::AlterIsr {
-                    broker: self.nodes[node].id,
-                    broker_epoch,
-                    changes: vec![IsrChange {
-                        partition: PARTITION,
-                        leader_epoch: wish.leader_epoch,
-                        partition_epoch: epoch,
-                        new_isr: wish.new_isr,
-                        recovered: wish.recovered,
-                    }],
-                };
+                let command = alter_partition(self.nodes[node].id, broker_epoch, PARTITION, wish);
                 let answer = self.submit(command);
                 match answer {
                     Some(Answer::Results(results)) => match &results[0] {
@@ -360,161 +313,113 @@ impl World {
                 }
             }
             Message::IsrRefused(node, epoch) => {
-                if let Role::Leader { state, .. } = &mut self.nodes[node].role {
-                    state.wish_refused(epoch);
-                }
+                self.handle(node, Event::AlterPartitionRejected(epoch));
             }
             Message::IsrUnanswered(node, epoch) => {
-                if let Role::Leader { state, .. } = &mut self.nodes[node].role {
-                    state.wish_unanswered(epoch);
-                }
-                self.ask_for_isr(node, i64::MAX);
+                self.handle(node, Event::AlterPartitionLost(epoch));
             }
+        }
+    }
+
+    fn handle(&mut self, at: usize, event: Event<Produced>) {
+        let node = &mut self.nodes[at];
+        for effect in step(&mut node.machine, &mut node.log, event, self.now) {
+            match effect {
+                Effect::Complete(produced, result) => {
+                    node.waiting -= 1;
+                    self.acknowledged.extend(result.map(|_| produced));
+                }
+                Effect::AlterPartition(request) => {
+                    self.messages
+                        .push(Message::AlterIsr(at, node.broker_epoch, request));
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        if let Some(state) = node.machine.leader() {
+            assert_eq!(
+                state.high_watermark(),
+                node.log.high_watermark,
+                "the high watermark moved back"
+            );
         }
     }
 
     fn apply_image(&mut self, at: usize, image: Arc<ClusterImage>) {
-        let now = self.now;
-        let mutant = self.mutant;
-        let Some(state) = image.partition(PARTITION).cloned() else {
+        let Some(state) = image.partition(PARTITION) else {
             return;
         };
         let node = &mut self.nodes[at];
-        if !node.up || image.applied_index <= node.applied {
+        if !node.up || image.applied_index <= node.image.applied_index {
             return;
         }
-        node.applied = image.applied_index;
-        let newer = state.leader_epoch > node.leader_epoch;
-        node.leader_epoch = state.leader_epoch;
-        // A process acts only for the incarnation that it registered.
-        if image.brokers[&node.id].epoch != node.broker_epoch {
-            node.role = Role::Follower { leader: None };
-            return;
-        }
+        node.image = image.clone();
         if state.leader != Some(node.id) {
-            if newer && mutant == Mutant::TruncateToHighWatermark {
-                let to = node.high_watermark;
-                node.truncate(to);
-            }
-            if newer || !matches!(node.role, Role::Follower { leader } if leader == state.leader) {
-                node.outstanding = None;
-            }
-            node.role = Role::Follower {
-                leader: state.leader,
-            };
-            return;
+            return self.handle(at, Event::Follow(state.leader_epoch));
         }
-        let replica = |id: &BrokerId| Replica {
-            id: *id,
-            broker_epoch: image.brokers[id].epoch,
-            is_eligible: image.is_active(*id) && !state.offline_replicas.contains(id),
-        };
-        let leadership = Leadership {
-            leader_epoch: state.leader_epoch,
-            partition_epoch: state.partition_epoch,
-            isr: state.isr.clone(),
-            replicas: state.replicas.iter().map(replica).collect(),
-            recovering: state.leader_recovering,
-        };
-        match &mut node.role {
-            Role::Leader { state, .. } if !newer => state.update(leadership, now),
-            _ => {
-                let end = node.end();
-                node.epochs.assign(state.leader_epoch, end);
-                let min = image.topic_configs("t")["min.insync.replicas"]
-                    .parse()
-                    .expect("a number");
-                node.role = Role::Leader {
-                    state: LeaderState::new(
-                        node.id,
-                        leadership,
-                        min,
-                        end,
-                        node.high_watermark,
-                        now,
-                    ),
-                    waiting: Vec::new(),
-                };
-                self.count("leaders");
-            }
+        if !node.machine.leads_in(state.leader_epoch) {
+            node.log.epochs.assign(state.leader_epoch, node.log.end());
+            self.count("leaders");
         }
-        self.advance(at);
-    }
-
-    fn advance(&mut self, at: usize) {
-        let mutant = self.mutant;
-        let node = &mut self.nodes[at];
-        let vouched = node.vouched(mutant);
-        let Role::Leader { state, waiting } = &mut node.role else {
-            return;
-        };
-        let high_watermark = state.local_reached(vouched).min(node.log.len() as i64);
-        assert!(
-            high_watermark >= node.high_watermark,
-            "the high watermark moved back"
-        );
-        node.high_watermark = high_watermark;
-        let done = waiting
-            .iter()
-            .filter(|(offset, _)| *offset < high_watermark);
-        self.acknowledged
-            .extend(done.map(|(offset, value)| (*value, *offset)));
-        waiting.retain(|(offset, _)| *offset >= high_watermark);
+        self.handle(at, Event::Lead(leadership_of(&image, state)));
     }
 
     fn produce(&mut self, at: usize) {
-        let mutant = self.mutant;
-        let node = &mut self.nodes[at];
-        let epoch = node.leader_epoch.0;
-        let offset = node.end();
-        let value = self.next_value;
-        let Role::Leader { state, waiting } = &mut node.role else {
-            return;
-        };
-        if !node.up || !state.has_enough_replicas() {
+        let Node { machine, log, .. } = &mut self.nodes[at];
+        let acks = RequiredAcks::All;
+        if machine.admit(acks, &log.state()).is_err() {
             return;
         }
         self.next_value += 1;
-        if mutant == Mutant::AcknowledgeBeforeIsr {
-            self.acknowledged.push((value, offset));
-        } else {
-            waiting.push((offset, value));
-        }
-        node.push(Record { epoch, value });
+        let waiter = (self.next_value, log.end());
+        log.push(Record {
+            epoch: machine.leader_epoch().0,
+            value: self.next_value,
+        });
+        let end_offset = log.end();
+        self.nodes[at].waiting += 1;
+        self.handle(
+            at,
+            Event::Appended {
+                end_offset,
+                acks,
+                waiter,
+            },
+        );
         self.count("appends");
     }
 
-    fn flush(&mut self, at: usize) {
-        if self.nodes[at].up {
-            self.nodes[at].flushed = self.nodes[at].end();
-            self.advance(at);
+    fn end_flush(&mut self, at: usize, result: FlushResult) {
+        let node = &mut self.nodes[at];
+        if !node.disk.hang.contains(&self.now)
+            && let Some(flush) = node.log.end_flush(result == FlushResult::Durable)
+        {
+            self.handle(at, Event::Flushed(flush, result));
         }
     }
 
     fn fetch(&mut self, at: usize) {
-        let mutant = self.mutant;
-        let number = self.next_fetch;
         let node = &mut self.nodes[at];
-        let durable = node.vouched(mutant) == node.end();
-        let Role::Follower {
-            leader: Some(leader),
-        } = node.role
-        else {
+        let leader = node
+            .image
+            .partition(PARTITION)
+            .and_then(|state| state.leader);
+        let Some(leader) = leader.filter(|leader| node.up && *leader != node.id) else {
             return;
         };
-        if !node.up || !durable {
+        let end = node.log.end();
+        if node.log.state().durable_end() < end {
             return;
         }
         self.next_fetch += 1;
-        node.outstanding = Some(number);
-        let end = node.end();
+        node.outstanding = Some(self.next_fetch);
         self.messages.push(Message::Fetch {
             from: at,
             to: leader.0 as usize - 1,
-            number,
-            leader_epoch: node.leader_epoch,
+            number: self.next_fetch,
+            leader_epoch: node.machine.leader_epoch(),
             offset: end,
-            last_epoch: node.epochs.epoch_of(end - 1),
+            last_epoch: node.log.epochs.epoch_of(end - 1),
             broker_epoch: node.broker_epoch,
         });
     }
@@ -528,33 +433,27 @@ impl World {
         last_epoch: Option<LeaderEpoch>,
         broker_epoch: BrokerEpoch,
     ) -> Option<Fetched> {
-        let (now, mutant) = (self.now, self.mutant);
-        let id = self.nodes[from].id;
-        let leader = &mut self.nodes[to];
-        let end = leader.end();
-        let wrong = leader.leader_epoch != leader_epoch;
-        if !leader.up || wrong || !matches!(leader.role, Role::Leader { .. }) {
+        let Node { machine, log, .. } = &self.nodes[to];
+        if !machine.leads_in(leader_epoch) {
             return None;
         }
         if let Some(last) = last_epoch
-            && let Some((epoch, ends)) = leader.epochs.end_offset_for(last, end)
-            && (epoch < last || ends < offset)
-            && mutant != Mutant::NeverTruncate
+            && let Some((epoch, end)) = log.epochs.end_offset_for(last, log.end())
+            && diverges(last, offset, (epoch, end))
         {
-            return Some(Fetched::Diverging(epoch, ends));
+            return Some(Fetched::Diverging(epoch, end));
         }
-        if offset > end {
-            return None;
-        }
-        if let Role::Leader { state, .. } = &mut leader.role {
-            state.follower_fetched(id, broker_epoch, offset, end, now);
-        }
-        let most = self.random.random_range(1..4);
-        let records = self.nodes[to].log[offset as usize..].iter().take(most);
-        let records = records.copied().collect();
-        self.advance(to);
-        self.ask_for_isr(to, i64::MAX);
-        Some(Fetched::Records(records, self.nodes[to].high_watermark))
+        let records = log.records.get(offset as usize..)?.iter().copied();
+        let records = records.take(self.random.random_range(1..4)).collect();
+        let fetch = FollowerFetch {
+            follower: self.nodes[from].id,
+            broker_epoch,
+            leader_epoch,
+            fetch_offset: offset,
+            log_start_offset: 0,
+        };
+        self.handle(to, Event::FollowerFetched(fetch));
+        Some(Fetched::Records(records, self.nodes[to].log.high_watermark))
     }
 
     fn take_fetched(
@@ -565,48 +464,42 @@ impl World {
         offset: i64,
         result: Fetched,
     ) {
-        let mutant = self.mutant;
-        let node = &mut self.nodes[at];
-        let expected = node.outstanding == Some(number) && node.leader_epoch == leader_epoch;
-        if !node.up || !expected || !matches!(node.role, Role::Follower { .. }) {
+        let Node {
+            machine,
+            log,
+            outstanding,
+            ..
+        } = &mut self.nodes[at];
+        if outstanding.take_if(|own| *own == number).is_none()
+            || machine.admit_fetched(leader_epoch, &log.state()).is_err()
+        {
             return;
         }
-        node.outstanding = None;
+        assert_eq!(offset, log.end(), "nothing else appends to a follower");
         match result {
             Fetched::Records(records, high_watermark) => {
-                assert_eq!(offset, node.end(), "nothing else appends to a follower");
-                records.into_iter().for_each(|r| node.push(r));
-                let known = if mutant == Mutant::CommitAtLogEnd {
-                    node.end()
-                } else {
-                    high_watermark.min(node.flushed)
-                };
-                node.high_watermark = node.high_watermark.max(known);
+                records.into_iter().for_each(|record| log.push(record));
+                self.handle(
+                    at,
+                    Event::LeaderResponded(LeaderOffsets {
+                        high_watermark,
+                        log_start_offset: 0,
+                    }),
+                );
             }
-            Fetched::Diverging(epoch, ends) => {
-                let end = node.end();
-                let epochs = &node.epochs;
-                let to = truncation_offset((epoch, ends), end, |e| epochs.end_offset_for(e, end));
-                node.truncate(to);
+            Fetched::Diverging(epoch, end) => {
+                log.truncate(truncation_offset((epoch, end), offset, |e| {
+                    log.epochs.end_offset_for(e, offset)
+                }));
+                self.handle(at, Event::Changed);
                 self.count("truncations");
             }
         }
     }
 
     fn review(&mut self, at: usize) {
-        if self.nodes[at].up {
-            self.ask_for_isr(at, LAG_MS);
-        }
-    }
-
-    fn ask_for_isr(&mut self, at: usize, max_lag_ms: i64) {
-        let (now, broker_epoch) = (self.now, self.nodes[at].broker_epoch);
-        if let Role::Leader { state, .. } = &mut self.nodes[at].role
-            && let Some(wish) = state.wish(now, max_lag_ms)
-        {
-            self.messages
-                .push(Message::AlterIsr(at, broker_epoch, wish));
-        }
+        self.handle(at, Event::CutOff(false));
+        self.handle(at, Event::CheckIsr { max_lag_ms: LAG_MS });
     }
 
     /// The machine loses its power: unflushed records are gone.
@@ -616,15 +509,11 @@ impl World {
             return;
         }
         node.up = false;
-        let flushed = node.flushed as usize;
-        node.log.truncate(flushed);
-        // The lineage comes back from the records; an epoch that wrote nothing is forgotten.
-        node.epochs = LeaderEpochs::default();
-        for (offset, record) in node.log.iter().enumerate() {
-            node.epochs.assign(LeaderEpoch(record.epoch), offset as i64);
-        }
-        node.high_watermark = node.stored_high_watermark.min(node.flushed);
-        node.role = Role::Follower { leader: None };
+        node.log.lose_power();
+        node.waiting = 0;
+        node.disk = Disk::new(self.now);
+        node.machine = ReplicaMachine::new(node.id, false, self.now);
+        node.image = Arc::default();
         node.outstanding = None;
         self.count("crashes");
         if self.random.random() {
@@ -635,9 +524,7 @@ impl World {
     fn restart(&mut self, at: usize) {
         if !self.nodes[at].up {
             self.nodes[at].up = true;
-            self.nodes[at].leader_epoch = LeaderEpoch(-1);
             self.register(at);
-            self.nodes[at].applied = 0;
             self.apply_image(at, Arc::new(self.image.clone()));
         }
     }
@@ -654,7 +541,8 @@ impl World {
             for at in 0..self.nodes.len() {
                 self.restart(at);
                 self.unfence(at);
-                self.flush(at);
+                self.monitor_disk(at);
+                self.end_flush(at, FlushResult::Durable);
                 self.fetch(at);
                 self.review(at);
             }
@@ -664,15 +552,19 @@ impl World {
                 }
             }
             self.now = self.now.plus_ms(10);
-            let ends: Vec<_> = self.nodes.iter().map(|n| (n.end(), n.flushed)).collect();
+            let ends: Vec<_> = self
+                .nodes
+                .iter()
+                .map(|n| (n.log.end(), n.log.flushed))
+                .collect();
             let whole = self.partition().isr.len() == self.nodes.len();
             let leader = self.partition().leader;
             let equal = ends.iter().all(|e| *e == ends[0] && e.0 == e.1);
             let led = leader.is_some_and(|l| {
                 let node = &self.nodes[l.0 as usize - 1];
-                node.high_watermark == node.end()
+                node.log.high_watermark == node.log.end()
             });
-            if whole && equal && led {
+            if whole && equal && led && self.nodes.iter().all(|node| node.waiting == 0) {
                 return;
             }
         }

@@ -14,10 +14,14 @@ use strandline_metadata::controller::{
 };
 use strandline_metadata::features::STRANDLINE_VERSION;
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage, RemoteLogImage};
+use strandline_replication::IsrWish;
+use strandline_replication::machine::ReplicaMachine;
 use strandline_tiering::collector::{Collector, Garbage, LINGER_MS};
 use strandline_tiering::machine::{Event, PartitionMachine, Step};
 use strandline_tiering::planner::TierRules;
-use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicId, TopicIdPartition};
+use strandline_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, TopicId, TopicIdPartition,
+};
 use uuid::Uuid;
 
 use super::bucket::Bucket;
@@ -59,19 +63,21 @@ pub struct Replica {
     pub machine: PartitionMachine,
     pub pending: Vec<Pending>,
     pub is_cleaning: bool,
-    /// The leader epoch and the offset of its last fetch.
-    pub fetched: Option<(LeaderEpoch, i64)>,
+    pub replication: ReplicaMachine<()>,
+    /// The leader's AlterPartition request, until the controller gets it.
+    pub alter_partition: Option<IsrWish>,
 }
 
 impl Replica {
-    pub fn new(disk: Disk, random: &mut SmallRng) -> Self {
+    pub fn new(at: usize, disk: Disk, random: &mut SmallRng) -> Self {
         Self {
             disk,
             leads: None,
             machine: PartitionMachine::new(random.random()),
             pending: Vec::new(),
             is_cleaning: false,
-            fetched: None,
+            replication: ReplicaMachine::new(broker_id(at), false, MonotonicMs::new(0)),
+            alter_partition: None,
         }
     }
 }
@@ -180,7 +186,7 @@ impl Cluster {
     }
 
     pub fn add_replicas(&mut self, record_bytes: u64) {
-        let new = |_| Replica::new(Disk::new(record_bytes), &mut self.random);
+        let new = |at| Replica::new(at, Disk::new(record_bytes), &mut self.random);
         self.replicas.extend((0..3).map(new));
     }
 

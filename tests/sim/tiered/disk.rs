@@ -1,12 +1,14 @@
 //! A replica's log on its disk.
 
 use strandline_log::LeaderEpochs;
+use strandline_replication::machine::{Effect, LogState};
 use strandline_tiering::lineage::LocalLog;
 use strandline_tiering::machine::Sealed;
 use strandline_tiering::planner::LocalSegment;
 use strandline_types::LeaderEpoch;
 
 use super::{Kind, Record};
+use crate::replica::{EMPTY_LOG, SimulatedLog};
 
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
@@ -205,5 +207,29 @@ impl Disk {
                 last_append_ms: self.appended_ms[(pair[1] - 1 - self.start) as usize],
             })
             .collect()
+    }
+}
+
+/// The disk flushes with each append or at random, and never on request.
+impl SimulatedLog for Disk {
+    fn state(&self) -> LogState {
+        LogState {
+            start_offset: self.log_start,
+            end_offset: self.end(),
+            flushed_offset: self.flushed,
+            high_watermark: self.high_watermark,
+            ..EMPTY_LOG
+        }
+    }
+
+    fn execute<W>(&mut self, effect: Effect<W>) -> Option<Effect<W>> {
+        match effect {
+            Effect::AdvanceHighWatermark(offset) => {
+                self.high_watermark = self.high_watermark.max(offset);
+            }
+            Effect::AdvanceLogStart(offset) => self.advance_log_start(offset),
+            other => return Some(other),
+        }
+        None
     }
 }

@@ -1,6 +1,6 @@
 //! Tiered partitions on three brokers. Production code makes every decision: the state machine and
-//! the takeover of each partition, bundles, merges, remote compaction, restore points, clones, the
-//! garbage collector and the controller. Disks, replication, the bucket and the network are
+//! the takeover of each partition, replication, bundles, merges, remote compaction, restore points,
+//! clones, the garbage collector and the controller. Disks, the bucket and the network are
 //! simulated: any action may fail, take effect after it has failed, or be cut off by a crash.
 
 mod bucket;

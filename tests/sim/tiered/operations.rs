@@ -136,7 +136,7 @@ impl Cluster {
             ..Broker::default()
         };
         for at in self.neighbours(at) {
-            let fresh = Replica::new(self.replicas[at].disk.clone(), &mut self.random);
+            let fresh = Replica::new(at, self.replicas[at].disk.clone(), &mut self.random);
             for pending in std::mem::replace(&mut self.replicas[at], fresh).pending {
                 self.leave_behind(at, pending);
             }

@@ -1,17 +1,22 @@
-//! Appends, fetches, the high watermark and the ISR.
+//! Appends and fetches, as events of each replica's state machine.
 
 use rand::RngExt;
 use strandline_log::LeaderEpochs;
-use strandline_metadata::controller::{Command, IsrChange};
-use strandline_replication::{must_begin_again, truncation_offset};
+use strandline_metadata::controller::Answer;
+use strandline_replica::partition::leadership_of;
+use strandline_replication::machine::{Effect, Event, FollowerFetch, LeaderOffsets};
+use strandline_replication::{diverges, must_begin_again, truncation_offset};
+use strandline_types::MonotonicMs;
 
 use super::bucket::Found;
-use super::cluster::{Cluster, broker_id, siblings};
+use super::cluster::{Cluster, broker_id};
 use super::{Kind, Record};
+use crate::replica::{alter_partition, step};
 
 impl Cluster {
     pub fn produce(&mut self, at: usize) {
         let Some(at) = self.leader(at) else { return };
+        self.tell_leader(at, Event::Changed);
         let epoch = self.state(at).map_or(0, |state| state.leader_epoch.0);
         for _ in 0..self.random.random_range(1..4) {
             let offset = self.replicas[at].disk.end();
@@ -50,7 +55,7 @@ impl Cluster {
         if self.random.random_range(0..3) > 0 {
             self.replicas[at].disk.roll();
         }
-        self.advance(at);
+        self.tell_leader(at, Event::Changed);
     }
 
     /// An offset as a replica serves it.
@@ -64,24 +69,29 @@ impl Cluster {
         }
     }
 
-    /// How far a replica is known to have the leader's log.
-    fn position(&self, leader: usize, at: usize) -> Option<i64> {
-        if at == leader {
-            return Some(self.replicas[at].disk.end());
+    fn handle(&mut self, at: usize, event: Event<()>) {
+        let replica = &mut self.replicas[at];
+        // No follower lags here, so the time does not matter.
+        for effect in step(
+            &mut replica.replication,
+            &mut replica.disk,
+            event,
+            MonotonicMs::new(0),
+        ) {
+            let Effect::AlterPartition(request) = effect else {
+                panic!("{effect:?}")
+            };
+            replica.alter_partition = Some(request);
         }
-        let (epoch, offset) = self.replicas[at].fetched?;
-        (Some(epoch) == self.replicas[leader].leads).then_some(offset)
     }
 
-    /// The high watermark: what every in-sync replica has.
-    fn advance(&mut self, at: usize) {
+    /// Gives the leader's state machine the newest metadata, and then an event.
+    fn tell_leader(&mut self, at: usize, event: Event<()>) {
         let (Some(at), Some(state)) = (self.leader(at), self.state(at)) else {
             return;
         };
-        let isr = siblings(at).filter(|at| state.isr.contains(&broker_id(*at)));
-        let smallest = isr.map(|other| self.position(at, other).unwrap_or(0)).min();
-        let disk = &mut self.replicas[at].disk;
-        disk.high_watermark = disk.high_watermark.max(smallest.unwrap_or(0));
+        self.handle(at, Event::Lead(leadership_of(&self.image, state)));
+        self.handle(at, event);
         self.note_acknowledged(at);
     }
 
@@ -96,11 +106,13 @@ impl Cluster {
         if !follower.up || heard.map(|state| state.leader_epoch) != epoch {
             return;
         }
+        let leader_epoch = epoch.unwrap();
+        self.handle(at, Event::Follow(leader_epoch));
         let (mine, theirs) = (&self.replicas[at].disk, &self.replicas[leader].disk);
         let end = mine.end();
         let diverging = mine.epochs.epoch_of(end - 1).and_then(|last| {
             let found = theirs.epochs.end_offset_for(last, theirs.end())?;
-            (found.0 < last || found.1 < end).then_some(found)
+            diverges(last, end, found).then_some(found)
         });
         if let Some(diverging) = diverging {
             let own = |epoch| mine.epochs.end_offset_for(epoch, end);
@@ -123,13 +135,25 @@ impl Cluster {
             if self.random.random_range(0..2) == 0 {
                 disk.roll();
             }
-            disk.high_watermark = disk.high_watermark.max(high_watermark.min(disk.end()));
-            disk.advance_log_start(log_start);
             if self.flushes {
-                self.replicas[at].disk.flush();
+                disk.flush();
             }
-            self.replicas[at].fetched = epoch.zip(Some(self.replicas[at].disk.end()));
-            self.advance(at);
+            self.handle(
+                at,
+                Event::LeaderResponded(LeaderOffsets {
+                    high_watermark,
+                    log_start_offset: log_start,
+                }),
+            );
+            let disk = &self.replicas[at].disk;
+            let fetch = FollowerFetch {
+                follower: broker_id(at),
+                broker_epoch: self.epoch_of(broker_id(at)),
+                leader_epoch,
+                fetch_offset: disk.end(),
+                log_start_offset: disk.log_start,
+            };
+            self.tell_leader(at, Event::FollowerFetched(fetch));
         }
     }
 
@@ -170,40 +194,31 @@ impl Cluster {
         }
     }
 
-    /// The leader proposes the replicas that have caught up as its ISR.
+    /// The controller gets the leader's AlterPartition request.
     pub fn rejoin(&mut self, at: usize) {
-        let (Some(at), Some(state)) = (self.leader(at), self.state(at).cloned()) else {
+        let Some(at) = self.leader(at) else { return };
+        self.tell_leader(
+            at,
+            Event::CheckIsr {
+                max_lag_ms: i64::MAX,
+            },
+        );
+        let Some(request) = self.replicas[at].alter_partition.take() else {
             return;
         };
-        let disk = &self.replicas[at].disk;
-        let epoch_start = disk.epochs.entries().last().map_or(0, |e| e.start_offset);
-        let needed = disk.high_watermark.max(epoch_start);
-        let joins = |other: &usize| {
-            let is_caught_up = self.position(at, *other).is_some_and(|end| end >= needed);
-            let id = broker_id(*other);
-            self.image.is_active(id) && (state.isr.contains(&id) || is_caught_up)
+        let partition_epoch = request.partition_epoch;
+        let broker = broker_id(at);
+        let response = self.submit(alter_partition(
+            broker,
+            self.epoch_of(broker),
+            self.id(at),
+            request,
+        ));
+        self.hear(at);
+        let event = match response {
+            Ok(Answer::Results(results)) if results[0].is_ok() => Event::Changed,
+            _ => Event::AlterPartitionRejected(partition_epoch),
         };
-        let isr = siblings(at).filter(joins).map(broker_id);
-        let new_isr: Vec<_> = isr.map(|id| (id, self.epoch_of(id))).collect();
-        if new_isr.len() != state.isr.len() || state.leader_recovering {
-            let broker = broker_id(at);
-            let change = IsrChange {
-                partition: self.id(at),
-                leader_epoch: state.leader_epoch,
-                partition_epoch: state.partition_epoch,
-                new_isr: new_isr
-                    .into_iter()
-                    .filter(|(id, _)| !state.leader_recovering || *id == broker)
-                    .collect(),
-                recovered: state.leader_recovering,
-            };
-            let _ = self.submit(Command::AlterIsr {
-                broker,
-                broker_epoch: self.epoch_of(broker),
-                changes: vec![change],
-            });
-            self.hear(at);
-        }
-        self.advance(at);
+        self.tell_leader(at, event);
     }
 }

@@ -57,7 +57,7 @@ impl World {
         let partition = &mut self.partitions[letter.partition.partition as usize];
         match partition.append(&batch, None) {
             Ok(_) if letter.is_copy => {}
-            Ok(end) => partition.waiting.push((end, Waiter::Marker(letter))),
+            Ok(end) => partition.replication.wait(end, Waiter::Marker(letter)),
             // As the broker: such a marker is not sent again.
             Err(ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced) => {}
             Err(other) => panic!("{other:?} for {letter:?}"),

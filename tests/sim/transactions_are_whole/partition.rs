@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use strandline_coordinator::Token;
 use strandline_log::{AbortedTransaction, ProducerState, SequenceError, Verifications};
 use strandline_tiering::restore_point::Capture;
-use strandline_types::{LeaderEpoch, Offset};
+use strandline_types::Offset;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{
     BatchHeader, BatchOrigin, EndTransactionMarker, TransactionResult, ValidatedBatch,
 };
 
 use super::markers::Letter;
+use super::replication::Replication;
 
 /// A batch of one record: the number of its transaction, and its own number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,13 +43,10 @@ pub struct Partition {
     producers: ProducerState,
     verifications: Verifications,
     aborted: Vec<AbortedTransaction>,
-    high_watermark: Offset,
+    pub replication: Replication,
     /// As readers saw it last.
     last_stable_offset: Offset,
-    /// With the end offset that must be committed first.
-    pub waiting: Vec<(Offset, Waiter)>,
     pub is_paused: bool,
-    leader_epoch: i32,
 }
 
 impl Partition {
@@ -57,21 +55,22 @@ impl Partition {
     }
 
     pub fn high_watermark(&self) -> Offset {
-        self.high_watermark
+        self.replication.log.high_watermark
     }
 
     pub fn capture(&self) -> Capture {
         Capture {
-            leader_epoch: LeaderEpoch(self.leader_epoch),
+            leader_epoch: self.replication.machine.leader_epoch(),
             last_stable_offset: self.last_stable_offset,
-            high_watermark: self.high_watermark,
+            high_watermark: self.high_watermark(),
             log_end_offset: self.end_offset(),
             ..Capture::default()
         }
     }
 
     pub fn restore(&mut self, end_offset: Offset) {
-        (self.high_watermark, self.last_stable_offset) = (end_offset, 0);
+        self.replication.log.high_watermark = end_offset;
+        self.last_stable_offset = 0;
         self.change_leader(end_offset);
     }
 
@@ -114,6 +113,7 @@ impl Partition {
         self.apply(&entry);
         self.verifications.appended(&header, batch.origin);
         self.entries.push(entry);
+        self.replication.grow_to(self.end_offset());
         Ok(self.end_offset())
     }
 
@@ -134,23 +134,16 @@ impl Partition {
         }
     }
 
-    /// Moves the high watermark. Returns the requests that can be answered.
+    /// The follower fetches from `end_offset`. Returns the requests that can be answered.
     pub fn commit(&mut self, end_offset: Offset) -> Vec<Waiter> {
-        self.high_watermark = self.high_watermark.max(end_offset);
-        self.producers.committed(self.high_watermark);
-        let high_watermark = self.high_watermark;
-        let waiting = std::mem::take(&mut self.waiting);
-        let (done, waiting): (Vec<_>, Vec<_>) = waiting
-            .into_iter()
-            .partition(|(end, _)| *end <= high_watermark);
-        self.waiting = waiting;
-        done.into_iter().map(|(_, waiter)| waiter).collect()
+        let done = self.replication.fetch(end_offset);
+        self.producers.committed(self.high_watermark());
+        done
     }
 
     /// Another replica leads, whose log ends at `end_offset`. Returns the requests that are not answered.
     pub fn change_leader(&mut self, end_offset: Offset) -> Vec<Waiter> {
-        assert!(end_offset >= self.high_watermark);
-        self.leader_epoch += 1;
+        assert!(end_offset >= self.high_watermark());
         let mut entries = std::mem::take(&mut self.entries);
         entries.truncate(end_offset as usize);
         self.producers = ProducerState::default();
@@ -159,16 +152,17 @@ impl Partition {
         for entry in &entries {
             self.apply(entry);
         }
-        self.producers.committed(self.high_watermark);
+        self.producers.committed(self.high_watermark());
         self.entries = entries;
-        let waiting = std::mem::take(&mut self.waiting);
-        waiting.into_iter().map(|(_, waiter)| waiter).collect()
+        self.replication.change_leader(end_offset)
     }
 
     /// A `read_committed` consumer reads what is new. Every record that it can see is decided, and the decision is committed.
     pub fn read(&mut self) {
-        let unstable = self.producers.first_unstable_offset(self.high_watermark);
-        let end = unstable.map_or(self.high_watermark, |first| first.min(self.high_watermark));
+        let unstable = self.producers.first_unstable_offset(self.high_watermark());
+        let end = unstable.map_or(self.high_watermark(), |first| {
+            first.min(self.high_watermark())
+        });
         assert!(
             end >= self.last_stable_offset,
             "the last stable offset moves back from {} to {end}",
@@ -180,7 +174,7 @@ impl Partition {
                 continue;
             }
             let id = entry.header.producer_id;
-            let behind = &self.entries[offset as usize..self.high_watermark as usize];
+            let behind = &self.entries[offset as usize..self.high_watermark() as usize];
             let mut markers = behind.iter().filter(|e| e.header.producer_id == id);
             let marker = markers.find_map(|e| e.marker);
             let marker = marker.unwrap_or_else(|| panic!("offset {offset} is read undecided"));

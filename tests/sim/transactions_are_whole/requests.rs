@@ -73,7 +73,7 @@ impl World {
                 match partition.append(&batch, Some(request.written)) {
                     Ok(end) => {
                         let waiter = Waiter::Batch(request.token);
-                        partition.waiting.push((end, waiter));
+                        partition.replication.wait(end, waiter);
                         self.requests.swap_remove(at);
                         return;
                     }

@@ -1,0 +1,79 @@
+//! Runs the broker's state machine of a replica on a simulated log.
+
+use strandline_metadata::controller::{Command, IsrChange};
+use strandline_replication::IsrWish;
+use strandline_replication::machine::{Effect, Event, LogState, ReplicaMachine};
+use strandline_types::{BrokerEpoch, BrokerId, MonotonicMs, TopicIdPartition};
+
+/// An empty log that never requests a flush.
+pub const EMPTY_LOG: LogState = LogState {
+    start_offset: 0,
+    end_offset: 0,
+    flushed_offset: 0,
+    high_watermark: 0,
+    truncations: 0,
+    is_offline: false,
+    min_insync_replicas: 1,
+    flush_messages: i64::MAX,
+    flush_ms: i64::MAX,
+    flush_until: 0,
+};
+
+pub trait SimulatedLog {
+    fn state(&self) -> LogState;
+
+    /// Returns an effect that does not concern the log.
+    fn execute<W>(&mut self, effect: Effect<W>) -> Option<Effect<W>>;
+}
+
+/// Handles an event as the broker does, and returns the effects that the log has not executed.
+pub fn step<W>(
+    machine: &mut ReplicaMachine<W>,
+    log: &mut impl SimulatedLog,
+    event: Event<W>,
+    now: MonotonicMs,
+) -> Vec<Effect<W>> {
+    let is_change = matches!(
+        event,
+        Event::Lead(_) | Event::Follow(_) | Event::Appended { .. } | Event::LeaderResponded(_)
+    );
+    let mut others = Vec::new();
+    for event in std::iter::once(event).chain(is_change.then_some(Event::Changed)) {
+        let mut is_published = true;
+        for effect in machine.handle(event, &log.state(), now) {
+            match effect {
+                Effect::AdvanceHighWatermark(_) => is_published = false,
+                Effect::Complete(_, Ok(_)) => {
+                    assert!(is_published, "readers cannot see an acknowledged record");
+                }
+                Effect::Publish => {
+                    is_published = true;
+                    continue;
+                }
+                _ => {}
+            }
+            others.extend(log.execute(effect));
+        }
+    }
+    others
+}
+
+pub fn alter_partition(
+    broker: BrokerId,
+    broker_epoch: BrokerEpoch,
+    partition: TopicIdPartition,
+    request: IsrWish,
+) -> Command {
+    let change = IsrChange {
+        partition,
+        leader_epoch: request.leader_epoch,
+        partition_epoch: request.partition_epoch,
+        new_isr: request.new_isr,
+        recovered: request.recovered,
+    };
+    Command::AlterIsr {
+        broker,
+        broker_epoch,
+        changes: vec![change],
+    }
+}
