@@ -11,10 +11,10 @@ use strandline_client::Connection;
 use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
-use super::append::{FLUSH_PATIENCE, PendingAppend};
+use super::append::{DISK_PATIENCE, FLUSH_PATIENCE, PendingAppend};
 use super::error::FollowError;
 use super::missing_marker::transaction_without_marker;
-use super::positions::throttle_of;
+use super::positions::{pauses_for_hang, throttle_of};
 use super::resync::Mismatch;
 use super::round::{BACKOFF, Fetcher};
 use super::tasks::Outcome;
@@ -73,6 +73,9 @@ impl Fetcher {
                 {
                     one.partition.note_serving_leader();
                 }
+                ErrorCode::None if pauses_for_hang(&self.parts, &self.tasks, &one.partition) => {
+                    self.leave_alone(&one, "the replica's disk hangs");
+                }
                 ErrorCode::None => {
                     if let Some(diverging) = diverging {
                         let epoch = LeaderEpoch(diverging.epoch);
@@ -83,8 +86,9 @@ impl Fetcher {
                         );
                         continue;
                     }
+                    let deadline = checks_end.max(tokio::time::Instant::now() + DISK_PATIENCE);
                     let check = transaction_without_marker(&one.partition, &answer);
-                    let Ok(unfinished) = tokio::time::timeout_at(checks_end, check).await else {
+                    let Ok(unfinished) = tokio::time::timeout_at(deadline, check).await else {
                         self.leave_alone(&one, "the replica waits for its disk");
                         continue;
                     };

@@ -11,13 +11,12 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_types::EpochStart;
 
 use super::answer::RequestedPartition;
-use super::positions::pauses_for_hang;
 use super::round::Fetcher;
 use super::tasks::Outcome;
 use crate::partition::{FetchedRecords, Partition, PartitionManager};
 
 /// Shorter work on the disk costs less than leaving the fetch session.
-const DISK_PATIENCE: Duration = Duration::from_millis(10);
+pub(super) const DISK_PATIENCE: Duration = Duration::from_millis(10);
 /// The partitions of one log directory wait this long for the flush of another.
 pub(super) const FLUSH_PATIENCE: Duration = Duration::from_millis(100);
 
@@ -97,11 +96,11 @@ impl Fetcher {
                 if is_slow && memory.is_none() {
                     memory = self.tasks.reserve(bytes).map(Arc::new);
                 }
-                // Nothing more is fetched for a hung disk, so it exceeds the limit by one response.
-                if (is_slow && memory.is_some() || pauses_for_hang(&self.parts, partition))
+                // Hung disks exceed the limit by one response, after which their partitions pause.
+                if (is_slow && memory.is_some() || partition.is_on_hung_disk())
                     && let Some(durable) = append.durable.take()
                 {
-                    let memory = memory.clone();
+                    let memory = memory.clone().ok_or_else(|| self.tasks.overdraw());
                     self.tasks
                         .spawn(partition.id(), |_| durable.inspect(|_| drop(memory)));
                 }

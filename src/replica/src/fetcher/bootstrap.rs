@@ -26,7 +26,6 @@ pub(super) struct LogStart {
 }
 
 impl LogStart {
-    /// The caller writes the checkpoints.
     pub async fn restart(
         self,
         one: &RequestedPartition,

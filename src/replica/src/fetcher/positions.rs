@@ -10,6 +10,7 @@ use strandline_types::{BrokerId, TopicIdPartition};
 use super::FetcherParts;
 use super::round::{BACKOFF, Fetcher};
 use super::session::{Position, SessionUpdate};
+use super::tasks::PartitionTasks;
 use crate::partition::{Partition, Wait};
 
 /// Before a partition is asked for again whose disk is full or hangs.
@@ -51,7 +52,7 @@ impl Fetcher {
                 }
                 continue;
             };
-            let wait = must_wait(&self.parts, partition, now).or_else(|| {
+            let wait = must_wait(&self.parts, &self.tasks, partition, now).or_else(|| {
                 let comparisons = &mut self.comparisons;
                 comparisons
                     .must_wait(&self.parts, self.leader, partition)
@@ -79,17 +80,27 @@ impl Fetcher {
 }
 
 /// An in-sync follower that need not flush can still replicate on a hung disk.
-pub(super) fn pauses_for_hang(parts: &FetcherParts, partition: &Partition) -> bool {
+pub(super) fn pauses_for_hang(
+    parts: &FetcherParts,
+    tasks: &PartitionTasks,
+    partition: &Partition,
+) -> bool {
     partition.is_on_hung_disk()
-        && (partition.config().flush_messages <= 1
+        && (tasks.is_overdrawn()
+            || partition.config().flush_messages <= 1
             || !parts
                 .node
                 .is_in_sync(partition.id(), BrokerId(parts.node.id())))
 }
 
 /// How long a partition is left out of the requests: its disk is full or hangs, its rate is limited, or its log has gaps to close.
-fn must_wait(parts: &FetcherParts, partition: &Arc<Partition>, now: Instant) -> Option<Duration> {
-    if !partition.has_room() || pauses_for_hang(parts, partition) {
+fn must_wait(
+    parts: &FetcherParts,
+    tasks: &PartitionTasks,
+    partition: &Arc<Partition>,
+    now: Instant,
+) -> Option<Duration> {
+    if !partition.has_room() || pauses_for_hang(parts, tasks, partition) {
         return Some(FULL_BACKOFF);
     }
     if let Some(wait) = throttle_of(parts, partition).and_then(|throttle| throttle.wait(now)) {

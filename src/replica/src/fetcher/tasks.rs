@@ -24,6 +24,8 @@ pub(super) struct PartitionTasks {
     running: HashMap<TopicIdPartition, CancellationToken>,
     ended: Vec<Outcome>,
     memory: Arc<Semaphore>,
+    /// Each task whose response exceeds `memory` has a clone.
+    overdraft: Arc<()>,
 }
 
 impl Default for PartitionTasks {
@@ -33,6 +35,7 @@ impl Default for PartitionTasks {
             running: HashMap::new(),
             ended: Vec::new(),
             memory: Arc::new(Semaphore::new(RESPONSE_BYTES)),
+            overdraft: Arc::default(),
         }
     }
 }
@@ -62,6 +65,14 @@ impl PartitionTasks {
     pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = bytes.min(RESPONSE_BYTES) as u32;
         self.memory.clone().try_acquire_many_owned(bytes).ok()
+    }
+
+    pub fn overdraw(&self) -> Arc<()> {
+        self.overdraft.clone()
+    }
+
+    pub fn is_overdrawn(&self) -> bool {
+        Arc::strong_count(&self.overdraft) > 1
     }
 
     /// Waits until a task ends. Cancel safe.

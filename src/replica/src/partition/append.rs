@@ -24,9 +24,6 @@ fn required(acks: Acks) -> RequiredAcks {
 impl OwnedPartition {
     pub(super) fn append(&mut self, mut appends: Gathered) {
         self.write_due_checkpoint();
-        if self.handle.is_fenced() {
-            return self.reject(appends, Rejection::NotLeader);
-        }
         let log = self.log_state();
         if let Err(rejection) = self.machine.admit(RequiredAcks::Leader, &log) {
             return self.reject(appends, rejection);

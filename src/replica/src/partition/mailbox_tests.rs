@@ -10,8 +10,10 @@ use strandline_wire::batch::{BatchBuilder, BatchHeader, RecordToWrite, Validated
 use strandline_wire::compression::Compression;
 use tokio::sync::oneshot;
 
+use super::leadership::{Assignment, leadership_of};
 use super::mailbox::PLACES;
 use super::table_tests::{Node, create};
+use super::updates::Update;
 use super::{Acks, Look, Partition, ReplicaFetch};
 
 fn batch() -> Vec<ValidatedBatch> {
@@ -114,4 +116,36 @@ async fn an_append_writes_the_checkpoint_of_a_truncation_whose_caller_is_gone() 
         .unwrap();
     assert_eq!(recovery_point(), 1);
     manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_epoch_of_the_same_leader_keeps_the_order_of_appends() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    let image = node.manager.last.lock().unwrap().clone().unwrap().0;
+    let mut leadership = leadership_of(&image, image.partition(partition.id()).unwrap());
+    leadership.leader_epoch.0 += 1;
+    let hung = hang(&partition);
+    let first = partition.append(batch(), Acks::All).await.unwrap();
+    let updates = &node.manager.updates;
+    updates.send(
+        &partition,
+        Update::of_role(Assignment::Lead(leadership, None)),
+    );
+    let second = partition.append(batch(), Acks::All).await.unwrap();
+    assert!(updates.wait(false).await.partitions.is_empty());
+    assert!(partition.is_fenced() && !partition.is_leader());
+    drop(hung);
+    for (offset, reply) in [(0, first), (1, second)] {
+        assert_eq!(
+            reply.await.unwrap().results[0]
+                .as_ref()
+                .unwrap()
+                .base_offset,
+            offset
+        );
+    }
+    assert!(partition.is_leader());
+    node.manager.shutdown().await;
 }

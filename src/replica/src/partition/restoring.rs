@@ -24,6 +24,7 @@ impl OwnedPartition {
             return Ok(());
         };
         let records = records.split_off(at);
+        self.write_due_checkpoint();
         self.take_space(records.len())?;
         self.log
             .append_fetched(&records, now_ms())
