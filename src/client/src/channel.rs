@@ -3,13 +3,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Request, VersionRange};
 use strandline_security::{ClientSecurity, ReadHalf, WriteHalf};
+use strandline_types::sync::Mutex;
 use strandline_wire::{ApiId, ApiKey, ErrorCode, StrBytes};
 use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot};
@@ -227,7 +228,7 @@ async fn write_all(
         };
         let Some(next) = next else { return };
         if let Some(answer) = next.answer {
-            waiting.lock().expect("no holder panics").push_back(answer);
+            waiting.lock().push_back(answer);
         }
         if write_frame(&mut stream, &next.frame).await.is_err() {
             closed.cancel();
@@ -243,7 +244,7 @@ async fn read_all(mut stream: BufReader<ReadHalf>, waiting: Waiting, closed: Can
             frame = read_frame(&mut stream) => frame,
         };
         let Ok(frame) = frame else { break };
-        let next = waiting.lock().expect("no holder panics").pop_front();
+        let next = waiting.lock().pop_front();
         match next {
             // The caller may have stopped waiting.
             Some(answer) => {
@@ -254,5 +255,5 @@ async fn read_all(mut stream: BufReader<ReadHalf>, waiting: Waiting, closed: Can
     }
     closed.cancel();
     // No answer can come any more: fail all callers that wait.
-    waiting.lock().expect("no holder panics").clear();
+    waiting.lock().clear();
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
@@ -10,6 +10,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::protocol::Request;
 use strandline_net::Backoff;
 use strandline_security::ClientSecurity;
+use strandline_types::sync::Mutex;
 use strandline_wire::{ErrorCode, StrBytes};
 
 use crate::channel::Channel;
@@ -113,19 +114,15 @@ impl Cluster {
         })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
-    }
-
     /// A channel to an address, the one that is open if there is one.
     async fn channel(&self, address: &str) -> Result<Channel, ClientError> {
-        let open = self.lock().channels.get(address).cloned();
+        let open = self.state.lock().channels.get(address).cloned();
         if let Some(channel) = open.filter(|c| !c.is_closed()) {
             return Ok(channel);
         }
         let channel =
             Channel::open(address, &self.options.client_id, &self.options.security).await?;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let earlier = state.channels.insert(address.to_owned(), channel.clone());
         if earlier.is_some_and(|earlier| earlier.is_closed()) {
             state.reopened = Some(address.to_owned());
@@ -135,7 +132,7 @@ impl Cluster {
 
     /// A broker that has closed its connection comes last, because it may do so again.
     fn addresses(&self) -> Vec<String> {
-        let state = self.lock();
+        let state = self.state.lock();
         let mut all: Vec<_> = state.nodes.values().map(Node::address).collect();
         all.extend(self.bootstrap.iter().cloned());
         all.sort_by_cached_key(|address| {
@@ -153,7 +150,7 @@ impl Cluster {
         let mut backoff = Backoff::new(RETRY, RETRY_MAX);
         let mut last = String::from("no bootstrap address");
         let mut is_told = false;
-        if self.lock().nodes.is_empty() {
+        if self.state.lock().nodes.is_empty() {
             self.resolve().await?;
         }
         loop {
@@ -202,12 +199,12 @@ impl Cluster {
 
     /// A channel to a broker by its id.
     pub async fn broker(&self, id: i32) -> Result<Channel, ClientError> {
-        let known = self.lock().nodes.get(&id).cloned();
+        let known = self.state.lock().nodes.get(&id).cloned();
         let node = if let Some(node) = known {
             node
         } else {
             self.metadata(Some(&[])).await?;
-            let known = self.lock().nodes.get(&id).cloned();
+            let known = self.state.lock().nodes.get(&id).cloned();
             known.ok_or_else(|| ClientError::Broker {
                 what: format!("broker {id}"),
                 code: ErrorCode::BrokerNotAvailable,
@@ -265,13 +262,13 @@ impl Cluster {
         &self,
         topics: &[String],
     ) -> Result<m::MetadataResponse, ClientError> {
-        let may_create = !self.lock().forbids_topic_creation;
+        let may_create = !self.state.lock().forbids_topic_creation;
         self.metadata_of(Some(topics), may_create).await
     }
 
     /// `allow.auto.create.topics=false`
     pub fn forbid_topic_creation(&self) {
-        self.lock().forbids_topic_creation = true;
+        self.state.lock().forbids_topic_creation = true;
     }
 
     async fn metadata_of(
@@ -290,7 +287,7 @@ impl Cluster {
             .with_topics(named)
             .with_allow_auto_topic_creation(creating);
         let channel = self.any("metadata").await?;
-        let has_others = self.bootstrap.len().max(self.lock().nodes.len()) > 1;
+        let has_others = self.bootstrap.len().max(self.state.lock().nodes.len()) > 1;
         let response = match channel.call(&request, self.options.request_timeout).await {
             Err(_) if channel.is_closed() && has_others => {
                 self.call_any("metadata", &request).await?
@@ -306,13 +303,13 @@ impl Cluster {
             };
             (node.id, node)
         });
-        self.lock().nodes = nodes.collect();
+        self.state.lock().nodes = nodes.collect();
         Ok(response)
     }
 
     /// The brokers of the last metadata.
     pub fn nodes(&self) -> BTreeMap<i32, Node> {
-        self.lock().nodes.clone()
+        self.state.lock().nodes.clone()
     }
 
     /// The broker that coordinates a group.
@@ -327,7 +324,7 @@ impl Cluster {
         key: &str,
     ) -> Result<i32, ClientError> {
         let place = (kind, key.to_owned());
-        if let Some(id) = self.lock().coordinators.get(&place) {
+        if let Some(id) = self.state.lock().coordinators.get(&place) {
             return Ok(*id);
         }
         let finding = || async {
@@ -357,7 +354,7 @@ impl Cluster {
             Ok(id)
         };
         let id = self.retrying(finding).await?;
-        self.lock().coordinators.insert(place, id);
+        self.state.lock().coordinators.insert(place, id);
         Ok(id)
     }
 
@@ -368,7 +365,10 @@ impl Cluster {
 
     /// The same, for a group or a transactional id.
     pub fn forget_coordinator_of(&self, kind: CoordinatorType, key: &str) {
-        self.lock().coordinators.remove(&(kind, key.to_owned()));
+        self.state
+            .lock()
+            .coordinators
+            .remove(&(kind, key.to_owned()));
     }
 
     /// Asks a group's coordinator; again, where another one has taken over or it is still loading. `code` finds the

@@ -2,9 +2,10 @@
 //! before anything can wait, because the kernel drops a signal to PID 1 that has none.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::future::select_all;
+use strandline_types::sync::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +36,7 @@ impl StopSignal {
             .name("signals".into())
             .spawn(move || {
                 runtime.block_on(select_all(signals.iter_mut().map(|s| Box::pin(s.recv()))));
-                match &*shared.lock().unwrap_or_else(PoisonError::into_inner) {
+                match &*shared.lock() {
                     Some(token) => token.cancel(),
                     None => std::process::exit(0),
                 }
@@ -45,7 +46,7 @@ impl StopSignal {
 
     /// From now on a signal cancels the token. Call this before the first change on disk.
     pub fn defer(self) -> CancellationToken {
-        let mut deferred = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = self.0.lock();
         deferred.insert(CancellationToken::new()).clone()
     }
 }

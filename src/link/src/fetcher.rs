@@ -11,10 +11,10 @@ use strandline_node::limits::throttle::Throttle;
 use strandline_types::TopicIdPartition;
 use tokio::task::JoinSet;
 
+use crate::Links;
 use crate::round::Round;
 use crate::slot::Slot;
 use crate::source::{Source, SourceMetadata};
-use crate::{Links, lock};
 
 const TICK: Duration = Duration::from_millis(100);
 const METADATA_INTERVAL: Duration = Duration::from_millis(200);
@@ -112,7 +112,7 @@ impl Fetcher {
         if self.slots.is_empty() {
             self.channels.clear();
         }
-        let mut all = lock(&self.links.progress);
+        let mut all = self.links.progress.lock();
         let progress = all.entry(self.link.name.clone()).or_default();
         progress.retain(|id, _| self.slots.contains_key(id));
         for (id, slot) in &self.slots {
@@ -213,7 +213,7 @@ impl Fetcher {
                 round.slots
             }
         };
-        let mut all = lock(&self.links.progress);
+        let mut all = self.links.progress.lock();
         let progress = all.entry(self.link.name.clone()).or_default();
         for slot in slots {
             let id = slot.partition.id();

@@ -27,8 +27,8 @@ mod sync;
 mod verify;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use strandline_metadata::link::{Link, LinkAction, LinkCommand};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
@@ -39,6 +39,7 @@ use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
 use strandline_services::cluster::TopicCreator;
 use strandline_services::coordinators::Groups;
+use strandline_types::sync::Mutex;
 use strandline_types::{TopicId, TopicIdPartition};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -84,10 +85,6 @@ pub struct Links {
     copied_bytes: AtomicU64,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn controller_command(command: LinkCommand) -> ControllerCommand {
     ControllerCommand::Extension(CommandExtension::Link(Box::new(command)))
 }
@@ -126,8 +123,8 @@ impl Links {
                 let exists = link.is_some_and(|link| link.source_cluster_id == *source);
                 if !exists {
                     task.abort();
-                    lock(&self.progress).remove(name);
-                    lock(&self.reports).remove(name);
+                    self.progress.lock().remove(name);
+                    self.reports.lock().remove(name);
                 }
                 exists
             });

@@ -14,7 +14,7 @@ use strandline_replica::peer::PeerRequest;
 use strandline_types::{Offset, TimestampMs, TopicId, TopicPartition};
 
 use crate::sync::{mirrors, partitions_of};
-use crate::{LinkError, Links, lock};
+use crate::{LinkError, Links};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
@@ -181,14 +181,14 @@ impl ProgressRequest {
 
 impl SyncRequest {
     pub async fn serve(self, links: &Links) -> Result<Option<SyncReport>, Infallible> {
-        Ok(lock(&links.reports).get(&self.0).cloned())
+        Ok(links.reports.lock().get(&self.0).cloned())
     }
 }
 
 impl Links {
     fn own_progress(&self, link: &str) -> Vec<(TopicPartition, PartitionProgress)> {
         let image = self.image();
-        let copied = lock(&self.progress).get(link).cloned().unwrap_or_default();
+        let copied = self.progress.lock().get(link).cloned().unwrap_or_default();
         let topics = mirrors(&image, link).into_iter();
         let replicas = topics.flat_map(|(_, topic)| self.partitions.of_topic(&topic.name));
         let led = replicas
@@ -287,7 +287,9 @@ impl Links {
         let image = self.image();
         let mut metrics = LinkMetrics {
             copied_bytes: self.copied_bytes.load(Ordering::Relaxed),
-            problems: lock(&self.reports)
+            problems: self
+                .reports
+                .lock()
                 .values()
                 .map(|report| report.problems.len())
                 .sum(),

@@ -10,13 +10,13 @@ use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_types::{OFFSETS_TOPIC, Offset, TimestampMs, TopicPartition};
 use strandline_wire::special_timestamp::LATEST;
 
+use crate::Links;
 use crate::groups::GroupCopier;
 use crate::operations::{add_mirror, matching_topics};
 use crate::promotion::Promotion;
 use crate::slot::note_interval_ms;
 use crate::source::{Source, SourceMetadata};
 use crate::status::{Progress, SyncReport};
-use crate::{Links, lock};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,7 +88,7 @@ impl Synchroniser {
             if let Some(link) = seen.link(&self.name).filter(|_| is_first) {
                 self.report(link).await;
             } else {
-                lock(&self.links.reports).remove(&self.name);
+                self.links.reports.lock().remove(&self.name);
                 self = Self::new(self.links, self.name);
             }
             tokio::time::sleep(PROMOTION_INTERVAL).await;
@@ -118,7 +118,7 @@ impl Synchroniser {
             Ok::<_, String>(())
         };
         let result = result.await;
-        let mut reports = lock(&self.links.reports);
+        let mut reports = self.links.reports.lock();
         let known = reports.entry(self.name.clone()).or_default();
         match result {
             Ok(()) => *known = report.shortened(),

@@ -2,7 +2,8 @@
 //! it wrote, and those that it has read and checked. As long as they stay in the page cache they need no second check.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use strandline_types::sync::{Mutex, MutexGuard};
 
 /// Runs of checked bytes that a segment remembers, 16 bytes each: readers that go through a segment make one.
 const MOST_RUNS: usize = 64;
@@ -25,7 +26,7 @@ impl CheckedBytes {
     }
 
     fn read(&self) -> MutexGuard<'_, Vec<(u64, u64)>> {
-        self.read.lock().unwrap_or_else(PoisonError::into_inner)
+        self.read.lock()
     }
 
     /// Whether every byte of `from..to` was checked.

@@ -2,8 +2,10 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::UNIX_EPOCH;
+
+use strandline_types::sync::Mutex;
 
 use crate::error::same;
 use crate::journal::Journal;
@@ -50,14 +52,10 @@ pub(crate) struct Durability {
 }
 
 impl Durability {
-    fn lock(&self) -> MutexGuard<'_, Durable> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs a flush of the file, unless one has failed. The kernel reports a write-back error to one caller only, and
     /// several threads flush a segment.
     pub fn flush_with(&self, flush: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.failure.lock();
         if let Some(error) = &*failure {
             return Err(same(error));
         }
@@ -74,11 +72,11 @@ impl Durability {
     }
 
     pub fn now(&self) -> Durable {
-        *self.lock()
+        *self.state.lock()
     }
 
     pub fn truncated(&self, to: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.end = None;
         state.cut = Some(state.cut.map_or(to, |cut| cut.min(to)));
         state.truncations += 1;
@@ -87,7 +85,7 @@ impl Durability {
     /// A flush has ended that began in the state `began` and made all bytes below `end` durable. If the file was truncated
     /// meanwhile, the flush says nothing about the bytes that are there now.
     pub fn flushed(&self, began: &Durable, end: u64, into_journal: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_journaled |= into_journal;
         if state.truncations == began.truncations {
             state.end = state.end.max(Some(end));

@@ -10,7 +10,9 @@
 //! | batches are appended behind a gap in which an epoch began | the log's owner |
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use strandline_types::sync::Mutex;
 
 use crate::checkpoint::{FileContents, read_epochs, write_epochs};
 use crate::epochs::LeaderEpochs;
@@ -48,10 +50,6 @@ struct Stored {
     epochs: Option<LeaderEpochs>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl EpochCheckpoint {
     pub(crate) fn new(
         directory: &Path,
@@ -74,7 +72,7 @@ impl EpochCheckpoint {
 
     /// Stops all writes: the directory's name may soon belong to another topic.
     pub fn close(&self) {
-        lock(&self.stored).directory = None;
+        self.stored.lock().directory = None;
     }
 
     /// Like [`Self::store`], but saves the flush where only the log start has moved.
@@ -89,12 +87,12 @@ impl EpochCheckpoint {
     }
 
     pub(crate) fn set(&self, epochs: Arc<LeaderEpochs>) {
-        *lock(&self.current) = epochs;
+        *self.current.lock() = epochs;
     }
 
     /// The log continues in another directory.
     pub(crate) fn move_to(&self, directory: &Path) {
-        let mut stored = lock(&self.stored);
+        let mut stored = self.stored.lock();
         stored.directory = Some(directory.to_path_buf());
         stored.epochs = None;
     }
@@ -103,8 +101,8 @@ impl EpochCheckpoint {
         &self,
         is_enough: impl FnOnce(&LeaderEpochs, &LeaderEpochs) -> bool,
     ) -> Result<(), LogError> {
-        let mut stored = lock(&self.stored);
-        let current = lock(&self.current).clone();
+        let mut stored = self.stored.lock();
+        let current = self.current.lock().clone();
         let is_stored = stored.epochs.as_ref();
         if is_stored.is_some_and(|epochs| is_enough(epochs, &current)) {
             return Ok(());

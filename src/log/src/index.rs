@@ -9,7 +9,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use strandline_types::sync::{Mutex, MutexGuard};
 
 use crate::index_tail::IndexTail;
 use crate::open_files::PooledFile;
@@ -100,7 +102,7 @@ impl IndexFile {
     }
 
     fn tail(&self) -> MutexGuard<'_, IndexTail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tail.lock()
     }
 
     /// Appends whole entries. After an error they stay in memory, for the next write.

@@ -9,7 +9,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use strandline_types::sync::Mutex;
 
 use crate::durability::FileId;
 use crate::freeing::free;
@@ -44,8 +46,7 @@ struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let file = self.file.get_mut();
-        let file = file.unwrap_or_else(PoisonError::into_inner).take();
+        let file = self.file.get_mut().take();
         if *self.stays_open.get_mut()
             && *self.is_unsent.get_mut()
             && let Some(file) = file.and_then(Arc::into_inner)
@@ -53,10 +54,6 @@ impl Drop for Slot {
             free(file);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl PooledFile {
@@ -80,7 +77,7 @@ impl PooledFile {
 
     /// The open file.
     pub fn get(&self) -> io::Result<Arc<File>> {
-        let mut slot = lock(&self.slot.file);
+        let mut slot = self.slot.file.lock();
         self.slot.was_used.store(true, Ordering::Relaxed);
         if let Some(file) = &*slot {
             return Ok(file.clone());
@@ -118,7 +115,7 @@ impl PooledFile {
 
 /// Counts an open file, and closes those that were not used for the longest time where there are too many.
 fn note_open(slot: &Arc<Slot>) {
-    let mut open = lock(&OPEN);
+    let mut open = OPEN.lock();
     open.push_back(Arc::downgrade(slot));
     let limit = LIMIT.load(Ordering::Acquire);
     // Each is looked at twice at most: the first look may find that it was used.
@@ -138,7 +135,7 @@ fn note_open(slot: &Arc<Slot>) {
         if slot.was_used.swap(false, Ordering::Relaxed) {
             open.push_back(oldest);
         } else {
-            lock(&slot.file).take();
+            slot.file.lock().take();
         }
     }
 }
@@ -156,7 +153,7 @@ mod tests {
     }
 
     fn close(file: &PooledFile) {
-        lock(&file.slot.file).take();
+        file.slot.file.lock().take();
     }
 
     #[test]
@@ -191,7 +188,7 @@ mod tests {
             for file in &files {
                 file.get().unwrap().write_all_at(&[round], 0).unwrap();
             }
-            let open = files.iter().filter(|f| lock(&f.slot.file).is_some());
+            let open = files.iter().filter(|f| f.slot.file.lock().is_some());
             assert!(open.count() <= 10);
         }
     }

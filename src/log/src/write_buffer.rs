@@ -15,9 +15,10 @@ use std::collections::HashMap;
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use rustix::io::Errno;
+use strandline_types::sync::Mutex;
 
 use crate::error::{LogError, is_full};
 use crate::segment::Segment;
@@ -56,7 +57,7 @@ impl WriteBuffers {
 
     /// Writes every buffer into its file. An error does not keep the others from being written.
     pub fn write_all(&self) -> Result<(), LogError> {
-        let reserved = lock(&self.reserved);
+        let reserved = self.reserved.lock();
         let segments: Vec<_> = reserved.segments.values().map(|s| s.0.clone()).collect();
         drop(reserved);
         let mut result = Ok(());
@@ -72,7 +73,7 @@ impl WriteBuffers {
     /// Whether the buffer of `segment` may have `capacity` bytes.
     fn reserve(&self, segment: &Arc<Segment>, capacity: usize) -> bool {
         let key = Arc::as_ptr(segment).addr();
-        let mut reserved = lock(&self.reserved);
+        let mut reserved = self.reserved.lock();
         let before = reserved.segments.get(&key).map_or(0, |s| s.1);
         let bytes = reserved.bytes - before + capacity;
         if bytes > self.limit_bytes {
@@ -85,7 +86,7 @@ impl WriteBuffers {
 
     fn release(&self, segment: &Segment) {
         let key = std::ptr::from_ref(segment).addr();
-        let mut reserved = lock(&self.reserved);
+        let mut reserved = self.reserved.lock();
         reserved.bytes -= reserved.segments.remove(&key).map_or(0, |s| s.1);
     }
 }
@@ -115,13 +116,13 @@ impl WriteBuffer {
 
     /// Whether the file has all bytes of the segment below `end`.
     pub fn is_written(&self, end: u64) -> bool {
-        let unwritten = lock(&self.unwritten);
+        let unwritten = self.unwritten.lock();
         unwritten.bytes.is_empty() || end <= unwritten.start
     }
 
     /// Fills the part of a read at `position` that is in memory. Returns the part that the file has.
     pub fn read<'a>(&self, to: &'a mut [u8], position: u64) -> io::Result<&'a mut [u8]> {
-        let unwritten = lock(&self.unwritten);
+        let unwritten = self.unwritten.lock();
         let in_file = unwritten.start.saturating_sub(position);
         if unwritten.bytes.is_empty() || in_file >= to.len() as u64 {
             return Ok(to);
@@ -146,7 +147,7 @@ impl Segment {
             return false;
         }
         let length: usize = pieces.iter().map(|piece| piece.len()).sum();
-        let mut unwritten = lock(&self.buffer.unwritten);
+        let mut unwritten = self.buffer.unwritten.lock();
         let buffered = unwritten.bytes.len();
         if length > LARGEST_APPEND_BYTES || buffered + length > SEGMENT_BYTES {
             return false;
@@ -170,8 +171,8 @@ impl Segment {
 
     /// Writes the buffer into the file. After an error, the buffer still has its bytes.
     pub(crate) fn write_buffer(&self) -> io::Result<()> {
-        let _writing = lock(&self.buffer.writing);
-        let copy = lock(&self.buffer.unwritten).clone();
+        let _writing = self.buffer.writing.lock();
+        let copy = self.buffer.unwritten.lock().clone();
         if copy.bytes.is_empty() {
             return Ok(());
         }
@@ -183,7 +184,7 @@ impl Segment {
             return Err(ErrorKind::NotFound.into());
         }
         written?;
-        let mut unwritten = lock(&self.buffer.unwritten);
+        let mut unwritten = self.buffer.unwritten.lock();
         unwritten.bytes.drain(..copy.bytes.len());
         unwritten.start += copy.bytes.len() as u64;
         if unwritten.bytes.is_empty() {
@@ -236,8 +237,4 @@ impl LogError {
         };
         matches!(source.get_ref(), Some(inner) if inner.is::<NotWritten>())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

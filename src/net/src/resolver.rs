@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use strandline_types::sync::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -68,7 +69,7 @@ impl Resolver {
     }
 
     fn names(&self) -> MutexGuard<'_, HashMap<String, Name>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 
     async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
@@ -124,7 +125,7 @@ mod tests {
     fn scripted() -> (Resolver, mpsc::Sender<u16>) {
         let (sender, ports) = mpsc::channel();
         let ports = Mutex::new(ports);
-        let resolver = Resolver::new(move |_| match ports.lock().unwrap().recv() {
+        let resolver = Resolver::new(move |_| match ports.lock().recv() {
             Ok(0) | Err(_) => Err(io::Error::other("no such name")),
             Ok(port) => Ok(vec![([127, 0, 0, 1], port).into()]),
         });

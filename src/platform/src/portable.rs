@@ -7,7 +7,8 @@ use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
-use std::sync::{PoisonError, RwLock};
+
+use strandline_types::sync::RwLock;
 
 use crate::ProcessUsage;
 
@@ -29,13 +30,13 @@ pub fn sync_tree(handle: &File, directory: &Path) -> io::Result<()> {
 
 /// Renames a file or directory that [`sync_tree`] may have to flush. Waits for running flushes.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    let _names = NAMES.write().unwrap_or_else(PoisonError::into_inner);
+    let _names = NAMES.write();
     fs::rename(from, to)
 }
 
 /// Calls `each` for regular files and directories, children first.
 pub(crate) fn walk(root: &Path, each: &mut dyn FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
-    let _names = NAMES.read().unwrap_or_else(PoisonError::into_inner);
+    let _names = NAMES.read();
     visit(root, MAX_DEPTH, each)
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
 
 use strandline_client::ClientError;
+use strandline_types::sync::Mutex;
 
 /// The failure of a tool: exit status 1, and messages that have not been printed yet.
 #[derive(Debug, Default)]
@@ -75,11 +75,7 @@ pub fn finish(outcome: Outcome) -> ExitCode {
 /// Prints each warning once.
 pub fn warn(text: &str) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    if PRINTED
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .insert(text.to_owned())
-    {
+    if PRINTED.lock().insert(text.to_owned()) {
         eprintln!("WARN {text}");
     }
 }

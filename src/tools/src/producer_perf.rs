@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use strandline_client::{ClientError, Delivery, Producer};
 use strandline_types::base64_id;
+use strandline_types::sync::Mutex;
 use strandline_wire::batch::RecordToWrite;
 use uuid::Uuid;
 
@@ -340,7 +341,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         }
         if number + 1 == warm {
             producer.flush().await;
-            *stats.lock().expect("no holder panics") = Stats::new(interval);
+            *stats.lock() = Stats::new(interval);
             paced = Instant::now();
             paced_from = number + 1;
         }
@@ -353,7 +354,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             }
         }
         if number % 64 == 0 {
-            stats.lock().expect("no holder panics").report_window();
+            stats.lock().report_window();
             // The sender has its turn, too.
             tokio::task::yield_now().await;
         }
@@ -362,7 +363,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         transactions.commit(&producer, Duration::ZERO).await?;
     }
     producer.flush().await;
-    stats.lock().expect("no holder panics").report();
+    stats.lock().report();
     if given.print_metrics {
         println!("(no metrics beside these are kept by this producer)");
     }
@@ -373,7 +374,7 @@ fn note(delivery: &Delivery, stats: &Mutex<Stats>, start: Instant, bytes: u64) {
     let now = millis_since(start);
     match &delivery.result {
         Ok(_) => {
-            let mut stats = stats.lock().expect("no holder panics");
+            let mut stats = stats.lock();
             for sent in &delivery.tokens {
                 stats.note(now.saturating_sub(*sent), bytes);
             }

@@ -1,7 +1,9 @@
 //! Large buffers, used again and again: a fresh allocation of megabytes costs a page fault every four kilobytes, about a
 //! quarter of the processor time of reading records, hot or cold.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use crate::sync::Mutex;
 
 use bytes::Bytes;
 
@@ -29,17 +31,13 @@ impl BufferPool {
     /// A buffer of at least `length` bytes. The bytes keep the contents of an earlier use.
     pub fn take(&self, length: usize) -> PooledBuffer {
         let pooled = (SMALLEST_BYTES..=self.largest_bytes).contains(&length);
-        let free = pooled.then(|| self.lock().pop()).flatten();
+        let free = pooled.then(|| self.free.lock().pop()).flatten();
         PooledBuffer {
             bytes: free
                 .filter(|bytes| bytes.len() >= length)
                 .unwrap_or_else(|| vec![0; length]),
             pool: self.clone(),
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Vec<u8>>> {
-        self.free.lock().expect("no holder panics")
     }
 }
 
@@ -72,7 +70,7 @@ impl AsMut<[u8]> for PooledBuffer {
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
         if (SMALLEST_BYTES..=self.pool.largest_bytes).contains(&self.bytes.len()) {
-            let mut free = self.pool.lock();
+            let mut free = self.pool.free.lock();
             if free.len() < self.pool.limit {
                 free.push(std::mem::take(&mut self.bytes));
             }
@@ -93,14 +91,14 @@ mod tests {
         let slice = bytes.slice(2..4);
         drop(bytes);
         assert_eq!(&slice[..], b"co");
-        assert_eq!(pool.lock().len(), 0);
+        assert_eq!(pool.free.lock().len(), 0);
         drop(slice);
-        assert_eq!(pool.lock().len(), 1);
+        assert_eq!(pool.free.lock().len(), 1);
         let again = pool.take(18_000);
         assert_eq!(again.as_ref().len(), 20_000, "the same one");
         drop(pool.take(18_000));
         drop(again);
-        assert_eq!(pool.lock().len(), 1, "no more than the limit are kept");
+        assert_eq!(pool.free.lock().len(), 1, "no more than the limit are kept");
     }
 
     #[test]
@@ -108,6 +106,6 @@ mod tests {
         let pool = BufferPool::new(4, 1 << 20);
         drop(pool.take(100));
         drop(pool.take(2 << 20));
-        assert_eq!(pool.lock().len(), 0);
+        assert_eq!(pool.free.lock().len(), 0);
     }
 }

@@ -25,6 +25,8 @@ mod record_age;
 mod remote;
 pub mod scram;
 mod secret;
+#[doc(hidden)]
+pub mod sync;
 mod topic_name;
 
 pub use base64_id::{base64_id, parse_base64_id};

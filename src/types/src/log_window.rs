@@ -1,7 +1,8 @@
 //! A bound on the lines of one kind in the log. [`LogWindow`] is pure: the caller gives the time.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use crate::sync::Mutex;
 
 /// Admits a number of lines in each window of time and counts the others.
 #[derive(Debug)]
@@ -80,7 +81,7 @@ impl SharedLogWindow {
 
     /// `None` where the line is to be left out.
     pub fn admit(&self) -> Option<AdmittedLine> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         window.admit(Instant::now())
     }
 }

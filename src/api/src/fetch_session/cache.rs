@@ -4,13 +4,14 @@
 //! except the report for operators.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use rand::RngExt;
 use strandline_node::limits::memory::Holder;
 use strandline_node::limits::pool::{Holding, PoolUnit, PoolUsage, largest_user};
 use strandline_node::security::peer::Peer;
 use strandline_types::MonotonicMs;
+use strandline_types::sync::Mutex;
 
 use super::session::Session;
 

@@ -1,13 +1,14 @@
 //! The session of one request.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use strandline_replica::partition::Watch;
+use strandline_types::sync::{Mutex, MutexGuard};
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchPartitionResponse;
 use strandline_wire::produce::TopicKey;
 
-use super::session::{Session, lock};
+use super::session::Session;
 
 /// The session of one request, and the change that its answer makes to it.
 pub struct FetchContext {
@@ -25,7 +26,7 @@ pub(super) enum Answer {
 
 impl FetchContext {
     pub fn session(&self) -> MutexGuard<'_, Session> {
-        lock(&self.session)
+        self.session.lock()
     }
 
     /// The watch on which a fetch waits for news.
@@ -48,7 +49,7 @@ impl FetchContext {
                 .map(|(_, topic, answer)| (topic, answer));
             return (0, all.collect());
         };
-        let mut session = lock(&self.session);
+        let mut session = self.session.lock();
         let mut kept = Vec::new();
         for (number, topic, answer) in answers {
             let next_order = session.next_order;

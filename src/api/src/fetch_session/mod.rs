@@ -12,20 +12,21 @@ mod cache;
 mod context;
 mod session;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use strandline_node::limits::pool::PoolUsage;
 use strandline_node::runtime::clock::monotonic;
 use strandline_node::security::peer::Peer;
 use strandline_types::MonotonicMs;
+use strandline_types::sync::{Mutex, MutexGuard};
 use strandline_wire::ErrorCode;
 use strandline_wire::fetch::FetchRequest;
 
 use cache::Cache;
 use context::Answer;
 pub use context::FetchContext;
+use session::Session;
 pub use session::Visit;
-use session::{Session, lock};
 use strandline_replica::partition::Interest;
 
 /// Bytes of the sessions of consumers, and again of those of followers.
@@ -105,7 +106,7 @@ impl FetchSessions {
         let found = self.cache_of(id).find(id, connection, now);
         let found = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let new_bytes = {
-            let mut session = lock(&found);
+            let mut session = found.lock();
             if session.next_epoch != request.session_epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
@@ -144,7 +145,7 @@ impl FetchSessions {
         } else {
             &self.consumers
         };
-        cache.lock().expect("no holder panics")
+        cache.lock()
     }
 
     /// Gives a session an id, if there is room.
@@ -163,7 +164,7 @@ impl FetchSessions {
             let host = peer.host.trim_start_matches('/');
             (CONSUMER_PARITY, format!("{} at {host}", peer.principal))
         };
-        let sized = (session, lock(session).bytes);
+        let sized = (session, session.lock().bytes);
         let owner = owner.into();
         self.cache_of(parity).insert(sized, owner, peer, now)
     }

@@ -1,10 +1,11 @@
 //! One session: the partitions that a client fetches, and those of them that may have something to say.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use strandline_replica::partition::{Interest, Partition, Watch};
+use strandline_types::sync::Mutex;
 use strandline_wire::fetch::{FetchPartition, FetchRequest};
 use strandline_wire::produce::TopicKey;
 
@@ -52,10 +53,6 @@ pub struct Visit {
     pub order: u64,
     pub topic: TopicKey,
     pub request: FetchPartition,
-}
-
-pub(super) fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session.lock().expect("no holder panics")
 }
 
 /// Estimated bytes of a partition in a session.

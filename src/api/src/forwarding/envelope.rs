@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use minicbor::{Decode, Encode};
 use strandline_node::security::peer::Peer;
 use strandline_security::Principal;
 use strandline_types::Piece;
+use strandline_types::sync::Mutex;
 use strandline_wire::ApiKey;
 use strandline_wire::frame::{RequestFrame, ResponseFrame};
 
@@ -101,7 +101,7 @@ pub(super) struct Posted<'a> {
 impl Outbox {
     pub(super) fn post(&self, envelope: Envelope) -> Posted<'_> {
         let ticket = rand::random();
-        self.lock().entry(ticket).or_insert(envelope);
+        self.0.lock().entry(ticket).or_insert(envelope);
         Posted {
             outbox: self,
             ticket,
@@ -109,11 +109,7 @@ impl Outbox {
     }
 
     pub(super) fn take(&self, ticket: Ticket) -> Option<Envelope> {
-        self.lock().remove(&ticket)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Ticket, Envelope>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(&ticket)
     }
 }
 

@@ -3,7 +3,7 @@
 //! The last eighth of the instances and of the series is reserved for clients that have few.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kafka_protocol::messages::PushTelemetryRequest;
 use strandline_metadata::config::BrokerConfig;
@@ -11,6 +11,7 @@ use strandline_metadata::config::keys;
 use strandline_node::limits::quotas::client_key::{ClientKey, available};
 use strandline_node::runtime::clock::monotonic;
 use strandline_types::MonotonicMs;
+use strandline_types::sync::{Mutex, MutexGuard};
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
@@ -147,10 +148,7 @@ impl ClientTelemetry {
     }
 
     pub(super) fn subscription(&self, call: &Call, instance: Uuid) -> ClientSubscription {
-        let mut subscriptions = self
-            .subscriptions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut subscriptions = self.subscriptions.lock();
         subscriptions.follow(&call.image());
         subscriptions.of_client(call, instance)
     }
@@ -223,8 +221,6 @@ impl ClientTelemetry {
     }
 
     fn instances(&self) -> MutexGuard<'_, Instances> {
-        self.instances
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.instances.lock()
     }
 }

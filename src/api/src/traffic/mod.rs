@@ -6,7 +6,7 @@ mod history;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use strandline_node::Node;
@@ -14,6 +14,7 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_node::tasks::Task;
 use strandline_remote::Tier;
 use strandline_types::TopicId;
+use strandline_types::sync::Mutex;
 
 use self::history::{Amounts, History};
 pub use self::history::{Rates, STEP_MS, STEPS};
@@ -41,20 +42,16 @@ impl Default for Traffic {
 
 impl Traffic {
     pub(crate) fn count_remote_read(&self, topic: TopicId, bytes: usize) {
-        *lock(&self.remote_bytes).entry(topic).or_default() += bytes as u64;
+        *self.remote_bytes.lock().entry(topic).or_default() += bytes as u64;
     }
 
     pub(crate) fn report(&self, topic: Option<TopicId>) -> Vec<Option<Rates>> {
-        lock(&self.history).report(self.time_ms(), topic)
+        self.history.lock().report(self.time_ms(), topic)
     }
 
     fn time_ms(&self) -> u64 {
         self.started_ms + self.started.elapsed().as_millis() as u64
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub struct TrafficSampler {
@@ -98,7 +95,7 @@ impl Task for TrafficSampler {
                 amounts.bytes_out = growth(bytes_out, out_before);
             }
         }
-        for (topic, bytes) in std::mem::take(&mut *lock(&self.traffic.remote_bytes)) {
+        for (topic, bytes) in std::mem::take(&mut *self.traffic.remote_bytes.lock()) {
             amounts.entry(topic).or_default().remote_bytes = bytes;
         }
         for (name, bytes) in self.tier.iter().flat_map(|tier| tier.status.copy_lags()) {
@@ -106,7 +103,10 @@ impl Task for TrafficSampler {
                 amounts.entry(topic.id).or_default().copy_lag_bytes += bytes;
             }
         }
-        lock(&self.traffic.history).record(self.traffic.time_ms(), amounts);
+        self.traffic
+            .history
+            .lock()
+            .record(self.traffic.time_ms(), amounts);
         Ok(())
     }
 }

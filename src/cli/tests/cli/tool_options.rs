@@ -2,7 +2,9 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use strandline_types::sync::Mutex;
 
 use crate::inputs::Scratch;
 use crate::node::{BINARY, eventually};
@@ -474,13 +476,13 @@ impl Member {
         std::thread::spawn(move || {
             output
                 .lines()
-                .for_each(|line| shared.lock().unwrap().push(line.unwrap()));
+                .for_each(|line| shared.lock().push(line.unwrap()));
         });
         Self(child, lines)
     }
 
     fn lines(&self) -> Vec<String> {
-        self.1.lock().unwrap().clone()
+        self.1.lock().clone()
     }
 }
 

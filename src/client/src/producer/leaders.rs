@@ -19,7 +19,9 @@ impl Shared {
             if let Some(found) = found {
                 let code = ErrorCode::from_code(found.error_code);
                 if code == Some(ErrorCode::None) && !found.partitions.is_empty() {
-                    self.lock().note_leaders(topic, &leaders(&found));
+                    self.accumulator
+                        .lock()
+                        .note_leaders(topic, &leaders(&found));
                     return Ok(());
                 }
                 if !code.unwrap_or(ErrorCode::UnknownServerError).is_retriable() {
@@ -43,7 +45,7 @@ impl Shared {
     /// Fetches the metadata again, to find the leaders.
     pub(super) async fn refresh(&self) {
         let names: Vec<String> = {
-            let mut accumulator = self.lock();
+            let mut accumulator = self.accumulator.lock();
             if !std::mem::take(&mut accumulator.stale) {
                 return;
             }
@@ -55,11 +57,13 @@ impl Shared {
                     if let Some(name) = &topic.name
                         && topic.error_code == 0
                     {
-                        self.lock().note_leaders(name.as_str(), &leaders(topic));
+                        self.accumulator
+                            .lock()
+                            .note_leaders(name.as_str(), &leaders(topic));
                     }
                 }
             }
-            Err(_) => self.lock().stale = true,
+            Err(_) => self.accumulator.lock().stale = true,
         }
     }
 }

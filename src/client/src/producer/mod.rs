@@ -17,9 +17,10 @@ mod tests;
 mod transaction_state;
 mod transactions;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
+use strandline_types::sync::Mutex;
 use strandline_wire::batch::RecordToWrite;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -90,7 +91,7 @@ impl Producer {
 
     /// `retries`. Without this limit, a batch is retried until `delivery.timeout.ms`.
     pub fn limit_retries(&self, retries: u32) {
-        self.shared.lock().max_retries = retries;
+        self.shared.accumulator.lock().max_retries = retries;
     }
 
     /// Takes a record into a batch, of the partition of its key where none is named. Waits for room and for metadata, at
@@ -107,14 +108,14 @@ impl Producer {
         let bytes = RECORD_OVERHEAD + length(&record.key) + length(&record.value);
         let permits = bytes.min(shared.options.buffer_bytes) as u32;
         shared.make_room(topic, permits).await?;
-        if !shared.lock().knows(topic)
+        if !shared.accumulator.lock().knows(topic)
             && let Err(error) = shared.learn(topic).await
         {
             shared.buffer.add_permits(permits as usize);
             return Err(error);
         }
         let now = Instant::now();
-        let mut accumulator = shared.lock();
+        let mut accumulator = shared.accumulator.lock();
         match accumulator.take(topic, partition, record, token, permits as usize, now) {
             Ok(begins) => {
                 if begins {
@@ -131,24 +132,20 @@ impl Producer {
 
     /// Waits until every accepted record is delivered or has failed.
     pub async fn flush(&self) {
-        self.shared.lock().flushing += 1;
+        self.shared.accumulator.lock().flushing += 1;
         self.shared.work.notify_one();
         loop {
             let settled = self.shared.settled.notified();
-            if self.shared.lock().is_settled() {
+            if self.shared.accumulator.lock().is_settled() {
                 break;
             }
             settled.await;
         }
-        self.shared.lock().flushing -= 1;
+        self.shared.accumulator.lock().flushing -= 1;
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Accumulator> {
-        self.accumulator.lock().expect("no holder panics")
-    }
-
     /// Takes room in the buffer, at most `max.block.ms` from now.
     async fn make_room(&self, topic: &str, permits: u32) -> Result<(), ClientError> {
         if let Ok(room) = self.buffer.try_acquire_many(permits) {
@@ -179,7 +176,7 @@ impl Shared {
         for batch in finished {
             (self.on_delivery)(batch.delivery);
         }
-        self.lock().reported(count);
+        self.accumulator.lock().reported(count);
         self.settled.notify_waiters();
     }
 }

@@ -29,12 +29,12 @@ pub(super) async fn send_all(shared: Arc<Shared>) {
     let mut running = JoinSet::new();
     loop {
         shared.refresh().await;
-        let expired = shared.lock().expire(Instant::now());
+        let expired = shared.accumulator.lock().expire(Instant::now());
         shared.deliver(expired);
-        let dropped = shared.lock().drop_unsent();
+        let dropped = shared.accumulator.lock().drop_unsent();
         shared.deliver(dropped);
         let work = shared.work.notified();
-        let (mut requests, next) = shared.lock().take_ready(Instant::now());
+        let (mut requests, next) = shared.accumulator.lock().take_ready(Instant::now());
         if let Err(error) = shared.add_partitions(&requests).await {
             for request in requests.drain(..) {
                 shared.finish_request(request, Err(again(&error)));
@@ -83,10 +83,10 @@ impl Shared {
     async fn begin_request(&self, outgoing: &mut Outgoing) -> Result<Begun, ClientError> {
         if self.options.idempotent && self.options.acks == Acks::All {
             for sending in &mut outgoing.batches {
-                let numbered = self.lock().number(sending, None);
+                let numbered = self.accumulator.lock().number(sending, None);
                 if !numbered {
                     let fresh = self.identity().await?;
-                    self.lock().number(sending, Some(fresh));
+                    self.accumulator.lock().number(sending, Some(fresh));
                 }
             }
         }
@@ -179,7 +179,7 @@ impl Shared {
         let unasked = self.options.acks == Acks::None && failure.is_none();
         let finished: Vec<Finished> = {
             let now = Instant::now();
-            let mut accumulator = self.lock();
+            let mut accumulator = self.accumulator.lock();
             accumulator.end_request(leader);
             let settled = outgoing.batches.into_iter().filter_map(|sending| {
                 let key = (sending.topic.to_string(), sending.partition);

@@ -123,7 +123,7 @@ impl Producer {
 
     /// The calls that are possible now; `None` without a transactional id.
     pub fn transaction_phase(&self) -> Option<TransactionPhase> {
-        let accumulator = self.shared.lock();
+        let accumulator = self.shared.accumulator.lock();
         accumulator
             .transaction
             .as_ref()
@@ -152,7 +152,7 @@ impl Producer {
         // The cluster may have been upgraded, or the level lowered, since the transaction began.
         let version = shared.transaction_version().await.ok();
         if is_fresh {
-            shared.lock().restart_sequences();
+            shared.accumulator.lock().restart_sequences();
         }
         shared.transaction(|state| {
             if let Some(version) = version {
@@ -182,7 +182,7 @@ impl Shared {
         &self,
         step: impl FnOnce(&mut TransactionState) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        match &mut self.lock().transaction {
+        match &mut self.accumulator.lock().transaction {
             Some(state) => step(state),
             None => Err(ClientError::Broker {
                 what: "transaction".into(),
@@ -196,14 +196,14 @@ impl Shared {
     }
 
     fn note(&self, step: impl FnOnce(&mut TransactionState)) {
-        if let Some(state) = &mut self.lock().transaction {
+        if let Some(state) = &mut self.accumulator.lock().transaction {
             step(state);
         }
     }
 
     /// The version of each request that the open transaction allows.
     fn versions(&self) -> &'static Versions {
-        match &self.lock().transaction {
+        match &self.accumulator.lock().transaction {
             Some(state) if !state.is_implicit() => &EXPLICIT,
             _ => &IMPLICIT,
         }
@@ -221,7 +221,7 @@ impl Shared {
 
     /// The producer id and epoch of all batches, where the producer is transactional.
     pub(super) fn transactional_identity(&self) -> Option<Identity> {
-        let accumulator = self.lock();
+        let accumulator = self.accumulator.lock();
         accumulator.transaction.as_ref()?.identity()
     }
 
@@ -290,7 +290,7 @@ impl Shared {
     /// are queued again after an error that passes.
     pub(super) async fn add_partitions(&self, requests: &[Outgoing]) -> Result<(), ClientError> {
         let missing: BTreeSet<Key> = {
-            let accumulator = self.lock();
+            let accumulator = self.accumulator.lock();
             let Some(state) = &accumulator.transaction else {
                 return Ok(());
             };

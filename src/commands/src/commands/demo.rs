@@ -1,7 +1,7 @@
 //! `strandline demo`: produces real records, waits until they have left the local disk, reads them back and compares.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use strandline_client::{
     list_offsets,
 };
 use strandline_tools::client_options;
+use strandline_types::sync::Mutex;
 use strandline_wire::batch::RecordToWrite;
 use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST};
 
@@ -150,7 +151,7 @@ async fn produce(
     };
     let producer = Producer::new(cluster.clone(), options, move |delivery| {
         if let Err(error) = delivery.result {
-            *failed.lock().expect("no holder panics") = Some(error);
+            *failed.lock() = Some(error);
         }
     });
     let mut rng = StdRng::seed_from_u64(1);
@@ -181,7 +182,7 @@ async fn produce(
     }
     producer.flush().await;
     progress.finish();
-    let failure = failure.lock().expect("no holder panics").take();
+    let failure = failure.lock().take();
     failure.map_or(Ok(digests), Err)
 }
 

@@ -12,7 +12,9 @@ mod ledger;
 mod share;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use strandline_types::sync::{Mutex, MutexGuard};
 
 #[doc(hidden)]
 pub use family::family_of;
@@ -146,7 +148,7 @@ impl GroupMemory {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 }
 

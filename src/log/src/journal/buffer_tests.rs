@@ -45,7 +45,7 @@ impl Directory {
             append(log, batch(records, 1000)).unwrap();
         }
         // No turn ends by time, however slow the machine is.
-        self.journal.lock().began = Instant::now();
+        self.journal.0.lock().began = Instant::now();
         let segments: Vec<_> = self.logs.iter().map(active).collect();
         self.journal.flush(&segments).unwrap();
     }
@@ -105,7 +105,7 @@ fn write_buffers_stay_within_the_limit_of_their_directory() {
         let mut directory = Directory::new(path.path(), partitions, JOURNAL_BYTES);
         let unwritten = (0..30).map(|_| {
             directory.produce(10);
-            directory.journal.lock().settled().unwrap();
+            directory.journal.0.lock().settled().unwrap();
             directory.unwritten_bytes()
         });
         let most = unwritten.max().unwrap();

@@ -141,12 +141,12 @@ fn a_torn_tail_and_the_frames_of_an_earlier_turn_are_no_corruption() {
         if number % 3 == 2 {
             crashed.turn();
         }
-        let [_, name] = crashed.journal.lock().file_names();
+        let [_, name] = crashed.journal.0.lock().file_names();
         let path: PathBuf = crashed.path().join(name);
         let mut before = fs::read(&path).unwrap_or_default();
-        let start = crashed.journal.lock().position as usize;
+        let start = crashed.journal.0.lock().position as usize;
         crashed.write(number % 2, 100 + number as i64);
-        let end = crashed.journal.lock().position as usize;
+        let end = crashed.journal.0.lock().position as usize;
         let after = fs::read(&path).unwrap();
         before.resize(after.len(), 0);
         for border in (start..end).step_by(SECTOR) {

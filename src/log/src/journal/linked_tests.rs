@@ -47,7 +47,7 @@ fn an_append_on_another_file_system_is_flushed_in_its_own_file() {
         for (partition, log) in logs.iter_mut().enumerate() {
             append(log, batch(1, 0)).unwrap();
             // No turn ends by time, however slow the machine is.
-            journal.lock().began = Instant::now();
+            journal.0.lock().began = Instant::now();
             let own = journal.commit(&log.to_flush().0).unwrap();
             assert_eq!(own.is_empty(), partition == 2 && number > 0, "{partition}");
             own.into_iter().for_each(|flush| flush.run().unwrap());

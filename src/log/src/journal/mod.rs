@@ -42,8 +42,10 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+use strandline_types::sync::Mutex;
 
 use crate::durability::FileId;
 use crate::error::{LogError, is_full, same};
@@ -85,14 +87,14 @@ impl FlushJournal {
     /// From now on the journal also names its segments, so that a copy of the directory can replay it. Names need
     /// `strandline.version` 3.
     pub fn name_segments(&mut self) {
-        let mut journal = self.lock();
+        let mut journal = self.0.lock();
         journal.names_segments = true;
     }
 
     /// As [`FlushJournal::name_segments`], and the segments that the journal takes keep small appends in
     /// memory. Their files are complete after [`FlushJournal::write_buffers`] or a flush of their own.
     pub fn buffer_appends(&mut self) {
-        let mut journal = self.lock();
+        let mut journal = self.0.lock();
         // Without names, a copy of the directory could not replay the only copy of a record.
         journal.names_segments = true;
         journal.buffers_appends = true;
@@ -100,7 +102,7 @@ impl FlushJournal {
 
     /// Writes all buffered appends into their segments, without a flush.
     pub fn write_buffers(&self) -> Result<(), LogError> {
-        let buffers = self.lock().buffers.clone();
+        let buffers = self.0.lock().buffers.clone();
         buffers.write_all()
     }
 
@@ -109,32 +111,28 @@ impl FlushJournal {
     /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
     /// that succeeds proves nothing. The exception is [`LogError::postpones_flush`].
     pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-        self.lock().flush(segments)
+        self.0.lock().flush(segments)
     }
 
     /// As [`FlushJournal::flush`], but returns the flushes of the segments that the journal has not
     /// taken. The caller runs them, on any thread.
     pub fn commit(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
-        self.lock().commit(segments)
+        self.0.lock().commit(segments)
     }
 
     /// Makes all segments durable in their own files and removes the journal.
     pub fn clear(&mut self) -> Result<(), LogError> {
-        self.lock().clear()
+        self.0.lock().clear()
     }
 
     /// The age of the oldest bytes that the files may have. A short turn leaves those of a longer one behind it.
     pub fn age(&self) -> Option<Duration> {
-        self.lock().created.map(|created| created.elapsed())
+        self.0.lock().created.map(|created| created.elapsed())
     }
 
     #[cfg(test)]
     pub(crate) fn wait_for_turn(&self) {
-        self.lock().settled().unwrap();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Journal> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().settled().unwrap();
     }
 }
 

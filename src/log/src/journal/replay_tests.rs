@@ -59,7 +59,7 @@ impl Crashed {
 
     pub fn write(&mut self, partition: usize, timestamp: i64) {
         // No turn ends by time, however slow the machine is.
-        self.journal.lock().began = Instant::now();
+        self.journal.0.lock().began = Instant::now();
         let log = &mut self.logs[partition];
         append(log, batch(1, timestamp)).unwrap();
         let (segments, end) = log.to_flush();
@@ -68,8 +68,8 @@ impl Crashed {
     }
 
     pub fn turn(&self) {
-        assert!(self.journal.lock().turn().unwrap());
-        self.journal.lock().settled().unwrap();
+        assert!(self.journal.0.lock().turn().unwrap());
+        self.journal.0.lock().settled().unwrap();
     }
 
     pub fn path(&self) -> &Path {

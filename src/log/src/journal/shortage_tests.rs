@@ -53,7 +53,7 @@ fn a_flush_waits_for_a_file_descriptor_for_either_file_of_the_journal() {
         drop(taken);
         assert!(error.postpones_flush(), "{error}");
         // No turn ends by time, however slow the machine is.
-        crashed.journal.lock().began = Instant::now();
+        crashed.journal.0.lock().began = Instant::now();
         crashed.journal.flush(&segments).unwrap();
         // A copy needs the segment's name, which the postponed frame had too.
         let copy = crashed.copy();

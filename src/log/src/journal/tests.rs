@@ -178,21 +178,21 @@ impl World {
             .map(|at| self.partitions[*at].log.to_flush())
             .collect();
         let segments: Vec<Arc<Segment>> = requests.iter().flat_map(|r| r.0.clone()).collect();
-        let journaled = self.journal.lock().segments.clone().into_values();
+        let journaled = self.journal.0.lock().segments.clone().into_values();
         let journaled = journaled.filter_map(|segment| segment.upgrade());
         let journaled: HashSet<_> = journaled.map(|s| s.log_path.clone()).collect();
-        let generation = self.journal.lock().generation;
+        let generation = self.journal.0.lock().generation;
         // Turns also end by time: by the world's, so that a seed decides and not how busy the machine is.
         let ages = self.random.below(8) == 0;
-        self.journal.lock().began = Instant::now();
+        self.journal.0.lock().began = Instant::now();
         if ages {
-            self.journal.lock().began -= TURN_TIME * 20;
+            self.journal.0.lock().began -= TURN_TIME * 20;
         }
         self.journal.flush(&segments).unwrap();
-        if self.journal.lock().generation != generation {
+        if self.journal.0.lock().generation != generation {
             // The segments were flushed behind what the other file has of them.
             self.turns += 1;
-            self.journal.lock().settled().unwrap();
+            self.journal.0.lock().settled().unwrap();
             for path in journaled.into_iter().filter(|path| path.exists()) {
                 self.disk.insert(path.clone(), fs::read(path).unwrap());
             }
@@ -216,7 +216,7 @@ impl World {
     }
 
     fn in_last_frame(&mut self) -> HashSet<FileId> {
-        let mut journal = self.journal.lock();
+        let mut journal = self.journal.0.lock();
         let frame = journal.frame.bytes();
         let (header, entries) = frame.split_first_chunk::<FRAME_HEADER_BYTES>().unwrap();
         let entries = frame::read_entries(header, entries).unwrap();
@@ -312,7 +312,7 @@ fn with_open_journal() -> (tempfile::TempDir, PathBuf, FlushJournal) {
     let mut log = world.partitions.remove(0).log;
     for number in 0..20 {
         // No turn ends by time, however slow the machine is.
-        world.journal.lock().began = Instant::now();
+        world.journal.0.lock().began = Instant::now();
         append(&mut log, batch(1, number)).unwrap();
         let (segments, end) = log.to_flush();
         world.journal.flush(&segments).unwrap();
@@ -375,8 +375,8 @@ fn a_new_file_with_the_identity_of_a_removed_one_keeps_its_bytes() {
         let (directory, path, journal) = with_open_journal();
         let mut journal = journal;
         for _ in 0..turns {
-            assert!(journal.lock().turn().unwrap());
-            journal.lock().settled().unwrap();
+            assert!(journal.0.lock().turn().unwrap());
+            journal.0.lock().settled().unwrap();
         }
         let parent = directory.path().join("other-0");
         fs::create_dir(&parent).unwrap();
@@ -399,7 +399,7 @@ fn a_torn_frame_brings_back_nothing_of_an_earlier_turn() {
     let journal = &mut world.journal;
     let write = |journal: &mut FlushJournal, log: &mut PartitionLog, timestamp| {
         // No turn ends by time, however slow the machine is.
-        journal.lock().began = Instant::now();
+        journal.0.lock().began = Instant::now();
         append(log, batch(1, timestamp)).unwrap();
         let (segments, end) = log.to_flush();
         journal.flush(&segments).unwrap();
@@ -408,15 +408,15 @@ fn a_torn_frame_brings_back_nothing_of_an_earlier_turn() {
     for timestamp in 0..3 {
         write(journal, &mut log, timestamp);
     }
-    let name = NAMES[(journal.lock().generation % 2) as usize];
+    let name = NAMES[(journal.0.lock().generation % 2) as usize];
     let path = world.directory.path().join(name);
-    let first = journal.lock().position as usize;
+    let first = journal.0.lock().position as usize;
     log.truncate(2).unwrap();
     write(journal, &mut log, 100);
     let before = fs::read(&path).unwrap();
     for timestamp in 101..103 {
-        assert!(journal.lock().turn().unwrap());
-        journal.lock().settled().unwrap();
+        assert!(journal.0.lock().turn().unwrap());
+        journal.0.lock().settled().unwrap();
         write(journal, &mut log, timestamp);
     }
     let wanted = batches(&log);

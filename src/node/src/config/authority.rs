@@ -4,7 +4,6 @@
 //! The value may have several secrets, separated by spaces. The first signs, and all are trusted: that is how one replaces another.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::config::BrokerConfig;
@@ -12,6 +11,7 @@ use strandline_net::LocalHost;
 use strandline_security::authority::Authority;
 use strandline_security::tls::{OWN_AUTHORITY, OWN_CHAIN, OWN_KEY};
 use strandline_types::Secret;
+use strandline_types::sync::Mutex;
 
 use super::endpoint::{endpoints, host_name, is_unspecified};
 use super::{SettingsError, invalid};
@@ -58,7 +58,7 @@ pub(super) fn add_own_certificate(config: &mut BrokerConfig) -> Result<(), Setti
     }
     let hosts = hosts(config);
     let secrets = Secret::new(secrets);
-    let mut kept = MADE.lock().expect("no holder panics");
+    let mut kept = MADE.lock();
     kept.retain(|made| made.at.elapsed() < RENEW);
     let known = kept
         .iter()

@@ -4,8 +4,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use strandline_types::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pool::largest_named;
@@ -30,7 +31,7 @@ impl<K: Eq + Hash> KeyedSlots<K> {
     }
 
     fn slots_of(&self, key: K) -> Arc<Semaphore> {
-        let mut keys = self.lock();
+        let mut keys = self.keys.lock();
         if let Some(slots) = keys.get(&key).and_then(Weak::upgrade) {
             return slots;
         }
@@ -44,10 +45,6 @@ impl<K: Eq + Hash> KeyedSlots<K> {
         let slots = Arc::new(Semaphore::new(self.each));
         keys.insert(key, Arc::downgrade(&slots));
         slots
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<K, Weak<Semaphore>>> {
-        self.keys.lock().expect("no holder panics")
     }
 }
 
@@ -88,7 +85,7 @@ impl FairSlots {
 
     /// The user that holds or awaits the most slots, and their number.
     pub(crate) fn largest_user(&self) -> Option<(String, usize)> {
-        let users = self.users.lock();
+        let users = self.users.keys.lock();
         let counts = users
             .iter()
             .map(|(user, own)| (user.as_str(), own.strong_count()));
@@ -112,7 +109,7 @@ mod tests {
             [true, true, false, true]
         );
         assert!((3..1000).all(|key| take(key).is_some()));
-        assert!(take(1).is_none() && slots.lock().len() < 10);
+        assert!(take(1).is_none() && slots.keys.lock().len() < 10);
         drop(held);
         assert!(take(1).is_some());
     }

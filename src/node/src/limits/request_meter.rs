@@ -2,8 +2,9 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use strandline_types::sync::Mutex;
 
 /// The time that threads have worked on one request. Time in which the request waits is not counted.
 #[derive(Debug, Default)]
@@ -20,9 +21,9 @@ impl RequestMeter {
     pub async fn count<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|context| {
-            self.lock().since = Some(Instant::now());
+            self.0.lock().since = Some(Instant::now());
             let polled = future.as_mut().poll(context);
-            let mut busy = self.lock();
+            let mut busy = self.0.lock();
             busy.before = busy.total();
             busy.since = None;
             polled
@@ -32,11 +33,7 @@ impl RequestMeter {
 
     /// The time so far. The future itself may call this, too.
     pub fn spent(&self) -> Duration {
-        self.lock().total()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Busy> {
-        self.0.lock().expect("no holder panics")
+        self.0.lock().total()
     }
 }
 

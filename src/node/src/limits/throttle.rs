@@ -1,8 +1,9 @@
 //! Replication throttles (`leader.replication.throttled.rate` and its siblings): a move of replicas that would take all of
 //! a network or a disk is slowed down, replicas in sync never are.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use strandline_types::sync::Mutex;
 
 /// The longest wait before a caller asks again.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ impl Throttle {
     /// `i64::MAX` is no limit.
     pub fn set_rate(&self, bytes_per_second: i64) {
         let rate = Some(bytes_per_second.max(0)).filter(|rate| *rate != i64::MAX);
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock();
         if state.bytes_per_second != rate {
             *state = State {
                 bytes_per_second: rate,
@@ -57,7 +58,7 @@ impl Throttle {
 
     /// How long to wait before anything may pass; `None`: nothing holds it up.
     pub fn wait(&self, now: Instant) -> Option<Duration> {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock();
         let rate = state.bytes_per_second? as f64;
         let passed = now.saturating_duration_since(state.at).as_secs_f64();
         state.available = (state.available + passed * rate).min(rate);
@@ -71,7 +72,7 @@ impl Throttle {
 
     /// `bytes` have passed.
     pub fn spend(&self, bytes: usize) {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock();
         if state.bytes_per_second.is_some() {
             state.available -= bytes as f64;
         }

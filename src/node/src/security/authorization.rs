@@ -1,13 +1,14 @@
 //! The authorizer of this broker follows the metadata: entries count as soon as the broker has applied them.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use strandline_metadata::SecurityImage;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_security::authorizer::{Authorizer, AuthorizerConfig};
+use strandline_types::sync::Mutex;
 
 /// The sources that the current authorizer was made from.
 type Sources = (Arc<SecurityImage>, AuthorizerConfig);
@@ -25,7 +26,7 @@ impl Authorization {
     }
 
     pub fn follow(&self, security: &Arc<SecurityImage>, config: &BrokerConfig) {
-        let mut made_from = self.made_from.lock().expect("no holder panics");
+        let mut made_from = self.made_from.lock();
         if !has_authorizer(config) {
             *made_from = None;
             self.current.store(None);

@@ -11,11 +11,12 @@
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::FutureExt;
+use strandline_types::sync::{Mutex, MutexGuard};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -79,7 +80,7 @@ impl Gate {
     }
 
     fn width(&self) -> MutexGuard<'_, usize> {
-        self.width.lock().expect("no holder panics")
+        self.width.lock()
     }
 
     /// Returns a permit, and brings the number of permits as near to `wanted` as the others allow.
@@ -237,9 +238,9 @@ mod tests {
             let steps = steps.clone();
             storm.spawn(async move {
                 let two_steps = |_stream| async move {
-                    steps.lock().unwrap().push("begins");
+                    steps.lock().push("begins");
                     tokio::task::yield_now().await;
-                    steps.lock().unwrap().push("ends");
+                    steps.lock().push("ends");
                     Ok(())
                 };
                 handshakes.run(server, two_steps).await
@@ -247,9 +248,9 @@ mod tests {
         }
         sender.write_all(&[2]).await.unwrap();
         established.read_u8().await.unwrap();
-        assert!(steps.lock().unwrap().len() < STORM / 10);
+        assert!(steps.lock().len() < STORM / 10);
         assert!(storm.join_all().await.iter().all(Result::is_ok));
-        let first_end = steps.lock().unwrap().iter().position(|s| *s == "ends");
+        let first_end = steps.lock().iter().position(|s| *s == "ends");
         assert!(first_end.unwrap() < STORM / 10, "{first_end:?}");
     }
 

@@ -1,13 +1,14 @@
 //! One listener's demands. They follow the configuration, and the files that it names, while connections stay.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::tls::server::{Accepted, NameChanges, ServerTls};
 use strandline_security::tls::{ClientCertificate, TlsError, TlsSource};
 use strandline_security::{Principal, SecurityProtocol, Stream};
+use strandline_types::sync::Mutex;
 use tokio::net::TcpStream;
 
 use super::SaslSettings;
@@ -117,7 +118,7 @@ impl ListenerSecurity {
         let Some(current) = self.tls.load_full() else {
             return;
         };
-        let mut seen = self.seen.lock().expect("no holder panics");
+        let mut seen = self.seen.lock();
         let next = read(&self.name, config).and_then(|source| {
             if seen.as_ref() == Some(&source) {
                 return Ok(None);

@@ -1,10 +1,11 @@
 //! The client at the other end of a connection, as the handlers of its requests see it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use strandline_security::Principal;
+use strandline_types::sync::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -192,13 +193,13 @@ impl Peer {
     /// Begins no request of the client for this long: it has exceeded its quota (KIP-219).
     pub fn mute(&self, wait: Duration) {
         if !wait.is_zero() {
-            let mut until = self.muted_until.lock().expect("no holder panics");
+            let mut until = self.muted_until.lock();
             *until = (*until).max(Some(Instant::now() + wait));
         }
     }
 
     pub async fn wait_while_muted(&self) {
-        let muted = self.muted_until.lock().expect("no holder panics").take();
+        let muted = self.muted_until.lock().take();
         if let Some(until) = muted {
             tokio::time::sleep_until(until.into()).await;
         }

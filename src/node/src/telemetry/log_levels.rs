@@ -4,8 +4,9 @@
 //! process that has installed a subscriber says how a change reaches it; without one (in tests) changes are only noted.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use strandline_types::sync::Mutex;
 use tracing::level_filters::LevelFilter;
 
 pub use super::moved_modules::with_moved_modules;
@@ -51,7 +52,7 @@ fn shared() -> &'static Mutex<Levels> {
 
 /// Begins with the levels of a filter such as `info,openraft=off`; `install` takes a changed one into effect.
 pub fn start(filter: &str, install: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) {
-    let mut levels = shared().lock().expect("no holder panics");
+    let mut levels = shared().lock();
     for directive in filter.split(',').map(str::trim).filter(|d| !d.is_empty()) {
         let (name, level) = match directive.split_once('=') {
             Some(pair) => pair,
@@ -65,7 +66,7 @@ pub fn start(filter: &str, install: impl Fn(&str) -> Result<(), String> + Send +
 
 /// Every logger with its level in effect.
 pub fn levels() -> BTreeMap<String, String> {
-    described(&shared().lock().expect("no holder panics").set)
+    described(&shared().lock().set)
 }
 
 fn described(set: &BTreeMap<String, String>) -> BTreeMap<String, String> {
@@ -123,7 +124,7 @@ pub fn check(changes: &[(String, Option<String>)]) -> Result<(), String> {
 /// Makes changes; they are in effect when this returns.
 pub fn change(changes: Vec<(String, Option<String>)>) -> Result<(), String> {
     check(&changes)?;
-    let mut levels = shared().lock().expect("no holder panics");
+    let mut levels = shared().lock();
     // A former name and the present one are one logger, whose last change counts.
     let present = |name: &str| renamed_to(name).unwrap_or_else(|| name.to_owned());
     let changes: BTreeMap<_, _> = changes

@@ -1,5 +1,10 @@
 //! The counters of a broker.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "released signatures have the standard locks"
+)]
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};

@@ -5,12 +5,13 @@
 //! does not answer.
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use aws_sdk_secretsmanager::Client;
 use aws_sdk_secretsmanager::error::DisplayErrorContext;
 use strandline_types::Secret;
+use strandline_types::sync::Mutex;
 
 /// How long an answer counts.
 const FRESH: Duration = Duration::from_secs(60);
@@ -55,7 +56,7 @@ fn split(place: &str) -> (&str, Option<&str>) {
 
 fn current(name: &str) -> Result<Secret, String> {
     // Held while AWS is asked: whoever wants the same secret waits for the one answer.
-    let mut known = KNOWN.lock().expect("no holder panics");
+    let mut known = KNOWN.lock();
     let before = known.get(name);
     if let Some(before) = before.filter(|known| known.asked.elapsed() < FRESH) {
         return Ok(before.secret.clone());

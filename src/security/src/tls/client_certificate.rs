@@ -1,10 +1,11 @@
 //! The certificate of a connected client. A connection may outlive it: the certificate expires, or its authority revokes it.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
+use strandline_types::sync::Mutex;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 #[derive(Debug)]
@@ -40,8 +41,7 @@ impl ClientCertificate {
         if now.as_secs() > self.not_after {
             return Err("the client's certificate has expired");
         }
-        let checked_by = self.checked_by.lock();
-        let mut checked_by = checked_by.unwrap_or_else(PoisonError::into_inner);
+        let mut checked_by = self.checked_by.lock();
         if std::ptr::addr_eq(checked_by.as_ptr(), Arc::as_ptr(verifier))
             || !verifier.offer_client_auth()
         {

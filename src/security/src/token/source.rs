@@ -1,10 +1,10 @@
 //! How a client gets the token that it shows: from a file that somebody keeps fresh, or for a client's id and secret (RFC 6749, 4.4).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use strandline_types::Secret;
+use strandline_types::sync::Mutex;
 
 use super::place::{Form, Place};
 
@@ -45,10 +45,6 @@ impl TokenSource {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<(Secret, Instant)>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub async fn token(&self) -> Result<Secret, String> {
         let request = &self.request;
         if request.place.is_file() {
@@ -57,7 +53,7 @@ impl TokenSource {
             return Ok(Secret::new(text.trim()));
         }
         let now = Instant::now();
-        let known = self.lock().clone();
+        let known = self.known.lock().clone();
         if let Some((token, until)) = known
             && now < until
         {
@@ -76,7 +72,7 @@ impl TokenSource {
         let token = Secret::new(&granted.access_token);
         let used = Duration::from_secs(u64::from(granted.expires_in) * USED_PERCENT / 100);
         let until = now.checked_add(used).unwrap_or(now);
-        *self.lock() = Some((token.clone(), until));
+        *self.known.lock() = Some((token.clone(), until));
         Ok(token)
     }
 }

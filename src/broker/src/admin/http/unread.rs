@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
@@ -13,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use strandline_node::limits::pool::{Holding, PoolUnit, PoolUsage, largest_user};
 use strandline_node::telemetry::disconnects::{Cause, Disconnect};
+use strandline_types::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Pages;
@@ -59,7 +60,7 @@ impl AsRef<[u8]> for CountedBody {
 
 impl Drop for CountedBody {
     fn drop(&mut self) {
-        self.all.lock().responses.remove(&self.id);
+        self.all.0.lock().responses.remove(&self.id);
     }
 }
 
@@ -71,7 +72,7 @@ impl Pages {
 
 impl UnreadResponses {
     fn usage(&self) -> PoolUsage {
-        let state = self.lock();
+        let state = self.0.lock();
         let holding = |one: &Unread| Holding::new(None, one.place.address().to_string(), one.bytes);
         let holdings: Vec<_> = state.responses.values().map(holding).collect();
         let used = state.responses.values().map(|one| one.bytes).sum();
@@ -100,7 +101,7 @@ impl UnreadResponses {
     }
 
     fn count_body(self: &Arc<Self>, place: Arc<Place>, body: Bytes) -> Bytes {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let id = state.next_id;
         state.next_id += 1;
         let unread = Unread {
@@ -119,10 +120,6 @@ impl UnreadResponses {
         }
         let all = self.clone();
         Bytes::from_owner(CountedBody { all, id, body })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder panics")
     }
 }
 
@@ -176,7 +173,7 @@ mod tests {
         assert!(usage.is_full && usage.used == MAX_UNREAD_BYTES);
         assert!(usage.dominant_user().unwrap().contains(".1"), "{usage:?}");
         drop((scraper, flood));
-        assert!(all.lock().responses.is_empty());
+        assert!(all.0.lock().responses.is_empty());
         let huge = [1; 10].map(|host| respond(&all, host, MAX_UNREAD_BYTES));
         assert_eq!(open(&huge), GUARANTEED_RESPONSES);
     }

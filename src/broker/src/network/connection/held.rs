@@ -61,12 +61,12 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
     use std::time::Duration;
 
     use futures::StreamExt;
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
+    use strandline_types::sync::Mutex;
     use tokio::time::{Instant, sleep, sleep_until};
 
     use super::*;
@@ -107,7 +107,7 @@ mod tests {
         }
         let appended = Mutex::new(Vec::new());
         let begin = |number| {
-            appended.lock().unwrap().push((number, Instant::now()));
+            appended.lock().push((number, Instant::now()));
             std::future::ready(if number == rejected {
                 Err(number)
             } else {

@@ -14,13 +14,14 @@ mod limits;
 mod state;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use strandline_node::limits::memory::Holder;
 use strandline_node::limits::pool::{Holding, PoolUnit, PoolUsage, largest_user};
 use strandline_node::telemetry::disconnects::Disconnect;
+use strandline_types::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +62,7 @@ impl ConnectionTable {
 
     /// The places of clients. Only a full table searches for its largest user.
     pub fn pool_usage(&self, name: &'static str, limit: usize) -> PoolUsage {
-        let state = self.lock();
+        let state = self.state.lock();
         let mut usage = PoolUsage::new(name, PoolUnit::Slots, state.client_count(), limit);
         usage.waiting = state.newcomers.len();
         usage.used_when_full = state.clients_when_full;
@@ -77,10 +78,6 @@ impl ConnectionTable {
             usage.largest_user = largest_user(&holdings.collect::<Vec<_>>());
         }
         usage
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
     }
 }
 
@@ -109,7 +106,7 @@ impl Place {
 
     /// Takes a free place of a client, or that of an idle connection.
     pub fn admit_as_client(&self, limits: Limits) -> Result<(), Full> {
-        let mut state = self.table.lock();
+        let mut state = self.table.state.lock();
         if state.is_client(&self.connection) || self.eviction().is_some() {
             return Ok(());
         }
@@ -132,7 +129,7 @@ impl Place {
 
     /// Takes a free place of a client, or else one of the address that has the most.
     pub fn admit_by_displacing(&self, limit: usize, reason: impl FnOnce() -> Disconnect) {
-        let mut state = self.table.lock();
+        let mut state = self.table.state.lock();
         if state.client_count() >= limit {
             let now = Instant::now();
             state.closed_at = Some(now);
@@ -147,7 +144,7 @@ impl Place {
 
     /// Takes the place of a newcomer. Beyond `limit`, another newcomer is closed.
     pub fn admit_as_newcomer(&self, full: Full, limit: usize) {
-        let mut state = self.table.lock();
+        let mut state = self.table.state.lock();
         if state.newcomers.len() >= limit
             && let Some(other) = state.surplus_newcomer()
         {
@@ -160,7 +157,7 @@ impl Place {
 
     /// Changes to the place of a broker. Returns whether one was free.
     pub fn admit_as_broker(&self, limit: usize) -> bool {
-        let mut state = self.table.lock();
+        let mut state = self.table.state.lock();
         let is_free = state.brokers.len() < limit;
         if is_free {
             state.remove(&self.connection);
@@ -176,7 +173,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.table.lock().remove(&self.connection);
+        self.table.state.lock().remove(&self.connection);
     }
 }
 

@@ -1,11 +1,12 @@
 //! A number of bytes that the process shares. `ledger.rs` decides who gets them next.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use strandline_types::sync::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -83,7 +84,7 @@ fn rounded(bytes: usize) -> usize {
 
 impl Shared {
     fn change<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let result = change(&mut state.ledger);
         let used_bytes = state.ledger.used_bytes();
         self.used_bytes.store(used_bytes, Ordering::Relaxed);
@@ -96,7 +97,7 @@ impl Shared {
     }
 
     fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        read(&self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&self.state.lock())
     }
 }
 

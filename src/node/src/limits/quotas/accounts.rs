@@ -6,10 +6,10 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::quota::{QuotaEntity, QuotaName};
+use strandline_types::sync::Mutex;
 
 use super::account::Account;
 use super::kind::QuotaKind;
@@ -65,7 +65,7 @@ impl Accounts {
         let Some(shard) = self.shards.get(number as usize) else {
             return Duration::ZERO;
         };
-        let mut shard = shard.lock().expect("no holder panics");
+        let mut shard = shard.lock();
         let mut empty = Account::new(charge.rate, Duration::ZERO, now);
         let account = shard.account(owner, charge, now).unwrap_or(&mut empty);
         account.settle(charge.rate, charge.window, now);
@@ -76,9 +76,7 @@ impl Accounts {
     #[cfg(test)]
     fn bytes(&self) -> usize {
         let shards = self.shards.iter();
-        shards
-            .map(|s| s.lock().expect("no holder panics").bytes)
-            .sum()
+        shards.map(|s| s.lock().bytes).sum()
     }
 }
 

@@ -1,7 +1,8 @@
 //! The rate at which a listener, or the whole broker, accepts connections (`max.connection.creation.rate`, KIP-612).
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use strandline_types::sync::Mutex;
 
 use super::account::Account;
 use super::{QuotaWindows, full_windows};
@@ -15,7 +16,7 @@ impl CreationRate {
     pub fn charge(&self, rate: f64, windows: &QuotaWindows) -> Duration {
         let (sample, samples) = windows.clients;
         let (window, now) = (full_windows(sample, samples), Instant::now());
-        let mut account = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut account = self.0.lock();
         let account = account.get_or_insert_with(|| Account::new(rate, window, now));
         account.settle(rate, window, now);
         account.spend(1.0);

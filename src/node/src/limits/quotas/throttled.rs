@@ -1,8 +1,9 @@
 //! How often and how long each user was throttled, for the metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use strandline_types::sync::Mutex;
 
 use super::kind::QuotaKind;
 
@@ -20,7 +21,7 @@ pub struct Throttled(Mutex<(Counters, usize)>);
 
 impl Throttled {
     pub(super) fn note(&self, kind: QuotaKind, user: &str, wait: Duration) {
-        let (counters, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (counters, bytes) = &mut *self.0.lock();
         let mut key = (kind.key(), user.to_owned());
         if !counters.contains_key(&key) {
             let needed = *bytes + COUNTER_BYTES + user.len();
@@ -36,7 +37,7 @@ impl Throttled {
     }
 
     pub fn counters(&self) -> Counters {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.0.clone()
     }
 }

@@ -3,6 +3,11 @@
 //!
 //! A request never waits for this log: lines that find no room are counted, and a later line says how many are missing.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "released signatures have the standard locks"
+)]
+
 mod queue;
 mod target;
 

@@ -15,7 +15,7 @@ mod change;
 mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use strandline_metadata::config::{
     BrokerConfig, DynamicMode, broker_or_listener_def, reason_without_dynamic_effect,
@@ -23,6 +23,7 @@ use strandline_metadata::config::{
 };
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::BrokerId;
+use strandline_types::sync::{Mutex, MutexGuard};
 
 pub use change::SecurityChange;
 
@@ -188,9 +189,7 @@ impl DynamicSecurity {
     }
 
     fn substitutes(&self) -> MutexGuard<'_, Substitutes> {
-        self.substitutes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.substitutes.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! The sessions of console users, in the memory of one broker.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_security::Principal;
 use strandline_security::sasl::Mechanism;
+use strandline_types::sync::Mutex;
 
 /// Beyond a limit, the oldest session ends.
 const MAX_SESSIONS: usize = 4096;
@@ -35,7 +36,7 @@ pub(super) struct Sessions(Mutex<HashMap<u128, ConsoleSession>>);
 
 impl Sessions {
     pub fn begin(&self, session: ConsoleSession) -> u128 {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.retain(|_, known| !known.has_expired());
         let is_own = |known: &ConsoleSession| known.principal == session.principal;
         let has_many = all.values().filter(|known| is_own(known)).count() >= MAX_SESSIONS_OF_USER;
@@ -55,18 +56,15 @@ impl Sessions {
     }
 
     pub fn get(&self, id: u128) -> Option<ConsoleSession> {
-        self.lock()
+        self.0
+            .lock()
             .get(&id)
             .filter(|session| !session.has_expired())
             .cloned()
     }
 
     pub fn end(&self, id: u128) {
-        self.lock().remove(&id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<u128, ConsoleSession>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(&id);
     }
 }
 
