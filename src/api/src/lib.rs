@@ -18,7 +18,6 @@ mod error_codes;
 mod failure;
 mod fetch;
 pub mod fetch_session;
-mod first_produce;
 pub mod forwarding;
 mod groups;
 mod internal_topics;
@@ -34,7 +33,6 @@ mod produce;
 mod quorum;
 mod quotas;
 mod records;
-mod relay;
 mod released;
 pub mod response;
 mod sasl;
@@ -63,6 +61,8 @@ use tracing::Instrument;
 
 use self::access::Rights;
 use self::call::Call;
+#[doc(hidden)]
+pub use self::produce::ConnectionAdmission;
 pub use self::services::Services;
 use self::table::Handler;
 use crate::response::PendingResponse;

@@ -1,8 +1,7 @@
 //! Transactions (KIP-98, KIP-447, KIP-890): requests in Kafka's words to commands of the coordinators, and their replies back.
 //!
-//! [`strandline_services::coordinators::transactions`] has the coordinators at run time. `admission.rs` is the part of Produce.
+//! [`strandline_services::coordinators::transactions`] has the coordinators at run time. `verification.rs` is the part of Produce.
 
-mod admission;
 mod end;
 mod init;
 mod listing;
@@ -10,11 +9,11 @@ mod markers;
 mod offsets;
 mod partitions;
 mod producers;
+mod verification;
 
 use strandline_coordinator::transaction::Reply;
 use strandline_wire::ErrorCode;
 
-pub(super) use admission::admit;
 pub use end::end_txn;
 pub use init::init_producer_id;
 pub use listing::{describe_transactions, list_transactions};
@@ -22,6 +21,7 @@ pub use markers::{marker_results, write_txn_markers};
 pub use offsets::{commit_result, txn_offset_commit};
 pub use partitions::{add_offsets_to_txn, add_partitions_to_txn, refuse_partitions, topic_result};
 pub use producers::describe_producers;
+pub(super) use verification::{VerifiedTransactions, verify_transactions};
 
 use super::Call;
 use strandline_services::coordinators::transactions::home_here;

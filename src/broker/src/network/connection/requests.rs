@@ -3,13 +3,12 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use strandline_api::RequestHandler;
 use strandline_api::response::{Answer, PendingResponse};
-use strandline_node::limits::memory::Slowness;
+use strandline_api::{ConnectionAdmission, RequestHandler};
 use strandline_node::runtime::stop;
 use strandline_node::security::peer::Peer;
 use strandline_node::telemetry::disconnects::{Cause, RequestedApi};
-use strandline_remote::relay::{RelayClient, Ticket};
+use strandline_remote::relay::Ticket;
 use strandline_security::ReadHalf;
 use strandline_wire::ApiId;
 use strandline_wire::frame::RequestFrame;
@@ -36,9 +35,7 @@ struct Requests<'a> {
     peer: Peer,
     login: Box<Login>,
     frames: FrameReader<'a>,
-    relay_client: Option<Box<RelayClient>>,
-    /// Set from the first request that waits for the relay.
-    is_held: bool,
+    admission: ConnectionAdmission,
     /// After a failed authentication: the steps that are left, instead of further frames.
     last: Option<Vec<Step>>,
 }
@@ -80,17 +77,11 @@ impl Requests<'_> {
                 format!("the request header: {error}"),
             ),
         })?;
-        let ticket = self
-            .handler
-            .offer_to_relay(peer, &mut self.relay_client, &mut request);
-        if ticket.is_some() && !std::mem::replace(&mut self.is_held, true) {
-            shared.memory.note_slow(peer.holder(), Slowness::Relayed);
-        }
         let mut peer = peer.clone();
         peer.set_memory_wait(memory_wait);
-        if self.is_held {
-            self.handler.prepay(&mut peer, &request);
-        }
+        let ticket = self
+            .handler
+            .admit_frame(&mut self.admission, &mut peer, &mut request);
         Ok(Some((Step::Request(peer, request, api, in_flight), ticket)))
     }
 
@@ -161,8 +152,7 @@ pub(super) async fn read_requests<'a>(
         frames: FrameReader::new(reader, &shared.memory, peer.holder().clone(), idle),
         peer,
         login,
-        relay_client: None,
-        is_held: false,
+        admission: ConnectionAdmission::default(),
         last: None,
     };
     while let Some((step, ticket)) = requests.next().await? {

@@ -1,8 +1,8 @@
 //! Transactional batches of a Produce request: a leader appends the first batch of a transaction only when its coordinator says that
 //! the partition belongs to it (KIP-890).
 //!
-//! Up to version 11 clients add partitions themselves, and the coordinator is asked whether they have. From version 12 on the question
-//! adds the partition. All partitions of a request share one question.
+//! Up to version 11 clients add partitions themselves, and the coordinator is asked whether they have. From version 12 on the verification
+//! adds the partition. All partitions of a request share one verification.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use strandline_services::coordinators::transactions::{
     VerificationRequest, ask, remote_end_offset,
 };
 
-/// First version whose question adds the partition.
+/// First version whose verification adds the partition.
 const ADDS: i16 = 12;
 /// First version whose clients know `TRANSACTION_ABORTABLE`.
 const KNOWS_ABORTABLE: i16 = 11;
@@ -29,21 +29,21 @@ type Place = (TopicKey, i32);
 
 /// The outcome for the batches of a request.
 #[derive(Default)]
-pub(crate) struct Admission {
-    /// The whole request is refused.
-    pub refused: Option<(ErrorCode, &'static str)>,
+pub(crate) struct VerifiedTransactions {
+    /// The whole request is rejected.
+    pub error: Option<(ErrorCode, &'static str)>,
     places: HashMap<Place, Result<BatchOrigin, ErrorCode>>,
 }
 
-impl Admission {
-    fn refuse(code: ErrorCode, reason: &'static str) -> Self {
+impl VerifiedTransactions {
+    fn reject(code: ErrorCode, reason: &'static str) -> Self {
         Self {
-            refused: Some((code, reason)),
+            error: Some((code, reason)),
             places: HashMap::new(),
         }
     }
 
-    /// The origin of one partition's batch, or why the batch is refused.
+    /// The origin of one partition's batch, or why the batch is rejected.
     pub fn of(&self, topic: &TopicKey, index: i32) -> Result<BatchOrigin, ErrorCode> {
         if self.places.is_empty() {
             return Ok(BatchOrigin::Plain);
@@ -54,7 +54,10 @@ impl Admission {
 }
 
 /// Looks at the transactional batches of a request, and asks their coordinator where that is needed.
-pub(crate) async fn admit(call: &Call, request: &ProduceRequest) -> Admission {
+pub(crate) async fn verify_transactions(
+    call: &Call,
+    request: &ProduceRequest,
+) -> VerifiedTransactions {
     let mut batches = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -66,7 +69,7 @@ pub(crate) async fn admit(call: &Call, request: &ProduceRequest) -> Admission {
         }
     }
     let Some((_, _, first)) = batches.first() else {
-        return Admission::default();
+        return VerifiedTransactions::default();
     };
     let id = request.transactional_id.as_deref();
     let id = id.and_then(|id| std::str::from_utf8(id).ok());
@@ -76,37 +79,37 @@ pub(crate) async fn admit(call: &Call, request: &ProduceRequest) -> Admission {
     };
     let Some(id) = id.filter(may) else {
         let reason = "a transactional batch needs a transactional.id that its client may write to";
-        return Admission::refuse(ErrorCode::TransactionalIdAuthorizationFailed, reason);
+        return VerifiedTransactions::reject(ErrorCode::TransactionalIdAuthorizationFailed, reason);
     };
     let producer = Producer {
         id: first.producer_id,
         epoch: first.producer_epoch,
     };
-    // The coordinator vouches for one epoch. No marker would end a transaction of a higher one.
+    // The coordinator verifies one epoch. No marker would end a transaction of a higher one.
     let mut named = batches
         .iter()
         .map(|(_, _, h)| (h.producer_id, h.producer_epoch));
     if named.any(|pair| pair != (producer.id, producer.epoch)) {
         let reason = "a request holds the batches of one transactional producer in one epoch";
-        return Admission::refuse(ErrorCode::InvalidProducerIdMapping, reason);
+        return VerifiedTransactions::reject(ErrorCode::InvalidProducerIdMapping, reason);
     }
     let adds = call.version >= ADDS;
-    let mut admission = Admission::default();
-    let mut questions = Vec::new();
+    let mut verified = VerifiedTransactions::default();
+    let mut unverified = Vec::new();
     for (topic, index, header) in batches {
         // Partitions that cannot be written to have an error of their own, and join no transaction.
         let partition = match find_led(call, topic, index) {
             Ok(partition) => partition,
             Err(code) => {
-                // This broker may lead by the time of the append, and the batch would then be refused as unverified.
-                admission.places.insert((topic.clone(), index), Err(code));
+                // This broker may lead by the time of the append, and the batch would then be rejected as unverified.
+                verified.places.insert((topic.clone(), index), Err(code));
                 continue;
             }
         };
         let remote_end = || remote_end_offset(&call.services.node, partition.id());
         if partition.transactions.holds_batch(producer, remote_end) {
             let retry = Err(ErrorCode::NotEnoughReplicas);
-            admission.places.insert((topic.clone(), index), retry);
+            verified.places.insert((topic.clone(), index), retry);
             continue;
         }
         if partition.has_open_transaction(header.producer_id, header.producer_epoch) {
@@ -118,36 +121,36 @@ pub(crate) async fn admit(call: &Call, request: &ProduceRequest) -> Admission {
             continue;
         }
         let begun = partition.run_in_memory(move |owned| owned.begin_verification(&header, adds));
-        // A stale epoch is refused when the batch is appended.
+        // A stale epoch is rejected when the batch is appended.
         if let Ok(Ok(Some(number))) = begun.await {
             let place = (topic.clone(), index);
-            questions.push((place, partition.topic_partition.clone(), number));
+            unverified.push((place, partition.topic_partition.clone(), number));
         }
     }
-    if questions.is_empty() {
-        return admission;
+    if unverified.is_empty() {
+        return verified;
     }
     let codes = if adds || call.services.node.verifies_transactions() {
-        let partitions = questions.iter().map(|(_, tp, _)| tp.clone());
-        let question = VerificationRequest {
+        let partitions = unverified.iter().map(|(_, tp, _)| tp.clone());
+        let verification = VerificationRequest {
             transactional_id: id.to_owned(),
             producer,
             partitions: partitions.collect(),
             adds,
         };
-        ask(&call.services.transactions, question).await
+        ask(&call.services.transactions, verification).await
     } else {
-        Ok(vec![ErrorCode::None; questions.len()])
+        Ok(vec![ErrorCode::None; unverified.len()])
     };
-    let codes = codes.unwrap_or_else(|code| vec![code; questions.len()]);
-    for ((place, _, number), code) in questions.into_iter().zip(codes) {
+    let codes = codes.unwrap_or_else(|code| vec![code; unverified.len()]);
+    for ((place, _, number), code) in unverified.into_iter().zip(codes) {
         let origin = match code {
             ErrorCode::None => Ok(BatchOrigin::Verified(number)),
             code => Err(shown(call, code)),
         };
-        admission.places.insert(place, origin);
+        verified.places.insert(place, origin);
     }
-    admission
+    verified
 }
 
 /// The code for the client. One that is retried must not make the client look for another leader.

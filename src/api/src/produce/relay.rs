@@ -77,23 +77,4 @@ impl RequestHandler {
         frame.body = body;
         Some(ticket)
     }
-
-    /// Charges a produce request that may wait for the relay, or behind another one. The connection
-    /// reads on meanwhile, so a charge at the request's beginning would mute it too late.
-    /// `peer` is the request's own copy.
-    pub fn prepay(&self, peer: &mut Peer, frame: &RequestFrame) {
-        if frame.api_key != ApiKey::Produce as i16 {
-            return;
-        }
-        let spender = Spender {
-            user: peer.principal.name(),
-            client_id: frame.client_id_str(),
-        };
-        let quotas = &self.services().quotas;
-        let wait = quotas.spend(QuotaKind::Produce, spender, frame.body.len());
-        // The relay takes no client with a debt, so a first request has none to wait for.
-        peer.begins_to_produce();
-        peer.mute(wait);
-        peer.prepaid_throttle = Some(wait);
-    }
 }
