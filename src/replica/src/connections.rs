@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::{Decodable, Encodable};
+use parking_lot::Mutex;
 use strandline_client::{ClientError, Connection};
 use strandline_node::Node;
 use strandline_node::security::InterBroker;
@@ -52,10 +53,6 @@ impl BrokerConnections {
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, HashMap<BrokerId, Vec<(Connection, Instant)>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sends a request that may be sent twice, and reads its answer.
     pub async fn call<T: Decodable>(
         &self,
@@ -87,7 +84,7 @@ impl BrokerConnections {
     /// An idle connection that has responded just now.
     async fn take(&self, broker: BrokerId) -> Option<Connection> {
         let (mut connection, used_at) = {
-            let mut idle = self.idle();
+            let mut idle = self.idle.lock();
             let kept = idle.get_mut(&broker)?;
             // The other broker warns of any request after the end of a SASL session.
             kept.retain(|(connection, _)| !connection.is_old());
@@ -95,7 +92,7 @@ impl BrokerConnections {
         };
         if used_at.elapsed() > TRUSTED_IDLE {
             // The others are older: one check decides about all.
-            self.idle().remove(&broker);
+            self.idle.lock().remove(&broker);
             self.identify(&mut connection, broker, CHECK_TIMEOUT)
                 .await
                 .ok()?;
@@ -104,7 +101,7 @@ impl BrokerConnections {
     }
 
     fn keep(&self, broker: BrokerId, connection: Connection) {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let kept = idle.entry(broker).or_default();
         if kept.len() < MOST_IDLE {
             kept.push((connection, Instant::now()));

@@ -8,7 +8,7 @@
 //! leader, the other replicas are asked: a successor is one of them, and it knows its own epoch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -16,6 +16,7 @@ use futures::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use parking_lot::Mutex;
 use strandline_metadata::PartitionImage;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
@@ -83,12 +84,8 @@ impl LeadershipCheck {
         }
     }
 
-    fn probed(&self) -> MutexGuard<'_, Probed> {
-        self.probed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn was_probed(&self, claim: &LeaderClaim, since: Instant) -> bool {
-        let known = self.probed().get(&claim.partition.id()).copied();
+        let known = self.probed.lock().get(&claim.partition.id()).copied();
         known.is_some_and(|(epoch, at)| epoch == claim.leader_epoch && at >= since)
     }
 
@@ -222,7 +219,7 @@ async fn ask_replicas(
         .iter()
         .map(|(broker, epochs)| probe(check, *broker, epochs));
     let heard: HashMap<_, _> = join_all(probes).await.into_iter().flatten().collect();
-    let mut probed = check.probed();
+    let mut probed = check.probed.lock();
     probed.retain(|_, (_, at)| at.elapsed() < MAX_LEASE);
     claims.retain(|claim| {
         let id = claim.partition.id();

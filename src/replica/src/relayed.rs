@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use strandline_types::BrokerId;
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
@@ -60,11 +60,11 @@ impl RelayedBodies {
         let keyed = bodies
             .into_iter()
             .map(|(number, body)| ((leader, number), (body, expiry)));
-        self.lock().extend(keyed);
+        self.bodies.lock().extend(keyed);
     }
 
     pub fn expire(&self, now: Instant) {
-        self.lock().retain(|_, (_, expiry)| now < *expiry);
+        self.bodies.lock().retain(|_, (_, expiry)| now < *expiry);
     }
 
     /// Replaces each reference with its batch, and ends before the first whose body is missing.
@@ -80,7 +80,7 @@ impl RelayedBodies {
             && let Some((number, behind)) = behind.split_first_chunk()
         {
             let key = (leader, u64::from_be_bytes(*number));
-            let found = self.lock().remove(&key);
+            let found = self.bodies.lock().remove(&key);
             let whole;
             (whole, rest) = split_at_reference(behind);
             match found {
@@ -96,10 +96,6 @@ impl RelayedBodies {
             }
         }
         resolved.into()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Bodies> {
-        self.bodies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -141,7 +137,7 @@ mod tests {
                 expected,
                 "{mix}"
             );
-            assert!(store.lock().keys().all(|(leader, _)| leader.0 == 2));
+            assert!(store.bodies.lock().keys().all(|(leader, _)| leader.0 == 2));
             for length in 0..response.len() {
                 let torn = store.resolve(BrokerId(1), response[..length].to_vec().into());
                 assert!(torn.len() <= length);

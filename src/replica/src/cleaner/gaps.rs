@@ -1,8 +1,9 @@
 //! Cleans the logs of replicas that wait to get in sync: see `partition/gaps.rs` for the reason. They go before all others.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use strandline_log::{Cleaner, CleaningPlan, LogError, PartitionLog, plan_cleaning_below};
 use strandline_node::runtime::clock::now_ms;
 use tokio::sync::Notify;
@@ -21,12 +22,8 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Arc<Partition>>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn add(&self, partition: &Arc<Partition>) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if !queue.iter().any(|known| known.key() == partition.key()) {
             queue.push_back(partition.clone());
             self.news.notify_one();
@@ -34,7 +31,7 @@ impl Waiting {
     }
 
     pub fn next(&self) -> Option<Arc<Partition>> {
-        self.queue().pop_front()
+        self.queue.lock().pop_front()
     }
 }
 

@@ -14,11 +14,12 @@ mod uploaded;
 
 use std::collections::{HashMap, HashSet};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use parking_lot::Mutex;
 use strandline_log::{
     Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning, plan_cleaning_below,
     plan_removal,
@@ -85,9 +86,7 @@ pub struct Claim<'a> {
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        let claimed = self.cleaning.claimed.lock();
-        let mut claimed = claimed.unwrap_or_else(PoisonError::into_inner);
-        claimed.remove(&self.key);
+        self.cleaning.claimed.lock().remove(&self.key);
     }
 }
 
@@ -115,9 +114,7 @@ impl LogCleaner {
     /// `None` while another one has the claim. The caller tries again with its next pass.
     pub fn claim(&self, partition: &Partition) -> Option<Claim<'_>> {
         let key = partition.key();
-        let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_free = claimed.insert(key);
-        drop(claimed);
+        let is_free = self.claimed.lock().insert(key);
         if is_free {
             Some(Claim {
                 cleaning: self,
@@ -134,20 +131,18 @@ impl LogCleaner {
     }
 
     fn is_left_alone(&self, partition: &Partition) -> bool {
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed.lock();
         failed.retain(|_, at| at.elapsed() < LEFT_ALONE);
         failed.contains_key(&partition.key())
     }
 
     fn leave_alone(&self, partition: &Partition) {
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        failed.insert(partition.key(), Instant::now());
+        self.failed.lock().insert(partition.key(), Instant::now());
     }
 
     /// Logs whose cleaning has failed a while ago.
     pub fn uncleanable(&self) -> usize {
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        failed.len()
+        self.failed.lock().len()
     }
 }
 

@@ -5,7 +5,6 @@
 //! request runs beside the fetches, and only its own partition waits for it.
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,11 +12,12 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 use strandline_wire::ErrorCode;
+use thiserror::Error;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::FetcherParts;
-use crate::partition::{Partition, PartitionManager};
-use crate::peer::PeerRequest;
+use crate::partition::{Partition, PartitionError, PartitionManager};
+use crate::peer::{PeerError, PeerRequest};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// For each leader.
@@ -95,11 +95,19 @@ impl ProducerComparisons {
     }
 }
 
+#[derive(Debug, Error)]
+enum ComparisonError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Leader(#[from] PeerError),
+}
+
 async fn compare(
     parts: &FetcherParts,
     leader: BrokerId,
     partition: &Partition,
-) -> Result<(), Box<dyn Error + Send + Sync>> {
+) -> Result<(), ComparisonError> {
     let epoch = partition.leader_epoch();
     let before = partition.run(|owned| (owned.log().cuts(), owned.log().high_watermark()));
     let (cuts, committed) = before.await?;

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     /// The result for batches of one record, by offset and epoch, behind a log that ends at 10 in epoch 2. Epoch 5 leads.
-    fn scan(batches: &[(Offset, i32)]) -> Result<Option<i32>, String> {
+    fn scan(batches: &[(Offset, i32)]) -> Result<Option<i32>, FollowError> {
         let mut records = Vec::new();
         for (offset, epoch) in batches {
             let mut builder = BatchBuilder::new(Compression::None);
@@ -144,18 +144,16 @@ mod tests {
             records.extend(&batch[16..]);
         }
         let found = last_epoch_behind_gap(&records, (Some(LeaderEpoch(2)), 10), LeaderEpoch(5));
-        found
-            .map(|epoch| epoch.map(|epoch| epoch.0))
-            .map_err(|e| e.to_string())
+        found.map(|epoch| epoch.map(|epoch| epoch.0))
     }
 
     #[test]
     fn the_leader_is_asked_only_where_an_epoch_began_in_a_gap() {
-        assert_eq!(scan(&[]), Ok(None));
-        assert_eq!(scan(&[(10, 2), (11, 3), (12, 5)]), Ok(None));
-        assert_eq!(scan(&[(15, 2), (16, 3), (30, 3)]), Ok(None));
-        assert_eq!(scan(&[(11, 3)]), Ok(Some(3)));
-        assert_eq!(scan(&[(11, 3), (20, 4), (21, 5)]), Ok(Some(4)));
+        assert_eq!(scan(&[]).unwrap(), None);
+        assert_eq!(scan(&[(10, 2), (11, 3), (12, 5)]).unwrap(), None);
+        assert_eq!(scan(&[(15, 2), (16, 3), (30, 3)]).unwrap(), None);
+        assert_eq!(scan(&[(11, 3)]).unwrap(), Some(3));
+        assert_eq!(scan(&[(11, 3), (20, 4), (21, 5)]).unwrap(), Some(4));
     }
 
     #[test]

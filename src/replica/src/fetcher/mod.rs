@@ -28,8 +28,9 @@ mod tasks;
 mod truncation;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_types::BrokerId;
 use tokio::sync::watch;
@@ -119,7 +120,7 @@ impl ReplicaFetchers {
                 wanted.entry(leader).or_default().push(partition);
             }
         }
-        let mut running = self.running.lock().expect("no holder panics");
+        let mut running = self.running.lock();
         running.retain(|leader, fetcher| {
             let stays = wanted.contains_key(leader);
             if !stays {
@@ -172,7 +173,7 @@ impl ReplicaFetchers {
 
     pub async fn shutdown(&self) {
         let stopped: Vec<Running> = {
-            let mut running = self.running.lock().expect("no holder panics");
+            let mut running = self.running.lock();
             running.drain().map(|(_, fetcher)| fetcher).collect()
         };
         for fetcher in &stopped {

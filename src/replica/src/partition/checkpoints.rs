@@ -318,7 +318,7 @@ impl PartitionManager {
     }
 
     fn failed_in(&self, log_dir: usize) -> Vec<TopicPartition> {
-        let failed = self.failed.lock().expect("no holder panics");
+        let failed = self.failed.lock();
         let here = failed
             .values()
             .filter(|f| f.directories.iter().any(|(index, _)| *index == log_dir));

@@ -4,9 +4,9 @@
 //! counts only while the cold tier lasts. Otherwise a later round would remove a tombstone and leave its value.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_log::DeleteHorizons;
 use strandline_types::Offset;
 
@@ -31,7 +31,7 @@ pub struct CleanedOffsets {
     /// Up to where another replica waits for this one to clean; 0 if none does.
     requested: AtomicI64,
     /// Of the whole clean part; `None` until a round or a scan has found them.
-    horizons: Mutex<Option<DeleteHorizons>>,
+    horizons: std::sync::Mutex<Option<DeleteHorizons>>,
     /// The recent rounds over the whole log: the end of each, and the first dirty offset before it.
     rounds: Mutex<Vec<(Instant, Offset)>>,
     replaced_at: Mutex<Option<Instant>>,
@@ -43,7 +43,7 @@ impl Default for CleanedOffsets {
             whole: AtomicI64::new(-1),
             behind_copies: AtomicI64::new(-1),
             requested: AtomicI64::new(0),
-            horizons: Mutex::default(),
+            horizons: std::sync::Mutex::default(),
             rounds: Mutex::default(),
             replaced_at: Mutex::default(),
         }
@@ -69,7 +69,7 @@ impl CleanedOffsets {
     /// As [`Self::set`], for a round that has just ended.
     pub(crate) fn note_round(&self, reach: Reach, offset: Offset, now: Instant) {
         let before = self.get(Reach::Whole).unwrap_or(0);
-        let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rounds = self.rounds.lock();
         if reach == Reach::Whole && offset > before {
             rounds.push((now, before));
         }
@@ -92,7 +92,7 @@ impl CleanedOffsets {
 
     /// The first dirty offset of the whole log as it was `age` ago. Earlier processes count as older.
     pub(crate) fn as_of(&self, age: Duration, now: Instant) -> Offset {
-        let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rounds = self.rounds.lock();
         rounds.retain(|(ended, _)| now.duration_since(*ended) < age);
         let present = self.get(Reach::Whole).unwrap_or(0);
         rounds
@@ -102,23 +102,19 @@ impl CleanedOffsets {
     }
 
     pub(crate) fn note_replacement(&self) {
-        *self
-            .replaced_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.replaced_at.lock() = Some(Instant::now());
     }
 
     /// Whether a round has replaced segments.
     pub fn has_replaced_since(&self, time: Instant) -> bool {
-        *self
-            .replaced_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            >= Some(time)
+        *self.replaced_at.lock() >= Some(time)
     }
 
-    pub fn horizons(&self) -> MutexGuard<'_, Option<DeleteHorizons>> {
-        self.horizons.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The released signature fixes the type of this lock.
+    pub fn horizons(&self) -> std::sync::MutexGuard<'_, Option<DeleteHorizons>> {
+        self.horizons
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Asks the log cleaner for a round up to `offset` at its next look.
@@ -163,7 +159,7 @@ mod tests {
                 (exact - 150..=exact).contains(&found),
                 "{found} at {second}"
             );
-            assert!(cleaned.rounds.lock().unwrap().len() <= MAX_ROUNDS);
+            assert!(cleaned.rounds.lock().len() <= MAX_ROUNDS);
         }
     }
 }

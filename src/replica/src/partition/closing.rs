@@ -4,8 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use strandline_log::{Segment, flush_segments};
+use strandline_log::{LogError, Segment, flush_segments};
 use strandline_types::Offset;
+use thiserror::Error;
+use tokio::task::JoinError;
 
 use super::handle::Partition;
 use super::table::PartitionManager;
@@ -15,6 +17,15 @@ struct Closing {
     partition: Arc<Partition>,
     segments: Vec<Arc<Segment>>,
     end_offset: Offset,
+}
+
+/// Why the logs of a directory were not flushed.
+#[derive(Debug, Error)]
+enum FlushError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Task(JoinError),
 }
 
 impl PartitionManager {
@@ -65,9 +76,8 @@ impl PartitionManager {
                 // The journal must stay: a later flush may succeed without writing the pages.
                 self.log_dirs.health.flush_failed(index, error);
             }
-            let flushed = flushed.map_err(|error| error.to_string());
-            if let Err(error) = flushed.and_then(|result| result.map_err(|error| error.to_string()))
-            {
+            let flushed = flushed.map_err(FlushError::Task);
+            if let Err(error) = flushed.and_then(|result| Ok(result?)) {
                 tracing::error!(%error, "the logs of a directory were not closed cleanly");
                 failed.insert(index);
                 continue;

@@ -5,8 +5,9 @@
 //! others wait for two flushes. So a commit waits briefly for as many requests as were in flight
 //! before. With one request in flight, a commit never waits.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// A slow commit does not make the next one wait longer than this.
 const LONGEST_LINGER: Duration = Duration::from_millis(1);
@@ -55,7 +56,7 @@ impl<Request> CommitQueue<Request> {
     }
 
     pub fn push(&self, request: Request) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.requests.push(request);
         let is_complete = state.requests.len() == state.awaited;
         drop(state);
@@ -65,42 +66,37 @@ impl<Request> CommitQueue<Request> {
     }
 
     pub fn len(&self) -> usize {
-        self.lock().requests.len()
+        self.state.lock().requests.len()
     }
 
     /// The receiver ends after the requests in the queue.
     pub fn close(&self) {
-        self.lock().is_closed = true;
+        self.state.lock().is_closed = true;
         self.arrived.notify_one();
     }
 
     /// The requests of the next commit: none if none arrives within `idle`. `None` at the end.
     pub fn take(&self, group: ExpectedGroup, idle: Duration) -> Option<Vec<Request>> {
-        let mut state = self.wait_for(self.lock(), 1, idle);
+        let mut state = self.state.lock();
+        self.wait_for(&mut state, 1, idle);
         if state.requests.is_empty() {
             return (!state.is_closed).then(Vec::new);
         }
-        state = self.wait_for(state, group.requests, group.linger);
+        self.wait_for(&mut state, group.requests, group.linger);
         Some(std::mem::take(&mut state.requests))
     }
 
-    fn wait_for<'a>(
+    fn wait_for(
         &self,
-        mut state: MutexGuard<'a, State<Request>>,
+        state: &mut MutexGuard<'_, State<Request>>,
         requests: usize,
         timeout: Duration,
-    ) -> MutexGuard<'a, State<Request>> {
+    ) {
         state.awaited = requests;
         let waits =
             |state: &mut State<Request>| state.requests.len() < requests && !state.is_closed;
-        let woken = self.arrived.wait_timeout_while(state, timeout, waits);
-        let (mut state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        self.arrived.wait_while_for(state, waits, timeout);
         state.awaited = 0;
-        state
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<Request>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -125,7 +121,7 @@ mod tests {
         std::thread::scope(|scope| {
             let taken = scope.spawn(|| queue.take(patient(3), NEVER));
             queue.push(1);
-            while queue.lock().awaited != 3 {
+            while queue.state.lock().awaited != 3 {
                 std::thread::yield_now();
             }
             queue.push(2);

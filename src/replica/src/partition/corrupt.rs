@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use strandline_types::{BrokerId, Offset, TopicPartition};
 
 use super::Partition;
@@ -13,15 +13,11 @@ pub struct CorruptSegments(Mutex<BTreeMap<PathBuf, TopicPartition>>);
 
 impl CorruptSegments {
     pub fn all(&self) -> BTreeMap<PathBuf, TopicPartition> {
-        self.lock().clone()
+        self.0.lock().clone()
     }
 
     pub fn forget(&self, path: &Path) {
-        self.lock().remove(path);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, TopicPartition>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(path);
     }
 }
 
@@ -29,7 +25,7 @@ impl Partition {
     /// Notes that a follower gets the records at `offset`. Returns whether it got them last time too, and
     /// so may have rejected them.
     pub fn note_sent(&self, follower: BrokerId, offset: Offset) -> bool {
-        let mut sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sent = self.sent.lock();
         if let Some((_, last)) = sent.iter_mut().find(|(id, _)| *id == follower) {
             return std::mem::replace(last, offset) == offset;
         }
@@ -41,6 +37,7 @@ impl Partition {
     pub fn report_corrupt(&self, path: &Path) {
         self.health
             .corrupt
+            .0
             .lock()
             .insert(path.to_owned(), self.topic_partition.clone());
     }

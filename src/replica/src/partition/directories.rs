@@ -80,7 +80,7 @@ impl PartitionManager {
     /// Decides over every directory that was found at start, and renames those that are not to be opened. Only the first
     /// image finds any. Blocks.
     pub(super) fn claim_found(&self, image: &ClusterImage, broker: &BrokerConfig) {
-        let unclaimed = std::mem::take(&mut *self.unclaimed.lock().expect("no holder panics"));
+        let unclaimed = std::mem::take(&mut *self.unclaimed.lock());
         if unclaimed.is_empty() {
             return;
         }
@@ -137,7 +137,7 @@ impl PartitionManager {
             topic_id,
             partition: tp.partition,
         });
-        let mut claimed = self.claimed.lock().expect("no holder panics");
+        let mut claimed = self.claimed.lock();
         let (mut moved, mut left) = (Vec::new(), Vec::new());
         for (found, action) in located.iter().zip(actions) {
             let (path, log_dir) = (&found.directory.path, found.log_dir);
@@ -223,8 +223,7 @@ impl PartitionManager {
 
     /// Where a replica that is not here yet is to be.
     pub fn prefer_log_dir(&self, tp: TopicPartition, index: usize) {
-        let mut preferred = self.preferred.lock().expect("no holder panics");
-        preferred.insert(tp, index);
+        self.preferred.lock().insert(tp, index);
     }
 
     /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved topics. Blocks.

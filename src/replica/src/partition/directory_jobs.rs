@@ -97,7 +97,9 @@ impl PartitionManager {
                 || self.late_jobs.has(name)
                 || self.is_in_hung_checkpoint(name)
         });
-        self.postponed().extend(blocked.map(|wanted| wanted.id()));
+        self.postponed
+            .lock()
+            .extend(blocked.map(|wanted| wanted.id()));
         let groups = by_directory(to_open, |wanted| wanted.log_dir);
         let jobs = groups.into_iter().map(|(log_dir, new)| async move {
             let ids: Vec<_> = new.iter().map(ToOpen::id).collect();
@@ -110,7 +112,7 @@ impl PartitionManager {
             let job = async move { manager.open_all(new, &broker).await };
             let opened = self.run_job(log_dir, names, job.boxed()).await;
             if opened.is_none() {
-                self.postponed().extend(ids);
+                self.postponed.lock().extend(ids);
             }
             opened.unwrap_or_default()
         });

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use strandline_log::LogDir;
 use strandline_metadata::ClusterImage;
@@ -23,38 +23,28 @@ pub(super) struct FailedReplica {
 
 impl PartitionManager {
     pub(super) fn fail(&self, id: TopicIdPartition, replica: FailedReplica) {
-        self.postponed().remove(&id);
-        let mut failed = self.failed.lock().expect("no holder panics");
-        failed.insert(id, replica);
-    }
-
-    pub(super) fn postponed(&self) -> MutexGuard<'_, HashSet<TopicIdPartition>> {
-        self.postponed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.postponed.lock().remove(&id);
+        self.failed.lock().insert(id, replica);
     }
 
     /// Whether the current image should be applied again in a while.
     pub fn has_postponed(&self) -> bool {
-        !(self.updates.is_empty() && self.late_jobs.is_empty() && self.postponed().is_empty())
+        !(self.updates.is_empty() && self.late_jobs.is_empty() && self.postponed.lock().is_empty())
     }
 
     pub(super) fn has_failed(&self, id: &TopicIdPartition) -> bool {
-        self.failed
-            .lock()
-            .expect("no holder panics")
-            .contains_key(id)
+        self.failed.lock().contains_key(id)
     }
 
     /// How many replicas failed to open, or wait to be created.
     pub fn failed_count(&self) -> usize {
-        let postponed = self.postponed().len();
-        postponed + self.failed.lock().expect("no holder panics").len()
+        let postponed = self.postponed.lock().len();
+        postponed + self.failed.lock().len()
     }
 
     /// The directories of failed replicas, with the indexes of their log directories.
     pub(super) fn failed_directories(&self) -> Vec<(usize, PathBuf)> {
-        let failed = self.failed.lock().expect("no holder panics");
+        let failed = self.failed.lock();
         let all = failed.values().flat_map(|f| f.directories.iter());
         all.cloned().collect()
     }
@@ -66,13 +56,8 @@ impl PartitionManager {
             let state = image.partition(*id);
             state.is_some_and(|s| s.replicas.contains(&self.node_id))
         };
-        self.postponed().retain(wanted);
-        let unwanted: Vec<_> = self
-            .failed
-            .lock()
-            .expect("no holder panics")
-            .extract_if(|id, _| !wanted(id))
-            .collect();
+        self.postponed.lock().retain(wanted);
+        let unwanted: Vec<_> = self.failed.lock().extract_if(|id, _| !wanted(id)).collect();
         for (id, replica) in unwanted {
             for (log_dir, path) in replica.directories {
                 let manager = self.clone();

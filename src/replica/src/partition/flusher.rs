@@ -5,11 +5,12 @@
 //! most one request in either, so its results arrive in order.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_replication::machine::{Flush, FlushResult};
@@ -149,13 +150,13 @@ impl Flusher {
     }
 
     pub(super) fn sender(&self) -> Option<FlushQueue> {
-        self.queue.lock().expect("no holder panics").clone()
+        self.queue.lock().clone()
     }
 
     /// Ends the threads, once the partitions that could ask for a flush are gone. Blocks.
     pub fn stop(&self) {
-        drop(self.queue.lock().expect("no holder panics").take());
-        if let Some(thread) = self.thread.lock().expect("no holder panics").take() {
+        drop(self.queue.lock().take());
+        if let Some(thread) = self.thread.lock().take() {
             let _ = thread.join();
         }
     }

@@ -5,9 +5,9 @@
 //! caught up when it fetches from the high watermark; this fetch waits for the log cleaner, for [`LONGEST_WAIT`] at the most,
 //! because a second copy is worth more than a history without gaps (ADR 59).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_types::Offset;
 use strandline_wire::batch::split_batches;
 
@@ -43,13 +43,9 @@ pub enum Wait {
 }
 
 impl Gaps {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes that the log has gaps, or will have them in a moment. Returns whether that is new.
     pub fn open(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let is_new = *state == State::None;
         if is_new {
             *state = State::Open {
@@ -61,12 +57,12 @@ impl Gaps {
     }
 
     pub fn are_open(&self) -> bool {
-        matches!(*self.state(), State::Open { .. })
+        matches!(*self.0.lock(), State::Open { .. })
     }
 
     /// Notes the leader's high watermark.
     pub fn leader_has(&self, high_watermark: Offset) {
-        if let State::Open { committed_end, .. } = &mut *self.state() {
+        if let State::Open { committed_end, .. } = &mut *self.0.lock() {
             *committed_end = high_watermark;
         }
     }
@@ -78,7 +74,7 @@ impl Gaps {
         is_in_sync: impl FnOnce() -> bool,
         now: Instant,
     ) -> Wait {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if *state != State::None && is_in_sync() {
             *state = State::None;
         }
@@ -98,7 +94,7 @@ impl Gaps {
 
     /// The log cleaner has closed all gaps, or cannot.
     pub fn close(&self) {
-        *self.state() = State::None;
+        *self.0.lock() = State::None;
     }
 
     /// The rest of the gaps lies behind a transaction whose end the replica must fetch first.

@@ -1,10 +1,11 @@
 //! The handle by which the rest of the broker uses a partition: its published view, role and state.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use strandline_coordinator::Producer;
 use strandline_log::{AppendError, AppendInfo, EpochCheckpoint, LogError, LogView};
 use strandline_metadata::config::TopicConfig;
@@ -142,7 +143,7 @@ pub struct Partition {
     config: ArcSwap<TopicConfig>,
     role: ArcSwap<Role>,
     /// A role of an earlier epoch is void. The lock orders the changes of `role`.
-    fence: parking_lot::Mutex<LeaderEpoch>,
+    fence: Mutex<LeaderEpoch>,
     offline: AtomicBool,
     pub(super) taking_over: AtomicBool,
     pub(super) mailbox: Mailbox,
@@ -241,7 +242,7 @@ impl Partition {
 
     /// The move to another directory that is under way.
     pub fn moving(&self) -> Option<Arc<Move>> {
-        self.moving.lock().expect("no holder panics").clone()
+        self.moving.lock().clone()
     }
 
     /// Unique in this process: a partition that was deleted and created again has another one, and messages to the first
@@ -252,7 +253,7 @@ impl Partition {
 
     /// The picture that the owner published last.
     pub fn view(&self) -> Arc<LogView> {
-        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.view.read())
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {
@@ -447,10 +448,7 @@ impl Partition {
         self.cleaned.truncate(view.log_end_offset);
         let now = Arc::new(view);
         // The old view may close files, so it is dropped after the lock is released.
-        let before = std::mem::replace(
-            &mut *self.view.write().unwrap_or_else(PoisonError::into_inner),
-            now.clone(),
-        );
+        let before = std::mem::replace(&mut *self.view.write(), now.clone());
         let committed = now.high_watermark > before.high_watermark
             || now.log_start_offset > before.log_start_offset;
         let appended = now.log_end_offset > before.log_end_offset;
@@ -483,7 +481,7 @@ impl Partition {
     #[expect(clippy::unused_async, reason = "the signature is released")]
     pub async fn note_replica_fetch(&self, fetch: ReplicaFetch, now: MonotonicMs) {
         {
-            let mut noted = self.noted.lock().expect("no holder panics");
+            let mut noted = self.noted.lock();
             match noted.iter_mut().find(|(f, _)| f.replica == fetch.replica) {
                 Some((f, at)) if fetch.repeats(f) && now.ms_since(*at) < NOTE_AGAIN_MS => return,
                 Some(known) => *known = (fetch, now),

@@ -7,9 +7,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use strandline_log::{DiskSpace, LogDir, LogError};
 use strandline_types::TopicPartition;
@@ -82,13 +83,6 @@ struct Directory {
     corrupt_journals: Mutex<Vec<PathBuf>>,
 }
 
-impl Directory {
-    fn corrupt_journals(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        let journals = self.corrupt_journals.lock();
-        journals.unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Health {
     pub(super) fn new(dirs: &[LogDir]) -> Arc<Self> {
         let directories = dirs.iter().map(|dir| Directory {
@@ -129,7 +123,7 @@ impl Health {
     /// Why a directory has failed.
     pub fn failure(&self, index: usize) -> Option<String> {
         let directory = self.directories.get(index)?;
-        directory.failure.lock().expect("no holder panics").clone()
+        directory.failure.lock().clone()
     }
 
     /// The files of corrupt flush journals that no operator has removed yet.
@@ -137,7 +131,7 @@ impl Health {
     pub fn corrupt_journals(&self) -> Vec<PathBuf> {
         let directories = self.directories.iter();
         directories
-            .flat_map(|d| d.corrupt_journals().clone())
+            .flat_map(|d| d.corrupt_journals.lock().clone())
             .collect()
     }
 
@@ -234,9 +228,9 @@ impl Health {
             self.note_failed(directory, &format!("{}: {error}", dir.path.display()));
             return;
         }
-        let mut journals = directory.corrupt_journals().clone();
+        let mut journals = directory.corrupt_journals.lock().clone();
         journals.retain(|path| path.try_exists().unwrap_or(true));
-        *directory.corrupt_journals() = journals;
+        *directory.corrupt_journals.lock() = journals;
         if directory.other_disks.look() {
             self.changed.notify_one();
         }
@@ -256,7 +250,7 @@ impl Health {
         if directory.failed.swap(true, Ordering::AcqRel) {
             return;
         }
-        *directory.failure.lock().expect("no holder panics") = Some(reason.to_owned());
+        *directory.failure.lock() = Some(reason.to_owned());
         tracing::error!(directory = %directory.path.display(), error = reason, "the log directory has failed; its replicas are offline until the next start");
         self.changed.notify_one();
     }

@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_metadata::CommandExtension;
 use strandline_node::Node;
 use strandline_node::tasks::Task;
@@ -49,22 +50,18 @@ struct ActivationState {
 }
 
 impl Activations {
-    fn lock(&self) -> MutexGuard<'_, ActivationState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether an attempt has ended in time.
     async fn request(&self, partition: TopicPartition, deadline: tokio::time::Instant) -> bool {
         let ended = self.ended.notified();
-        self.lock().wanted.insert(partition);
+        self.state.lock().wanted.insert(partition);
         self.requested.notify_one();
-        let timed_out = self.lock().timed_out;
+        let timed_out = self.state.lock().timed_out;
         if timed_out.is_some_and(|at| at.elapsed() < FAILURE_LASTS) {
             return false;
         }
         let has_ended = tokio::time::timeout_at(deadline, ended).await.is_ok();
         if !has_ended {
-            self.lock().timed_out = Some(Instant::now());
+            self.state.lock().timed_out = Some(Instant::now());
         }
         has_ended
     }
@@ -149,7 +146,7 @@ impl PartitionActivation {
     /// Each partition comes with its state.
     fn take_wanted(&mut self) -> Vec<(Arc<Partition>, u64)> {
         let manager = &self.partitions;
-        let wanted = std::mem::take(&mut manager.activations.lock().wanted);
+        let wanted = std::mem::take(&mut manager.activations.state.lock().wanted);
         let is_close = self.last_end.elapsed() < CLOSE_SUCCESSION;
         self.successive = if is_close { self.successive + 1 } else { 0 };
         let mut all: Vec<_> = wanted
@@ -189,7 +186,7 @@ impl Task for PartitionActivation {
                 // After a later mark, the append asks again.
                 let _ = partition.idleness.change(state, ACTIVE);
             }
-            activations.lock().timed_out = None;
+            activations.state.lock().timed_out = None;
         }
         self.last_end = Instant::now();
         activations.ended.notify_waiters();

@@ -10,9 +10,10 @@
 //! until they have been in sync with a leader or have passed their `probation`. A checkpoint of their own lists them meanwhile.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use strandline_metadata::PartitionImage;
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
 
@@ -69,51 +70,45 @@ impl LostRecords {
         self.is_suspect.load(Ordering::Acquire)
     }
 
-    fn comparison(&self) -> MutexGuard<'_, Option<Comparison>> {
-        let comparison = self.comparison.lock();
-        comparison.unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn begin_comparison(&self, awaited: Vec<BrokerId>) {
         let ends = BTreeMap::new();
-        *self.comparison() = Some(Comparison { ends, awaited });
+        *self.comparison.lock() = Some(Comparison { ends, awaited });
     }
 
     pub fn end_comparison(&self) {
-        *self.comparison() = None;
+        *self.comparison.lock() = None;
     }
 
     /// `None` outside a probation.
     pub fn awaited(&self) -> Option<Vec<BrokerId>> {
-        Some(self.comparison().as_ref()?.awaited.clone())
+        Some(self.comparison.lock().as_ref()?.awaited.clone())
     }
 
     pub fn note_awaited(&self, awaited: Vec<BrokerId>) {
-        if let Some(comparison) = &mut *self.comparison() {
+        if let Some(comparison) = &mut *self.comparison.lock() {
             comparison.awaited = awaited;
         }
     }
 
     pub fn note_end(&self, follower: BrokerId, leader_epoch: LeaderEpoch, end: LogEnd) {
-        if let Some(comparison) = &mut *self.comparison() {
+        if let Some(comparison) = &mut *self.comparison.lock() {
             comparison.ends.insert(follower, (leader_epoch, end));
         }
     }
 
     pub fn end_of(&self, follower: BrokerId, leader_epoch: LeaderEpoch) -> Option<LogEnd> {
-        let (noted_in, end) = *self.comparison().as_ref()?.ends.get(&follower)?;
+        let (noted_in, end) = *self.comparison.lock().as_ref()?.ends.get(&follower)?;
         (noted_in == leader_epoch).then_some(end)
     }
 
     pub fn note_election(&self, state: &Arc<PartitionImage>) {
         if self.is_suspect() {
-            *self.election.lock().unwrap_or_else(PoisonError::into_inner) = Some(state.clone());
+            *self.election.lock() = Some(state.clone());
         }
     }
 
     pub fn election(&self) -> Option<Arc<PartitionImage>> {
-        let election = self.election.lock();
-        election.unwrap_or_else(PoisonError::into_inner).clone()
+        self.election.lock().clone()
     }
 
     pub fn resign(&self) {

@@ -123,7 +123,7 @@ async fn a_late_epoch_of_the_same_leader_keeps_the_order_of_appends() {
     let mut node = Node::new();
     node.apply(create(1)).await;
     let partition = node.get().unwrap();
-    let image = node.manager.last.lock().unwrap().clone().unwrap().0;
+    let image = node.manager.last.lock().clone().unwrap().0;
     let mut leadership = leadership_of(&image, image.partition(partition.id()).unwrap());
     leadership.leader_epoch.0 += 1;
     let hung = hang(&partition);

@@ -6,8 +6,8 @@
 //! markers that might do this, until `transactions::hanging` has checked the open transaction.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use strandline_coordinator::{Producer, ProducerMarker};
 use strandline_log::ProducerState;
 use strandline_node::runtime::clock::monotonic;
@@ -74,7 +74,7 @@ pub struct OpenTransactions(Mutex<Table>);
 impl OpenTransactions {
     /// Begins a leadership with the transactions that are open in the log.
     pub(super) fn inherit(&self, producers: &ProducerState) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.by_producer.clear();
         for active in producers.active() {
             let first_offset = active.current_transaction_first_offset;
@@ -88,7 +88,7 @@ impl OpenTransactions {
     /// Notes a transactional batch or a marker that was appended.
     pub(super) fn note(&self, header: &BatchHeader) {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         if header.is_control() {
             table.by_producer.remove(&id);
         } else if let Some(open) = table.by_producer.get_mut(&id) {
@@ -104,21 +104,21 @@ impl OpenTransactions {
     }
 
     pub(super) fn has_older_than(&self, age_ms: i64) -> bool {
-        let (table, now) = (self.lock(), monotonic());
+        let (table, now) = (self.0.lock(), monotonic());
         let mut open = table.by_producer.values();
         open.any(|transaction| now.ms_since(transaction.began) > age_ms)
     }
 
     /// The transactions that need a check.
     pub fn untrusted(&self) -> Vec<OpenTransaction> {
-        let table = self.lock();
+        let table = self.0.lock();
         let open = table.by_producer.values().copied();
         open.filter(|t| t.trust != Trust::Trusted).collect()
     }
 
     /// Ends the trust in all transactions: their coordinators may have lost them.
     pub fn watch_all(&self) {
-        for open in self.lock().by_producer.values_mut() {
+        for open in self.0.lock().by_producer.values_mut() {
             if open.trust == Trust::Trusted {
                 open.trust = Trust::Watched;
             }
@@ -127,7 +127,7 @@ impl OpenTransactions {
 
     /// Returns `false`, and changes nothing, if the transaction has ended or has another epoch.
     pub fn set_trust(&self, transaction: &OpenTransaction, trust: Trust) -> bool {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let open = table.by_producer.get_mut(&transaction.producer.id);
         let open =
             open.filter(|t| (t.number, t.producer) == (transaction.number, transaction.producer));
@@ -167,11 +167,7 @@ impl OpenTransactions {
     }
 
     fn get(&self, producer_id: i64) -> Option<OpenTransaction> {
-        self.lock().by_producer.get(&producer_id).copied()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().by_producer.get(&producer_id).copied()
     }
 }
 
@@ -186,7 +182,7 @@ mod tests {
     /// A transaction that begins at offset 10.
     fn with(trust: Trust) -> OpenTransactions {
         let open = OpenTransactions::default();
-        open.lock().open(PRODUCER, trust, Some(10));
+        open.0.lock().open(PRODUCER, trust, Some(10));
         open
     }
 
@@ -226,7 +222,7 @@ mod tests {
     fn the_result_of_a_check_does_not_apply_to_the_next_transaction_of_the_producer() {
         let open = with(Trust::Inherited);
         let checked = open.untrusted()[0];
-        open.lock().open(PRODUCER, Trust::Trusted, None);
+        open.0.lock().open(PRODUCER, Trust::Trusted, None);
         assert!(!open.set_trust(&checked, Trust::Hanging));
         assert!(!open.holds_batch(PRODUCER, || 0));
     }

@@ -116,18 +116,18 @@ impl PartitionManager {
             partition: topic_partition.partition,
         };
         if self.has_failed(&id) {
-            self.postponed().remove(&id);
+            self.postponed.lock().remove(&id);
             return None;
         }
         let (found, missing) = {
-            let mut claimed = self.claimed.lock().expect("no holder panics");
+            let mut claimed = self.claimed.lock();
             let missing = claimed.missing.remove(&topic_partition);
             (claimed.to_open.remove(&id), missing)
         };
         // A later image can mark a replica that this broker has not heard of yet.
         let is_missed = self.applied_index() == 0
             && state.offline_replicas.contains(&self.node_id)
-            && !self.postponed().contains(&id);
+            && !self.postponed.lock().contains(&id);
         if found.is_none() && is_missed {
             tracing::error!(partition = %topic_partition, "the replica's log directory is missing; the replica is offline until that directory is in log.dirs again, or is replaced");
             let directories = Vec::new();
@@ -143,7 +143,7 @@ impl PartitionManager {
         let (log_dir, path) = if let Some((log_dir, path)) = found {
             (log_dir, Some(path))
         } else {
-            let mut preferred = self.preferred.lock().expect("no holder panics");
+            let mut preferred = self.preferred.lock();
             let wanted = preferred.remove(&topic_partition);
             let wanted = wanted.filter(|index| {
                 !self.log_dirs.is_failed(*index) && !self.log_dirs.health.disks.is_hung(*index)
@@ -299,7 +299,7 @@ impl PartitionManager {
     pub(super) fn resume_moves(self: &Arc<Self>, opened: &[Arc<Partition>]) {
         for partition in opened {
             let target = {
-                let mut claimed = self.claimed.lock().expect("no holder panics");
+                let mut claimed = self.claimed.lock();
                 claimed.moves.remove(&partition.id())
             };
             if let Some(target) = target
@@ -422,7 +422,7 @@ impl PartitionManager {
         };
         if !may_succeed {
             self.fail_to_open(wanted, error);
-        } else if self.postponed().insert(wanted.id()) {
+        } else if self.postponed.lock().insert(wanted.id()) {
             tracing::error!(partition = %wanted.topic_partition, %error, "the replica cannot be created; it is offline until it can");
         }
     }

@@ -8,8 +8,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use strandline_log::DiskSpace;
 use strandline_types::TopicPartition;
 
@@ -23,7 +23,8 @@ pub(super) struct OtherDisks {
 
 impl OtherDisks {
     pub fn is_full(&self, partition: &TopicPartition) -> bool {
-        self.is_any_full.load(Ordering::Acquire) && self.full().contains_key(&partition.to_string())
+        self.is_any_full.load(Ordering::Acquire)
+            && self.full.lock().contains_key(&partition.to_string())
     }
 
     /// Notes that a write to `path` has found no space. Returns `false` if `path` is on the disk of `log_dir`.
@@ -32,7 +33,7 @@ impl OtherDisks {
             return false;
         };
         let directory = log_dir.join(&name);
-        let mut full = self.full();
+        let mut full = self.full.lock();
         let is_new = full.insert(name, place.clone()).is_none();
         self.is_any_full.store(true, Ordering::Release);
         drop(full);
@@ -45,7 +46,7 @@ impl OtherDisks {
 
     /// Measures the full disks again. Returns whether a partition may append again. Blocks.
     pub fn look(&self) -> bool {
-        let mut free = self.full().clone();
+        let mut free = self.full.lock().clone();
         free.retain(|name, place| match DiskSpace::of(place) {
             Ok(space) if !space.has_room_again() => false,
             Ok(space) => {
@@ -55,14 +56,10 @@ impl OtherDisks {
             // The replica is gone, or its next write reports the fault.
             Err(_) => true,
         });
-        let mut full = self.full();
+        let mut full = self.full.lock();
         full.retain(|name, _| !free.contains_key(name));
         self.is_any_full.store(!full.is_empty(), Ordering::Release);
         !free.is_empty()
-    }
-
-    fn full(&self) -> MutexGuard<'_, BTreeMap<String, PathBuf>> {
-        self.full.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -13,9 +13,10 @@
 //! `producer_admission.rs` has the leader's side, and `producer_expiry.rs` forgets producers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_log::PartitionLog;
 use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
@@ -121,11 +122,11 @@ impl ProducerPool {
     pub(super) fn configure(&self, config: &BrokerConfig) {
         let bytes = config.number_of(keys::STRANDLINE_PRODUCER_MEMORY_BYTES);
         let limit = usize::try_from(bytes).unwrap_or(usize::MAX) / PRODUCER_BYTES;
-        self.lock().limit = limit;
+        self.0.lock().limit = limit;
     }
 
     pub(super) fn account(self: &Arc<Self>, topic: Arc<str>) -> ProducerAccount {
-        self.lock().change(&topic, |count| count.replicas += 1);
+        self.0.lock().change(&topic, |count| count.replicas += 1);
         ProducerAccount {
             pool: self.clone(),
             topic,
@@ -136,10 +137,6 @@ impl ProducerPool {
             forgotten: 0,
             active_base_offset: 0,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -161,7 +158,7 @@ pub(super) struct ProducerAccount {
 impl ProducerAccount {
     /// Takes the memory for one more producer, if the topic may.
     pub(super) fn admit(&mut self, claim: Claim) -> bool {
-        let mut ledger = self.pool.lock();
+        let mut ledger = self.pool.0.lock();
         if !ledger.has_room(&self.topic, claim) {
             ledger.last_shortage = Some(Instant::now());
             return false;
@@ -173,7 +170,7 @@ impl ProducerAccount {
 
     /// Whether the log should forget its idle producers.
     pub(super) fn is_crowded(&self) -> bool {
-        !self.pool.lock().has_room(&self.topic, Claim::Idle)
+        !self.pool.0.lock().has_room(&self.topic, Claim::Idle)
     }
 
     /// Counts the log's producers after a change. Idle ones make room for a new deployment at once.
@@ -205,7 +202,7 @@ impl ProducerAccount {
     /// Whether the active segments have a quarter of a pool of forgotten producers, and this replica
     /// has at least the average.
     pub(super) fn must_roll(&self) -> bool {
-        let ledger = self.pool.lock();
+        let ledger = self.pool.0.lock();
         let all = ledger.all;
         all.forgotten > ledger.limit / 4
             && self.forgotten.saturating_mul(all.replicas) >= all.forgotten
@@ -213,7 +210,7 @@ impl ProducerAccount {
 
     pub(super) fn clear_forgotten(&mut self) {
         let forgotten = std::mem::take(&mut self.forgotten);
-        let mut ledger = self.pool.lock();
+        let mut ledger = self.pool.0.lock();
         ledger.change(&self.topic, |count| count.forgotten -= forgotten);
     }
 
@@ -224,7 +221,7 @@ impl ProducerAccount {
         }
         let forgotten = self.known.saturating_sub(known);
         self.forgotten += forgotten;
-        self.pool.lock().change(&self.topic, |count| {
+        self.pool.0.lock().change(&self.topic, |count| {
             count.forgotten += forgotten;
             count.known = count.known - self.known + known;
             count.admitted = count.admitted - self.admitted + admitted;
@@ -239,6 +236,7 @@ impl Drop for ProducerAccount {
         self.count(0);
         self.clear_forgotten();
         self.pool
+            .0
             .lock()
             .change(&self.topic, |count| count.replicas -= 1);
     }
@@ -247,7 +245,7 @@ impl Drop for ProducerAccount {
 impl PartitionManager {
     #[doc(hidden)]
     pub fn producer_pool_usage(&self) -> PoolUsage {
-        let ledger = self.producer_pool.lock();
+        let ledger = self.producer_pool.0.lock();
         // The report follows the bound that is closer.
         let by_known = ledger.all.known / KNOWN_PER_ADMITTED > ledger.all.admitted;
         let bytes = |count: &Count| {
@@ -276,7 +274,7 @@ mod tests {
         let mut known = 0;
         for _ in 0..10 {
             let pool = Arc::new(ProducerPool::default());
-            pool.lock().limit = 1000;
+            pool.0.lock().limit = 1000;
             let mut bystander = pool.account("bystander".into());
             let mut offender = pool.account("offender".into());
             offender.count(known);
@@ -292,7 +290,7 @@ mod tests {
     #[test]
     fn many_large_topics_stay_within_the_pool_and_leave_each_topic_its_reserve() {
         let pool = Arc::new(ProducerPool::default());
-        pool.lock().limit = 80_000;
+        pool.0.lock().limit = 80_000;
         let mut bystander = pool.account("bystander".into());
         let topics = (0..99).map(|number| pool.account(number.to_string().into()));
         let mut offenders: Vec<_> = topics.collect();
@@ -302,13 +300,13 @@ mod tests {
         assert!((0..75).all(|_| bystander.admit(Claim::New)));
         assert!(!bystander.admit(Claim::New));
         assert!(bystander.admit(Claim::Returning));
-        assert!(pool.lock().all.admitted <= 80_000);
+        assert!(pool.0.lock().all.admitted <= 80_000);
         drop(offenders);
-        assert_eq!(pool.lock().topics.len(), 1);
+        assert_eq!(pool.0.lock().topics.len(), 1);
         assert!((0..50_000).all(|_| bystander.admit(Claim::New)));
         bystander.count(50_076);
         assert!(bystander.is_crowded());
         bystander.count(16);
-        assert!(!bystander.is_crowded() && pool.lock().all.admitted == 16);
+        assert!(!bystander.is_crowded() && pool.0.lock().all.admitted == 16);
     }
 }

@@ -9,10 +9,21 @@ use bytes::Bytes;
 use strandline_log::{LogError, LogSlice};
 use strandline_types::BufferPool;
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::{split_batches, verify_crc};
+use strandline_wire::batch::{BatchError, HeaderError, split_batches, verify_crc};
+use thiserror::Error;
 
 /// Answers of at most a mebibyte (`max.partition.fetch.bytes` of Kafka's clients) share these buffers.
 static BUFFERS: LazyLock<BufferPool> = LazyLock::new(|| BufferPool::new(16, 1 << 20));
+
+#[derive(Debug, Error)]
+enum Corruption {
+    #[error(transparent)]
+    Header(HeaderError),
+    #[error(transparent)]
+    Batch(BatchError),
+    #[error("the batch does not end where its length says")]
+    Length,
+}
 
 /// The whole batches of a slice, at least one, as bytes. A damaged one is an error with its place.
 pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
@@ -36,8 +47,8 @@ pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
                     end_offset = Some(header.end_offset());
                     end = at + header.size();
                 })
-                .map_err(|e| e.to_string()),
-            Err(error) => Err(error.to_string()),
+                .map_err(Corruption::Batch),
+            Err(error) => Err(Corruption::Header(error)),
         };
         if let Err(reason) = checked {
             damage = Some(reason);
@@ -47,7 +58,7 @@ pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
     let end = unconfirmed.unwrap_or(end);
     // A slice begins with a whole batch.
     if end == 0 && damage.is_none() {
-        damage = Some("the batch does not end where its length says".to_owned());
+        damage = Some(Corruption::Length);
     }
     // Batches before the damaged one are served; the next read begins with it.
     match damage {
@@ -55,7 +66,7 @@ pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
             position: slice.position,
             offset: first_offset(&bytes),
             path: slice.segment.log_path.clone(),
-            reason,
+            reason: reason.to_string(),
         }),
         _ => {
             slice.note_checked(end);

@@ -9,9 +9,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, split_batches};
 
@@ -51,10 +51,6 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    fn notes(&self) -> MutexGuard<'_, HashMap<i64, Refused>> {
-        self.by_producer.lock().expect("no holder panics")
-    }
-
     /// A batch was refused with `code`, and nothing of it was written.
     pub fn note(&self, header: &BatchHeader, code: ErrorCode) {
         self.note_for(header, code, None, MEMORY);
@@ -77,7 +73,7 @@ impl Refusals {
             return;
         }
         let now = Instant::now();
-        let mut refused = self.notes();
+        let mut refused = self.by_producer.lock();
         if refused.len() >= MOST && !refused.contains_key(&header.producer_id) {
             self.make_room(&mut refused, now);
         }
@@ -119,7 +115,7 @@ impl Refusals {
     }
 
     fn note_dropped(&self, until: Option<Instant>) {
-        let mut dropped_until = self.dropped_until.lock().expect("no holder panics");
+        let mut dropped_until = self.dropped_until.lock();
         *dropped_until = dropped_until.max(until);
     }
 
@@ -150,11 +146,11 @@ impl Refusals {
         connection: ConnectionId,
         led_since: Instant,
     ) -> bool {
-        let dropped_until = *self.dropped_until.lock().expect("no holder panics");
+        let dropped_until = *self.dropped_until.lock();
         if header.base_sequence <= 0 || dropped_until < Some(Instant::now()) {
             return false;
         }
-        let refused = self.notes();
+        let refused = self.by_producer.lock();
         refused.get(&header.producer_id).is_none_or(|first| {
             (first.epoch, first.sequence) != (header.producer_epoch, header.base_sequence)
                 || first.connection != Some(connection)
@@ -170,7 +166,7 @@ impl Refusals {
 
     /// The sequence and the error of the producer's first refused batch, if this one follows it.
     fn before(&self, header: &BatchHeader) -> Option<(i32, ErrorCode)> {
-        let refused = self.notes();
+        let refused = self.by_producer.lock();
         let first = refused.get(&header.producer_id)?;
         let explains = first.epoch == header.producer_epoch
             && header.base_sequence > first.sequence
@@ -184,7 +180,7 @@ impl Refusals {
         if !self.any.load(Ordering::Acquire) {
             return;
         }
-        let mut refused = self.notes();
+        let mut refused = self.by_producer.lock();
         for (_, header) in split_batches(records).flatten() {
             let written = (header.producer_epoch, header.base_sequence);
             let first = refused.get(&header.producer_id);
@@ -197,7 +193,7 @@ impl Refusals {
 
     /// The log has skipped records, which may or may not include the rejected batches.
     pub(super) fn drop_all(&self) {
-        let mut refused = self.notes();
+        let mut refused = self.by_producer.lock();
         self.note_dropped(refused.drain().map(|(_, one)| one.until).max());
     }
 
@@ -206,7 +202,7 @@ impl Refusals {
         if !self.any.load(Ordering::Acquire) {
             return;
         }
-        let mut refused = self.notes();
+        let mut refused = self.by_producer.lock();
         refused.remove(&header.producer_id);
         self.any.store(!refused.is_empty(), Ordering::Release);
     }
@@ -313,7 +309,7 @@ mod tests {
         let code = ErrorCode::NotEnoughReplicas;
         refusals.note_unknown(&header(0, 0), code, 1);
         refusals.note(&header(0, 1), ErrorCode::NotLeaderOrFollower);
-        for refused in refusals.by_producer.lock().unwrap().values_mut() {
+        for refused in refusals.by_producer.lock().values_mut() {
             refused.until -= 30 * MEMORY;
         }
         assert_eq!(refusals.of_earlier_batch(&header(0, 2)), Some(code));

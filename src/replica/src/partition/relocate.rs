@@ -64,7 +64,7 @@ impl PartitionManager {
         if self.log_dirs.is_failed(target) || partition.is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let mut moving = partition.moving.lock().expect("no holder panics");
+        let mut moving = partition.moving.lock();
         if moving.as_ref().is_some_and(|m| m.target == target) {
             return Ok(());
         }
@@ -119,10 +119,7 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
             let target = moving.target;
             let finish =
                 tokio::task::spawn_blocking(move || manager.finish_move(retired, &new, target));
-            let finished = finish.await.map_err(|error| error.to_string());
-            if let Err(error) =
-                finished.and_then(|result| result.map_err(|error| error.to_string()))
-            {
+            if let Err(error) = finish.await.map_err(io::Error::other).flatten() {
                 tracing::warn!(partition = %tp, %error, "the old directory of a moved replica stays until the next start");
             }
             tracing::info!(partition = %tp, to = %dir.path.display(), "a replica has moved to another log directory");
@@ -142,7 +139,7 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
             }
         }
     }
-    let mut current = partition.moving.lock().expect("no holder panics");
+    let mut current = partition.moving.lock();
     if current.as_ref().is_some_and(|m| Arc::ptr_eq(m, &moving)) {
         *current = None;
     }

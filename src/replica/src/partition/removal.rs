@@ -6,12 +6,13 @@
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_log::{LogDir, flush_logs};
 use strandline_node::runtime::clock::now_ms;
 
@@ -64,7 +65,7 @@ impl Removals {
 
     /// Takes a directory that was retired.
     pub fn push(&self, retired: PathBuf) {
-        if let Some(queue) = &*self.queue.lock().expect("no holder panics") {
+        if let Some(queue) = &*self.queue.lock() {
             let _ = queue.send(retired);
         }
     }
@@ -72,8 +73,8 @@ impl Removals {
     /// Ends the thread after the file at which it is; the rest is removed at the next start. Blocks.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
-        drop(self.queue.lock().expect("no holder panics").take());
-        if let Some(thread) = self.thread.lock().expect("no holder panics").take() {
+        drop(self.queue.lock().take());
+        if let Some(thread) = self.thread.lock().take() {
             let _ = thread.join();
         }
     }

@@ -4,10 +4,11 @@
 //! were found at start are claimed, logs are opened or created, roles are given, and the new table is published.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use strandline_metadata::config::keys;
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::{ClusterImage, PartitionImage};
@@ -192,11 +193,7 @@ impl PartitionManager {
         self.producer_pool.configure(&broker);
         self.move_throttle
             .set_rate(broker.number_of(keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
-        let before = self
-            .last
-            .lock()
-            .expect("no holder panics")
-            .replace((image.clone(), broker.clone()));
+        let before = self.last.lock().replace((image.clone(), broker.clone()));
         let before = before.as_ref();
         let old = before.map(|(image, _)| image);
         let brokers_changed = old.is_none_or(|old| old.brokers != image.brokers);
@@ -211,7 +208,7 @@ impl PartitionManager {
             for (partition, _) in &gone {
                 Arc::make_mut(&mut table).remove(&partition.topic_partition);
                 // A replica that was added again is created below, whatever `offline_replicas` said of its old log.
-                self.postponed().insert(partition.id());
+                self.postponed.lock().insert(partition.id());
             }
             self.table.store(table.clone());
             // A topic of the same name may be opened below: nothing of the old one may have its name by then.
@@ -219,7 +216,7 @@ impl PartitionManager {
         }
         self.free_names(&image, &broker, old.is_none()).await;
         let topic_of = |id: &TopicIdPartition| Some(&*image.topic_by_id(id.topic_id)?.name);
-        changed.extend(self.postponed().iter().filter_map(topic_of));
+        changed.extend(self.postponed.lock().iter().filter_map(topic_of));
         if brokers_changed || defaults_changed {
             changed.extend(image.topics().map(|topic| &*topic.name));
         }
@@ -259,13 +256,11 @@ impl PartitionManager {
                 }
             }
         }
-        if let Ok(mut claimed) = self.claimed.lock() {
-            claimed.missing.clear();
-        }
+        self.claimed.lock().missing.clear();
         let opened = self.open_by_directory(to_open, &broker).await;
         let new: Vec<_> = opened.iter().map(|(p, _)| p.clone()).collect();
         for (partition, state) in opened {
-            self.postponed().remove(&partition.id());
+            self.postponed.lock().remove(&partition.id());
             to_assign.push((
                 partition.clone(),
                 self.assignment(&image, &partition, &state),
@@ -292,7 +287,7 @@ impl PartitionManager {
             .into_iter()
             .filter(|partition| partition.is_taking_over())
         {
-            self.takeovers().insert(partition.key(), partition);
+            self.takeovers.lock().insert(partition.key(), partition);
             self.takeover_began.notify_one();
         }
         self.applied.send_replace(image.applied_index);
@@ -319,15 +314,9 @@ impl PartitionManager {
 
     /// The replicas that have begun a takeover since the last call.
     pub fn new_takeovers(&self) -> Vec<Arc<Partition>> {
-        std::mem::take(&mut *self.takeovers())
+        std::mem::take(&mut *self.takeovers.lock())
             .into_values()
             .collect()
-    }
-
-    fn takeovers(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Partition>>> {
-        self.takeovers
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Renames directories that the image does not want: those found at start, and those of failed replicas.

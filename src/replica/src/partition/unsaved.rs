@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use strandline_log::{LogDir, LogError, OpenOptions, PartitionLog};
 use strandline_metadata::ClusterImage;
@@ -31,16 +31,12 @@ pub(super) fn takes_restore_points(broker: &BrokerConfig) -> bool {
 }
 
 impl PartitionManager {
-    fn unsaved(&self) -> MutexGuard<'_, HashMap<TopicIdPartition, UnsavedLog>> {
-        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets aside a log that is closed and flushed.
     pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
         // Without the file, a log that a crash leaves behind expires like any other that is set aside.
         let _ = std::fs::write(path.join(LogDir::TOPIC_DELETED), []);
         // Locked first, so that `may_be_unsaved` cannot miss a log that has its new name.
-        let mut unsaved = self.unsaved();
+        let mut unsaved = self.unsaved.lock();
         let log = UnsavedLog {
             log_dir: partition.log_dir(),
             path: LogDir::quarantine(path, now_ms())?,
@@ -53,7 +49,7 @@ impl PartitionManager {
     /// Whether a restore point may need a directory that was set aside. Blocks.
     pub(super) fn may_be_unsaved(&self, path: &Path) -> bool {
         // The first image tells which of an earlier process's logs are unsaved.
-        self.applied_index() == 0 || self.unsaved().values().any(|log| log.path == path)
+        self.applied_index() == 0 || self.unsaved.lock().values().any(|log| log.path == path)
     }
 
     /// Finds the logs that an earlier process or this start has set aside. Blocks.
@@ -78,7 +74,7 @@ impl PartitionManager {
                     path,
                     since: monotonic(),
                 };
-                self.unsaved().insert(id, log);
+                self.unsaved.lock().insert(id, log);
             }
         }
     }
@@ -92,7 +88,7 @@ impl PartitionManager {
         broker: &BrokerConfig,
     ) -> Option<Result<PartitionLog, LogError>> {
         let topic = image.unsaved_topic(id.topic_id)?;
-        let path = self.unsaved().get(&id)?.path.clone();
+        let path = self.unsaved.lock().get(&id)?.path.clone();
         let remote = || {
             image
                 .remote_log(id)
@@ -116,7 +112,7 @@ impl PartitionManager {
 
     /// Blocks.
     fn remove_saved(&self, current: impl FnOnce() -> Arc<ClusterImage>, broker: &BrokerConfig) {
-        let mut unsaved = self.unsaved();
+        let mut unsaved = self.unsaved.lock();
         // An image from before the lock may not know of the newest deletion.
         let image = current();
         let is_enabled = takes_restore_points(broker);
@@ -148,7 +144,7 @@ impl Task for UnsavedLogRemoval {
     type Error = tokio::task::JoinError;
 
     fn is_due(&mut self, _: &Node) -> bool {
-        !self.0.unsaved().is_empty()
+        !self.0.unsaved.lock().is_empty()
     }
 
     async fn run(&mut self, node: &Node) -> Result<(), Self::Error> {

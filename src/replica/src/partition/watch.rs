@@ -1,8 +1,9 @@
 //! Waiting for news of many partitions at once, and learning which of them have any.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use strandline_types::{BrokerEpoch, BrokerId, MonotonicMs};
 use tokio::sync::Notify;
 
@@ -35,10 +36,6 @@ pub struct WaitingFollower {
     pub at: MonotonicMs,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder panics")
-}
-
 impl Watch {
     pub fn new(interest: Interest) -> Arc<Self> {
         Arc::new(Self {
@@ -52,16 +49,16 @@ impl Watch {
 
     /// The partitions that are busy, or have news since this was called last.
     pub fn take(&self) -> Vec<u32> {
-        let news = std::mem::take(&mut *lock(&self.news));
+        let news = std::mem::take(&mut *self.news.lock());
         // Busy until they are settled: a request may end half-way.
-        let mut busy = lock(&self.busy);
+        let mut busy = self.busy.lock();
         busy.extend(news);
         busy.iter().copied().collect()
     }
 
     /// Whether the partition may have more to say without telling of news.
     pub fn settle(&self, number: u32, is_busy: bool) {
-        let mut busy = lock(&self.busy);
+        let mut busy = self.busy.lock();
         if is_busy {
             busy.insert(number);
         } else {
@@ -71,19 +68,19 @@ impl Watch {
 
     /// Forgets a partition that announces nothing any more.
     pub fn forget(&self, number: u32) {
-        lock(&self.news).remove(&number);
-        lock(&self.busy).remove(&number);
+        self.news.lock().remove(&number);
+        self.busy.lock().remove(&number);
     }
 
     /// Notes a fetch of the follower whose session this is.
     pub fn fetched(&self, follower: WaitingFollower) {
-        *lock(&self.follower) = Some(follower);
+        *self.follower.lock() = Some(follower);
     }
 
     /// The follower, if it fetches the partition and waits for news.
     fn waiting(&self, number: u32) -> Option<WaitingFollower> {
-        let is_busy = lock(&self.busy).contains(&number);
-        lock(&self.follower).filter(|_| !is_busy)
+        let is_busy = self.busy.lock().contains(&number);
+        self.follower.lock().filter(|_| !is_busy)
     }
 
     /// Returns when there is something that wakes, or was since this returned last.
@@ -92,7 +89,7 @@ impl Watch {
     }
 
     fn tell(&self, number: u32, wake: bool) {
-        lock(&self.news).insert(number);
+        self.news.lock().insert(number);
         if wake {
             self.woken.notify_one();
         }
@@ -106,7 +103,7 @@ pub(super) struct Watchers(Mutex<Vec<(Weak<Watch>, u32)>>);
 
 impl Watchers {
     pub fn add(&self, watch: &Arc<Watch>, number: u32) {
-        let mut watchers = lock(&self.0);
+        let mut watchers = self.0.lock();
         if watchers.len() == watchers.capacity() {
             watchers.retain(|(other, _)| other.strong_count() > 0);
             let live = watchers.len();
@@ -120,12 +117,12 @@ impl Watchers {
         let is_it = |(other, of): &(Weak<Watch>, u32)| {
             *of == number && std::ptr::eq(other.as_ptr(), Arc::as_ptr(watch))
         };
-        lock(&self.0).retain(|watcher| !is_it(watcher));
+        self.0.lock().retain(|watcher| !is_it(watcher));
     }
 
     /// The followers that wait for news.
     pub fn waiting(&self) -> Vec<WaitingFollower> {
-        let watchers = lock(&self.0);
+        let watchers = self.0.lock();
         let waiting = watchers
             .iter()
             .filter_map(|(watch, number)| watch.upgrade()?.waiting(*number));
@@ -134,7 +131,7 @@ impl Watchers {
 
     /// Says that `committed` or `appended` records have changed.
     pub fn tell(&self, committed: bool, appended: bool) {
-        for (watch, number) in lock(&self.0).iter() {
+        for (watch, number) in self.0.lock().iter() {
             let Some(watch) = watch.upgrade() else {
                 continue;
             };

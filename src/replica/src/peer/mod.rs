@@ -202,6 +202,8 @@ impl BrokerConnections {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
     use futures::FutureExt;
 
     use super::*;
@@ -251,7 +253,7 @@ mod tests {
             assert!(text.contains(expected), "{text}");
         }
         let body = to_bytes(&vec![0_u8; <Vec<u8> as PeerRequest>::MAX_BYTES]);
-        let served = serve(&body, async |_: Vec<u8>| Ok::<_, String>(())).await;
+        let served = serve(&body, async |_: Vec<u8>| Ok::<_, Infallible>(())).await;
         assert!(matches!(served, Err(PeerError::TooLarge(..))));
         let ordinary = AddPartitionsToTxnRequest::default();
         assert!(respond(Arc::new(Stub), &ordinary).await.is_none());
@@ -271,7 +273,7 @@ mod tests {
         let served = async |count| {
             let body = to_bytes(&vec![(0, 0, "", 0); count]);
             serve(&body, async |entries: Entries| {
-                Ok::<_, String>(entries.len())
+                Ok::<_, Infallible>(entries.len())
             })
             .await
         };
