@@ -1,7 +1,7 @@
 //! Runs the broker's state machine of a replica on a simulated log.
 
 use strandline_metadata::controller::{Command, IsrChange};
-use strandline_replication::IsrWish;
+use strandline_replication::AlterPartitionRequest;
 use strandline_replication::machine::{Effect, Event, LogState, ReplicaMachine};
 use strandline_types::{BrokerEpoch, BrokerId, MonotonicMs, TopicIdPartition};
 
@@ -62,7 +62,7 @@ pub fn alter_partition(
     broker: BrokerId,
     broker_epoch: BrokerEpoch,
     partition: TopicIdPartition,
-    request: IsrWish,
+    request: AlterPartitionRequest,
 ) -> Command {
     let change = IsrChange {
         partition,

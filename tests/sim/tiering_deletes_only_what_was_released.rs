@@ -1,7 +1,7 @@
 //! Without unclean elections, an acknowledged record stays readable until retention, `DeleteRecords` or the disabling of tiering
 //! permits its deletion, and the bucket holds no object that the quorum does not know.
 
-use strandline_replication::must_begin_again;
+use strandline_replication::must_truncate_fully;
 
 use crate::tiered::{Defect, Level, Scenario, expect, run};
 
@@ -43,8 +43,8 @@ fn a_log_start_inferred_from_the_remaining_segments_loses_records() {
 /// A follower has followed a `DeleteRecords` that its next leader has missed, and has only diverging records.
 #[test]
 fn an_in_sync_follower_that_truncates_everything_keeps_its_log_end_offset() {
-    assert!(!must_begin_again(4, 4..5, 4, 0, true));
-    assert!(must_begin_again(4, 4..5, 4, 0, false));
-    assert!(!must_begin_again(4, 3..5, 3, 0, false));
-    assert!(!must_begin_again(4, 4..5, 4, 4, false));
+    assert!(!must_truncate_fully(4, 4..5, 4, 0, true));
+    assert!(must_truncate_fully(4, 4..5, 4, 0, false));
+    assert!(!must_truncate_fully(4, 3..5, 3, 0, false));
+    assert!(!must_truncate_fully(4, 4..5, 4, 4, false));
 }

@@ -18,7 +18,7 @@ use strandline_replica::partition::leadership_of;
 use strandline_replication::machine::{
     Effect, Event, FlushResult, FollowerFetch, LeaderOffsets, ReplicaMachine, RequiredAcks,
 };
-use strandline_replication::{IsrWish, diverges, truncation_offset};
+use strandline_replication::{AlterPartitionRequest, diverges, truncation_offset};
 use strandline_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, TopicId, TopicIdPartition,
 };
@@ -77,7 +77,7 @@ enum Message {
         offset: i64,
         result: Fetched,
     },
-    AlterIsr(usize, BrokerEpoch, IsrWish),
+    AlterIsr(usize, BrokerEpoch, AlterPartitionRequest),
     /// Refused for good, or the answer was lost.
     IsrRefused(usize, i32),
     IsrUnanswered(usize, i32),
@@ -222,7 +222,7 @@ impl World {
                     self.unfence(node);
                 }
             }
-            101 => self.handle(node, Event::CutOff(true)),
+            101 => self.handle(node, Event::Isolated(true)),
             99 => self.end_flush(node, FlushResult::Postponed),
             100 => {
                 self.nodes[node].disk.hang =
@@ -253,8 +253,8 @@ impl World {
         match message {
             Message::Fetch { .. } | Message::Fetched { .. } => self.count("lost messages"),
             // The wish, or only its answer: the leader cannot tell.
-            Message::AlterIsr(node, _, ref wish) => {
-                let epoch = wish.partition_epoch;
+            Message::AlterIsr(node, _, ref request) => {
+                let epoch = request.partition_epoch;
                 if self.random.random() {
                     self.deliver(message);
                 }
@@ -299,9 +299,10 @@ impl World {
                 offset,
                 result,
             } => self.take_fetched(to, number, leader_epoch, offset, result),
-            Message::AlterIsr(node, broker_epoch, wish) => {
-                let epoch = wish.partition_epoch;
-                let command = alter_partition(self.nodes[node].id, broker_epoch, PARTITION, wish);
+            Message::AlterIsr(node, broker_epoch, request) => {
+                let epoch = request.partition_epoch;
+                let command =
+                    alter_partition(self.nodes[node].id, broker_epoch, PARTITION, request);
                 let answer = self.submit(command);
                 match answer {
                     Some(Answer::Results(results)) => match &results[0] {
@@ -498,7 +499,7 @@ impl World {
     }
 
     fn review(&mut self, at: usize) {
-        self.handle(at, Event::CutOff(false));
+        self.handle(at, Event::Isolated(false));
         self.handle(at, Event::CheckIsr { max_lag_ms: LAG_MS });
     }
 

@@ -1,4 +1,5 @@
-//! Wishes of leaders about their in-sync sets, on their way to the controller: all that have gathered go as one command.
+//! Sends the AlterPartition requests of leaders to the controller. All queued requests share one
+//! command.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::partition::IsrRequest;
 
-/// Wishes that one command carries at the most.
-const BATCH: usize = 10_000;
-/// Before a wish whose answer was lost is made again.
-const RETRY: Duration = Duration::from_millis(100);
+/// The most requests in one command.
+const MAX_REQUESTS_PER_COMMAND: usize = 10_000;
+/// The pause before a request is sent again whose response was lost.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Takes wishes until the broker stops.
+/// Forwards requests until the broker stops.
 pub async fn forward_isr_requests(
     quorum: Arc<Quorum>,
     node_id: BrokerId,
@@ -28,12 +29,12 @@ pub async fn forward_isr_requests(
     stop: CancellationToken,
 ) {
     let mut batch = Vec::new();
-    let mut later = JoinSet::new();
+    let mut retries = JoinSet::new();
     loop {
-        while later.try_join_next().is_some() {}
+        while retries.try_join_next().is_some() {}
         let received = tokio::select! {
             () = stop.cancelled() => return,
-            received = requests.recv_many(&mut batch, BATCH) => received,
+            received = requests.recv_many(&mut batch, MAX_REQUESTS_PER_COMMAND) => received,
         };
         if received == 0 {
             return;
@@ -43,14 +44,14 @@ pub async fn forward_isr_requests(
         let Some(results) = stop.run_until_cancelled(submitting).await else {
             return;
         };
-        let mut unanswered = Vec::new();
+        let mut lost = Vec::new();
         for (request, outcome) in batch.drain(..).zip(results) {
             let partition = &request.partition.topic_partition;
-            tracing::debug!(%partition, granted = matches!(outcome, Outcome::Granted), "the controller responded to an AlterPartition request");
+            tracing::debug!(%partition, granted = matches!(outcome, Outcome::Committed), "the controller responded to an AlterPartition request");
             match outcome {
-                Outcome::Granted => {
+                Outcome::Committed => {
                     let state = before.partition(request.partition.id());
-                    let shrinks = state.is_some_and(|s| request.wish.new_isr.len() < s.isr.len());
+                    let shrinks = state.is_some_and(|s| request.body().new_isr.len() < s.isr.len());
                     let counter = if shrinks {
                         &metrics.isr_shrinks
                     } else {
@@ -58,40 +59,40 @@ pub async fn forward_isr_requests(
                     };
                     counter.fetch_add(1, Ordering::Relaxed);
                 }
-                Outcome::Overtaken => {}
-                Outcome::Refused => request.reject(),
-                Outcome::Unanswered => unanswered.push(request),
+                Outcome::Superseded => {}
+                Outcome::Rejected => request.reject(),
+                Outcome::Lost => lost.push(request),
             }
         }
-        if unanswered.is_empty() {
+        if lost.is_empty() {
             continue;
         }
-        later.spawn(async move {
-            tokio::time::sleep(RETRY).await;
-            unanswered.into_iter().for_each(IsrRequest::repeat);
+        retries.spawn(async move {
+            tokio::time::sleep(RETRY_BACKOFF).await;
+            lost.into_iter().for_each(IsrRequest::repeat);
         });
     }
 }
 
-/// The outcome of a leader's wish to change the ISR.
+/// The outcome of an AlterPartition request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// The metadata shows it, and until then the wish counts.
-    Granted,
-    /// A newer state came first; the metadata shows it.
-    Overtaken,
-    Refused,
-    /// The wish may have been granted.
-    Unanswered,
+    /// The request stays in flight until the metadata shows the new ISR.
+    Committed,
+    /// The partition has a newer state, which the metadata will show.
+    Superseded,
+    Rejected,
+    /// The request may or may not have been committed.
+    Lost,
 }
 
 fn outcome(result: Result<(), Refusal>) -> Outcome {
     match result {
-        Ok(()) => Outcome::Granted,
-        Err(Refusal::InvalidUpdateVersion | Refusal::Fenced(_)) => Outcome::Overtaken,
+        Ok(()) => Outcome::Committed,
+        Err(Refusal::InvalidUpdateVersion | Refusal::Fenced(_)) => Outcome::Superseded,
         // The controller is behind this broker, or knows another incarnation of it.
-        Err(Refusal::NotController | Refusal::StaleBrokerEpoch(_)) => Outcome::Unanswered,
-        Err(_) => Outcome::Refused,
+        Err(Refusal::NotController | Refusal::StaleBrokerEpoch(_)) => Outcome::Lost,
+        Err(_) => Outcome::Rejected,
     }
 }
 
@@ -103,10 +104,10 @@ async fn submit(quorum: &Quorum, node_id: BrokerId, batch: &[IsrRequest]) -> Vec
         .map_or(BrokerEpoch(-1), |b| b.epoch);
     let changes = batch.iter().map(|request| IsrChange {
         partition: request.partition.id(),
-        leader_epoch: request.wish.leader_epoch,
-        partition_epoch: request.wish.partition_epoch,
-        new_isr: request.wish.new_isr.clone(),
-        recovered: request.wish.recovered,
+        leader_epoch: request.body().leader_epoch,
+        partition_epoch: request.body().partition_epoch,
+        new_isr: request.body().new_isr.clone(),
+        recovered: request.body().recovered,
     });
     let command = Command::AlterIsr {
         broker: node_id,
@@ -117,12 +118,12 @@ async fn submit(quorum: &Quorum, node_id: BrokerId, batch: &[IsrRequest]) -> Vec
     match quorum.submit(command).await {
         Ok(change) => match change.answer {
             Answer::Results(results) => results.into_iter().map(outcome).collect(),
-            _ => all(Outcome::Unanswered),
+            _ => all(Outcome::Lost),
         },
-        Err(SubmitError::Refused(refusal)) => all(outcome(Err(refusal))),
+        Err(SubmitError::Refused(error)) => all(outcome(Err(error))),
         Err(SubmitError::Unavailable(reason)) => {
             tracing::debug!(%reason, "the response to an AlterPartition request was lost");
-            all(Outcome::Unanswered)
+            all(Outcome::Lost)
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Connections to other brokers for short requests: one request at a time on each, and as many connections as there are requests at
-//! once.
+//! Connections to other brokers for short requests: one request at a time on each, and as many
+//! connections as there are requests at once.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -23,8 +23,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// TLS and SASL together take up to this many round trips.
 const CONNECT_ROUND_TRIPS: u32 = 8;
 /// Connections to one broker that are kept for the next requests.
-const MOST_IDLE: usize = 8;
-/// A NAT may have forgotten a connection that was idle for longer, so it is checked before its next use.
+const MAX_IDLE: usize = 8;
+/// A NAT may have forgotten a connection that was idle for longer, so it is checked before its next
+/// use.
 const TRUSTED_IDLE: Duration = Duration::from_millis(500);
 
 /// The deadline of that check. A wrong verdict only costs a new connection.
@@ -53,7 +54,7 @@ impl BrokerConnections {
         }
     }
 
-    /// Sends a request that may be sent twice, and reads its answer.
+    /// Sends a request that may be sent twice, and reads its response.
     pub async fn call<T: Decodable>(
         &self,
         broker: BrokerId,
@@ -62,23 +63,23 @@ impl BrokerConnections {
         limit: Duration,
     ) -> Result<T, ClientError> {
         if let Some(mut kept) = self.take(broker).await {
-            // The broker may have closed the connection, or begun again.
-            let answered = tokio::time::timeout(limit, kept.call(key, version, request)).await;
-            if let Ok(Ok(answer)) = answered {
+            // The broker may have closed the connection, or restarted.
+            let result = tokio::time::timeout(limit, kept.call(key, version, request)).await;
+            if let Ok(Ok(response)) = result {
                 self.keep(broker, kept);
-                return Ok(answer);
+                return Ok(response);
             }
         }
-        let mut open = self.connect(broker).await?;
-        let answered = tokio::time::timeout(limit, open.call(key, version, request)).await;
-        let answer = answered.unwrap_or_else(|_| {
+        let mut connection = self.connect(broker).await?;
+        let result = tokio::time::timeout(limit, connection.call(key, version, request)).await;
+        let response = result.unwrap_or_else(|_| {
             Err(ClientError::Io {
-                address: open.address().to_owned(),
+                address: connection.address().to_owned(),
                 source: ErrorKind::TimedOut.into(),
             })
         })?;
-        self.keep(broker, open);
-        Ok(answer)
+        self.keep(broker, connection);
+        Ok(response)
     }
 
     /// An idle connection that has responded just now.
@@ -103,12 +104,13 @@ impl BrokerConnections {
     fn keep(&self, broker: BrokerId, connection: Connection) {
         let mut idle = self.idle.lock();
         let kept = idle.entry(broker).or_default();
-        if kept.len() < MOST_IDLE {
+        if kept.len() < MAX_IDLE {
             kept.push((connection, Instant::now()));
         }
     }
 
-    /// Connects to another broker by `inter.broker.listener.name`, and confirms who has answered.
+    /// Connects to another broker by `inter.broker.listener.name`, and confirms that broker's
+    /// identity.
     pub(super) async fn connect(&self, broker: BrokerId) -> Result<Connection, ClientError> {
         let image = self.node.quorum.image();
         let listener = &self.node.settings.inter_broker_listener;

@@ -1,11 +1,11 @@
 //! Confirms that this broker still leads a partition, before a client relies on the leader's state.
 //!
-//! A broker that was paused or cut off may have been replaced without knowing it. Its records are
-//! still right, so produces and ordinary fetches are not checked. Its log end, its committed offsets
-//! and its "out of range" are wrong, and they make consumers reset or go back.
+//! A broker that was paused or isolated may have been replaced without knowing it. Its records are
+//! still right, so produces and ordinary fetches are not checked. Its log end, its committed
+//! offsets and its "out of range" are wrong, and they make consumers reset or go back.
 //!
-//! The quorum confirms that the image is current, for all partitions at once. While the quorum has no
-//! leader, the other replicas are asked: a successor is one of them, and it knows its own epoch.
+//! The quorum confirms that the image is current, for all partitions at once. While the quorum has
+//! no leader, the other replicas are asked: a successor is one of them, and it knows its own epoch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const MAX_LEASE: Duration = Duration::from_secs(1);
 /// How long the quorum or a replica may take on a fast network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Attempts are repeated for this long. Covers the election of a controller.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const RETRY_TIMEOUT: Duration = Duration::from_millis(1500);
 const BACKOFF: Duration = Duration::from_millis(50);
 /// A new connection with TLS and SASL, and one request.
 const PROBE_ROUND_TRIPS: u32 = 10;
@@ -49,7 +49,7 @@ pub struct LeaderClaim {
 pub enum Freshness {
     /// Younger than the time that the controller needs to fence a silent broker. Free under load.
     Leased,
-    /// Requested after the call. For responses that make a client give up its position.
+    /// Requested after the call. For responses that make a client reset its offset.
     Now,
 }
 
@@ -141,9 +141,11 @@ impl LeadershipCheck {
                 return replaced;
             }
             // Boxed, because every request of a coordinator carries this future.
-            Box::pin(ask_replicas(self, &mut claims, &mut replaced)).await;
-            let patience = PATIENCE.saturating_add(quorum.commit_latency());
-            if claims.is_empty() || began.elapsed() > patience || self.node.stopping.is_cancelled()
+            Box::pin(probe_replicas(self, &mut claims, &mut replaced)).await;
+            let retry_timeout = RETRY_TIMEOUT.saturating_add(quorum.commit_latency());
+            if claims.is_empty()
+                || began.elapsed() > retry_timeout
+                || self.node.stopping.is_cancelled()
             {
                 break;
             }
@@ -170,7 +172,7 @@ enum Outcome {
 }
 
 /// The replicas that are asked: the other in-sync replicas, or all others if there are none.
-fn witnesses(state: &PartitionImage, own: BrokerId) -> impl Iterator<Item = BrokerId> {
+fn replicas_to_probe(state: &PartitionImage, own: BrokerId) -> impl Iterator<Item = BrokerId> {
     let has_followers = state.isr.iter().any(|id| *id != own);
     let asked = if has_followers {
         &state.isr
@@ -181,10 +183,10 @@ fn witnesses(state: &PartitionImage, own: BrokerId) -> impl Iterator<Item = Brok
 }
 
 /// Every in-sync replica must respond. Any other replica is usually down.
-fn decide(isr: &[BrokerId], testimonies: impl Iterator<Item = (BrokerId, ProbeResult)>) -> Outcome {
+fn decide(isr: &[BrokerId], results: impl Iterator<Item = (BrokerId, ProbeResult)>) -> Outcome {
     let mut outcome = Outcome::Confirmed;
-    for (replica, testimony) in testimonies {
-        match testimony {
+    for (replica, result) in results {
+        match result {
             ProbeResult::KnowsSuccessor => return Outcome::Replaced,
             ProbeResult::Silent if isr.contains(&replica) => outcome = Outcome::Unknown,
             ProbeResult::Silent | ProbeResult::KnowsNoSuccessor => {}
@@ -194,7 +196,7 @@ fn decide(isr: &[BrokerId], testimonies: impl Iterator<Item = (BrokerId, ProbeRe
 }
 
 /// Removes the claims that the other replicas decide, with one request to each broker.
-async fn ask_replicas(
+async fn probe_replicas(
     check: &LeadershipCheck,
     claims: &mut Vec<LeaderClaim>,
     replaced: &mut BTreeSet<TopicIdPartition>,
@@ -207,7 +209,7 @@ async fn ask_replicas(
         for replica in image
             .partition(id)
             .into_iter()
-            .flat_map(|p| witnesses(p, own))
+            .flat_map(|p| replicas_to_probe(p, own))
         {
             by_broker
                 .entry(replica)
@@ -218,17 +220,17 @@ async fn ask_replicas(
     let probes = by_broker
         .iter()
         .map(|(broker, epochs)| probe(check, *broker, epochs));
-    let heard: HashMap<_, _> = join_all(probes).await.into_iter().flatten().collect();
+    let results: HashMap<_, _> = join_all(probes).await.into_iter().flatten().collect();
     let mut probed = check.probed.lock();
     probed.retain(|_, (_, at)| at.elapsed() < MAX_LEASE);
     claims.retain(|claim| {
         let id = claim.partition.id();
-        let testimony = |replica| {
-            let found = heard.get(&(replica, id)).copied();
+        let result = |replica| {
+            let found = results.get(&(replica, id)).copied();
             (replica, found.unwrap_or(ProbeResult::Silent))
         };
         let outcome = image.partition(id).map_or(Outcome::Replaced, |state| {
-            decide(&state.isr, witnesses(state, own).map(testimony))
+            decide(&state.isr, replicas_to_probe(state, own).map(result))
         });
         match outcome {
             Outcome::Confirmed => drop(probed.insert(id, (claim.leader_epoch, asked_at))),
@@ -281,7 +283,7 @@ async fn probe(
     let Ok(Ok(response)) = tokio::time::timeout(limit, call).await else {
         return Vec::new();
     };
-    let mut heard = Vec::new();
+    let mut results = Vec::new();
     for topic in &response.responses {
         for partition in &topic.partitions {
             let id = TopicIdPartition {
@@ -289,14 +291,14 @@ async fn probe(
                 partition: partition.partition_index,
             };
             if let Some(epoch) = epochs.get(&id) {
-                heard.push(((broker, id), testimony_of(partition, own, *epoch)));
+                results.push(((broker, id), probe_result(partition, own, *epoch)));
             }
         }
     }
-    heard
+    results
 }
 
-fn testimony_of(response: &PartitionData, own: i32, epoch: LeaderEpoch) -> ProbeResult {
+fn probe_result(response: &PartitionData, own: i32, epoch: LeaderEpoch) -> ProbeResult {
     let known = &response.current_leader;
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
@@ -322,15 +324,15 @@ mod tests {
     fn one_successor_refutes_a_claim_and_only_all_in_sync_replicas_confirm_it() {
         let ids = [1, 2, 3].map(BrokerId);
         let (all, alone) = (&ids[..], &ids[..1]);
-        for (isr, testimonies, expected) in [
+        for (isr, results, expected) in [
             (all, [KnowsNoSuccessor; 2], Outcome::Confirmed),
             (all, [KnowsNoSuccessor, Silent], Outcome::Unknown),
             (all, [Silent, KnowsSuccessor], Outcome::Replaced),
             (alone, [Silent; 2], Outcome::Confirmed),
             (alone, [Silent, KnowsSuccessor], Outcome::Replaced),
         ] {
-            let found = decide(isr, ids[1..].iter().copied().zip(testimonies));
-            assert_eq!(found, expected, "{isr:?} {testimonies:?}");
+            let found = decide(isr, ids[1..].iter().copied().zip(results));
+            assert_eq!(found, expected, "{isr:?} {results:?}");
         }
     }
 

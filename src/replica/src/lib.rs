@@ -44,16 +44,16 @@ use strandline_node::Node;
 use self::partition::PartitionManager;
 
 /// A disk that hangs holds up the response to a committed change no longer than this.
-const LONGEST_APPLY: Duration = Duration::from_secs(25);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Waits until the partitions reflect everything that was committed before the call; `false` if
-/// [`LONGEST_APPLY`] has passed first.
+/// [`APPLY_TIMEOUT`] has passed first.
 pub async fn wait_until_current(node: &Node, partitions: &PartitionManager) -> bool {
     let index = node.quorum.image().applied_index;
     let applied = partitions.wait_until_applied(index);
-    let is_applied = tokio::time::timeout(LONGEST_APPLY, applied).await.is_ok();
+    let is_applied = tokio::time::timeout(APPLY_TIMEOUT, applied).await.is_ok();
     if !is_applied {
-        tracing::warn!(index, limit = ?LONGEST_APPLY, "this node has not applied a committed change yet");
+        tracing::warn!(index, limit = ?APPLY_TIMEOUT, "this node has not applied a committed change yet");
     }
     is_applied
 }

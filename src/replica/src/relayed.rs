@@ -111,7 +111,7 @@ mod tests {
     fn a_response_resolves_to_the_batches_before_its_first_missing_body() {
         for mix in 0..3_u32.pow(5) {
             let store = RelayedBodies::default();
-            let (mut response, mut expected, mut is_cut) = (Vec::new(), Vec::new(), false);
+            let (mut response, mut expected, mut has_miss) = (Vec::new(), Vec::new(), false);
             for number in 0..5 {
                 let mut builder = BatchBuilder::new(Compression::None);
                 let value = Some(vec![REFERENCE_MAGIC; 30 * number as usize].into());
@@ -129,8 +129,8 @@ mod tests {
                     // The body of another leader does not count.
                     store.add(BrokerId(kind as i32), vec![body], Instant::now());
                 }
-                is_cut |= kind == 2;
-                expected.extend(batch.iter().filter(|_| !is_cut));
+                has_miss |= kind == 2;
+                expected.extend(batch.iter().filter(|_| !has_miss));
             }
             assert_eq!(
                 store.resolve(BrokerId(1), response.clone().into()),

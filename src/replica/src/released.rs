@@ -2,13 +2,22 @@
 
 use std::sync::Arc;
 
+use strandline_metadata::PartitionImage;
 use strandline_node::Node;
 use strandline_node::tasks::{Task, repeat};
 use strandline_replication::machine::Event;
+use strandline_types::BrokerId;
 use tokio_util::sync::CancellationToken;
 
 use crate::LogDirMonitor;
-use crate::partition::{Look, OwnedPartition, PartitionManager};
+pub use crate::partition::{
+    CleaningScope as Reach, PeriodicCheck as Look, ReplicaReport as Statement,
+    ReservedSpace as SetApart, TransactionTrust as Trust,
+};
+use crate::partition::{
+    Health, LogDirs, OwnedPartition, Partition, PartitionManager, PeriodicCheck, ReplicaHealth,
+    ShardPool, report_for,
+};
 use crate::retention::LocalRetention;
 use crate::timers::{Checkpoints, Housekeeping};
 
@@ -71,12 +80,13 @@ impl OwnedPartition {
 
     /// Stops or resumes serving as the leader, without waiting for the metadata.
     pub fn step_aside(&mut self, aside: bool) {
-        self.set_cut_off(aside);
+        self.set_isolated(aside);
     }
 }
 
 impl PartitionManager {
-    /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved topics. Blocks.
+    /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved
+    /// topics. Blocks.
     pub fn remove_strays(&self, age_ms: i64) {
         for (_, dir) in self.log_dirs.usable() {
             self.remove_strays_in(dir, age_ms);
@@ -84,11 +94,76 @@ impl PartitionManager {
     }
 
     /// Does the work of every second on all partitions, and waits for it.
-    pub async fn look(&self, look: Look) {
+    pub async fn look(&self, look: PeriodicCheck) {
         self.begin_housekeeping(look).await;
         for partition in self.all() {
             // A partition that is gone has no work.
             let _ = partition.run_in_memory(|_| ()).await;
         }
+    }
+}
+
+/// The state of a replica's storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Well,
+    /// Nothing can be appended until the disk has space.
+    Full,
+    /// The replica cannot be read or written: its log has failed, or is not created yet.
+    Offline,
+}
+
+/// The report about the replica of `own`; `None` where the metadata agrees with `standing`.
+pub fn statement(own: BrokerId, state: &PartitionImage, standing: Standing) -> Option<Statement> {
+    let health = match standing {
+        Standing::Well => ReplicaHealth::Healthy,
+        Standing::Full => ReplicaHealth::Full,
+        Standing::Offline => ReplicaHealth::Offline,
+    };
+    report_for(own, state, health)
+}
+
+impl Partition {
+    /// Whether records may be appended without touching the reserve of the disk.
+    pub fn has_room(&self) -> bool {
+        self.has_space()
+    }
+
+    /// Whether `bytes` may be appended without touching the reserve; counts them as used.
+    pub fn take_room(&self, bytes: u64) -> bool {
+        self.try_take_space(bytes)
+    }
+
+    #[doc(hidden)]
+    pub fn lack_of_room(&self) -> &'static str {
+        self.no_space_message()
+    }
+
+    /// Whether the log cleaner may write to the disk.
+    pub fn has_room_to_clean(&self) -> bool {
+        self.has_space_to_clean()
+    }
+}
+
+impl Health {
+    /// Whether the log cleaner may write to a directory.
+    pub fn has_room_to_clean(&self, index: usize) -> bool {
+        self.has_space_to_clean(index)
+    }
+}
+
+impl LogDirs {
+    /// Checks that the directories are still there, and measures their free space. Blocks.
+    pub fn look(&self) {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            self.health.check_directory(index, dir);
+        }
+    }
+}
+
+impl ShardPool {
+    /// Has every replica do its periodic work, and waits for none that is busy or needs the disk.
+    pub async fn look(&self, look: Look) {
+        self.begin_check(look).await;
     }
 }

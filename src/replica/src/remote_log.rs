@@ -44,7 +44,8 @@ pub fn local_log(view: &LogView) -> LocalLog<'_> {
     }
 }
 
-/// The last offset of a log that its cold tier holds, −1 where there is none: segments of another history do not count.
+/// The last offset of a log that has a remote copy, −1 where there is none: segments of another
+/// history do not count.
 pub fn last_copied_offset(log: &RemoteLogImage, view: &LogView) -> Offset {
     agreed_end_offset(log.readable(), &local_log(view)) - 1
 }

@@ -1,5 +1,6 @@
-//! Local retention: its schedule, and the segments that it deletes of a partition without copies. Retention of tiered
-//! partitions also depends on the cold tier: `tiering::machine`. Both count a record's age by the same rule (ADR 23).
+//! Local retention: its schedule, and the segments that it deletes of a partition without copies.
+//! Retention of tiered partitions also depends on the remote log: see `tiering::machine`. Both
+//! count a record's age by the same rule (ADR 23).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use crate::partition::{Partition, PartitionError};
 #[allow(deprecated)]
 pub use crate::released::retention;
 
-/// The shortest time between looks at retention, unless a shorter one is configured.
+/// The shortest time between retention checks, unless a shorter one is configured.
 const RETENTION_TICK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Error)]
@@ -29,8 +30,9 @@ enum RetentionError {
     Log(#[from] LogError),
 }
 
-/// How often retention is applied: as configured, or, where a topic keeps its records for less, as often as they expire.
-/// So a change of a topic's retention (Kafka's recipe to empty a topic) takes effect within seconds.
+/// How often retention is applied: as configured, or, where a topic keeps its records for less, as
+/// often as they expire. So a change of a topic's retention (Kafka's recipe to empty a topic) takes
+/// effect within seconds.
 fn retention_interval(node: &Node, partitions: &PartitionManager, tiered: bool) -> Duration {
     let key = if tiered {
         keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS
@@ -64,7 +66,8 @@ pub async fn retention_is_due(node: &Node, partitions: &PartitionManager, tiered
     }
 }
 
-/// Retention of topics without a cold tier, of producers, and of directories that were set aside.
+/// Retention of topics without tiered storage, of producers, and of directories that were set
+/// aside.
 pub struct LocalRetention(pub Arc<PartitionManager>);
 
 impl Task for LocalRetention {
@@ -121,11 +124,12 @@ async fn apply_in_log_dir(
         if partition.is_offline() {
             continue;
         }
-        // Followers and tiered topics remember producers, too. A partition that is gone has nothing to forget.
+        // Followers and tiered topics remember producers, too. A partition that is gone has nothing
+        // to forget.
         let image = node.quorum.image();
         let expiry = partition.run(move |owned| {
             let now = monotonic();
-            owned.look_for_outage(&image, now);
+            owned.check_for_outage(&image, now);
             owned.expire_producers(now);
         });
         let _ = expiry.await;
@@ -166,7 +170,7 @@ async fn roll_if_expired(partition: &Partition) -> Result<(), RetentionError> {
     rolled?.map(|_| ()).map_err(Into::into)
 }
 
-/// Deletes whole segments that `retention.*` has expired, of a partition without copies in the cold tier.
+/// Deletes whole segments that `retention.*` has expired, of a partition without remote segments.
 async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), RetentionError> {
     let config = partition.config();
     if !config.cleanup_policy.delete {

@@ -11,7 +11,7 @@ use strandline_node::runtime::clock::now;
 use strandline_node::tasks::{Incomplete, Task};
 
 use super::partition::PartitionManager;
-use crate::partition::Look;
+use crate::partition::PeriodicCheck;
 
 #[allow(deprecated)]
 pub use crate::released::{checkpoints, housekeeping};
@@ -33,14 +33,14 @@ impl Task for Housekeeping {
             silence_ms => silence_ms.min(broker.number_of(keys::BROKER_SESSION_TIMEOUT_MS)),
         };
         let silence_ms = node.quorum.controller_silence().as_millis() as i64;
-        let is_cut_off = silence_ms > session_ms || node.quorum.is_left_behind();
-        let look = Look {
+        let is_isolated = silence_ms > session_ms || node.quorum.is_left_behind();
+        let check = PeriodicCheck {
             now: now(),
             max_lag_ms,
-            cut_off_ms: is_cut_off.then_some(session_ms),
+            cut_off_ms: is_isolated.then_some(session_ms),
             has_level_3: self.0.log_dirs.has_level_3(),
         };
-        self.0.begin_housekeeping(look).await;
+        self.0.begin_housekeeping(check).await;
         Ok(())
     }
 }

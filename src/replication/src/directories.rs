@@ -1,19 +1,22 @@
-//! Decides which directory of a disk belongs to a replica. Pure: [`claim`] looks at all directories of one partition's
-//! name and decides about each, before any of them is opened.
+//! Decides which directory of a disk belongs to a replica. Pure: [`claim`] looks at all directories
+//! of one partition's name and decides about each, before any of them is opened.
 //!
-//! Invariants: a directory is opened for the topic id that it names, and for no other. Where records of the wanted
-//! replica are here, or may be, no empty log is created in their place: the replica stays offline instead. A directory
-//! is removed only if the metadata or a finished move has replaced it; every other directory that is in the way is set
-//! aside. A replica that is added by a reassignment continues no log from an earlier assignment ([`claim_assigned`]): the other
+//! Invariants: a directory is opened for the topic id that it names, and for no other. Where
+//! records of the wanted replica are here, or may be, no empty log is created in their place: the
+//! replica stays offline instead. A directory is removed only if the metadata or a finished move
+//! has replaced it; every other directory that is in the way is set aside. A replica that is added
+//! by a reassignment continues no log from an earlier assignment ([`claim_assigned`]): the other
 //! replicas may have removed tombstones in between.
 //!
-//! Crash consistency: the caller first renames directories that are set aside or removed, then forgets checkpoints of
-//! the name, then creates or opens. A crash between two steps leaves a state from which [`claim`] makes the same
-//! decisions again.
+//! Crash consistency: the caller first renames directories that are set aside or removed, then
+//! forgets checkpoints of the name, then creates or opens. A crash between two steps leaves a state
+//! from which [`claim`] makes the same decisions again.
 
 use std::fmt;
 
 use strandline_types::TopicId;
+
+pub use crate::released::Doubt;
 
 /// A directory with a partition's name, in one of the log directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +60,12 @@ pub enum Outcome {
     /// The directory at this index is opened.
     Open(usize),
     Create,
-    Offline(Doubt),
+    Offline(OfflineReason),
 }
 
 /// Why a replica is offline although there are directories with its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum OfflineReason {
     /// A directory with records names no topic.
     Unidentified,
     /// Two directories of the topic have records, and none says that it replaces the other.
@@ -71,7 +74,7 @@ pub enum Doubt {
     OnlyACopy,
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for OfflineReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unidentified => {
@@ -88,7 +91,8 @@ impl fmt::Display for Doubt {
 /// The age of this broker's replica, as far as the metadata shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Membership {
-    /// Any directory of the topic may be the log: the replica is not being added, or the partition relies on it already.
+    /// Any directory of the topic may be the log: the replica is not being added, or the partition
+    /// relies on it already.
     Established,
     /// A reassignment added the replica at this assignment epoch.
     AddedAt(i32),
@@ -107,8 +111,8 @@ impl Membership {
     }
 }
 
-/// As [`claim`], for directories with their assignment epochs. A directory that may be from an earlier assignment of the
-/// replica is treated as one of another topic.
+/// As [`claim`], for directories with their assignment epochs. A directory that may be from an
+/// earlier assignment of the replica is treated as one of another topic.
 pub fn claim_assigned(
     found: &[(FoundDirectory, Option<i32>)],
     wanted: Option<TopicId>,
@@ -131,8 +135,8 @@ pub fn claim_assigned(
     (outcome, actions)
 }
 
-/// Decides over the directories of one name. `wanted` is the topic id that the metadata has for the name, if this broker has
-/// a replica of it. The actions are in the order of `found`.
+/// Decides about the directories of one name. `wanted` is the topic id that the metadata has for
+/// the name, if this broker has a replica of it. The actions are in the order of `found`.
 pub fn claim(found: &[FoundDirectory], wanted: Option<TopicId>) -> (Outcome, Vec<Action>) {
     let Some(wanted) = wanted else {
         return (Outcome::NotWanted, found.iter().map(unwanted).collect());
@@ -152,7 +156,7 @@ fn outcome(found: &[FoundDirectory], wanted: TopicId) -> Outcome {
     // An unidentified directory of a finished move may be the newest log.
     let is_newest = |d: &FoundDirectory| may_be_the_log(d) && d.stage == Stage::Moved;
     if found.iter().any(is_newest) {
-        return Outcome::Offline(Doubt::Unidentified);
+        return Outcome::Offline(OfflineReason::Unidentified);
     }
     if let Some(moved) = only(own(Stage::Moved).map(|(at, _)| at).collect()) {
         return Outcome::Open(moved);
@@ -161,15 +165,15 @@ fn outcome(found: &[FoundDirectory], wanted: TopicId) -> Outcome {
     let with_records = complete.iter().filter(|(_, d)| d.has_records);
     match with_records.map(|(at, _)| *at).collect::<Vec<_>>()[..] {
         [at] => return Outcome::Open(at),
-        [_, _, ..] => return Outcome::Offline(Doubt::TwoLogs),
+        [_, _, ..] => return Outcome::Offline(OfflineReason::TwoLogs),
         [] => {}
     }
     if found.iter().any(may_be_the_log) {
-        Outcome::Offline(Doubt::Unidentified)
+        Outcome::Offline(OfflineReason::Unidentified)
     } else if let Some((at, _)) = complete.first() {
         Outcome::Open(*at)
     } else if own(Stage::Future).any(|(_, d)| d.has_records) {
-        Outcome::Offline(Doubt::OnlyACopy)
+        Outcome::Offline(OfflineReason::OnlyACopy)
     } else {
         Outcome::Create
     }
@@ -277,7 +281,11 @@ mod tests {
                 Outcome::Open(0),
                 vec![Open, Move],
             ),
-            (vec![future(NEW)], Offline(Doubt::OnlyACopy), vec![Leave]),
+            (
+                vec![future(NEW)],
+                Offline(OfflineReason::OnlyACopy),
+                vec![Leave],
+            ),
             (
                 vec![directory(NEW, Stage::Future, false)],
                 Create,
@@ -296,20 +304,24 @@ mod tests {
             ),
             (
                 vec![full(NEW), full(NEW)],
-                Offline(Doubt::TwoLogs),
+                Offline(OfflineReason::TwoLogs),
                 vec![Leave; 2],
             ),
             (
                 vec![moved(NEW), moved(NEW)],
-                Offline(Doubt::TwoLogs),
+                Offline(OfflineReason::TwoLogs),
                 vec![Leave; 2],
             ),
             // Directories that name no topic.
             (vec![empty(0)], Create, vec![SetAside]),
-            (vec![full(0)], Offline(Doubt::Unidentified), vec![Leave]),
+            (
+                vec![full(0)],
+                Offline(OfflineReason::Unidentified),
+                vec![Leave],
+            ),
             (
                 vec![full(0), full(OLD)],
-                Offline(Doubt::Unidentified),
+                Offline(OfflineReason::Unidentified),
                 vec![Leave, SetAside],
             ),
             (
@@ -320,12 +332,12 @@ mod tests {
             (vec![future(0)], Create, vec![Remove]),
             (
                 vec![full(0), empty(NEW)],
-                Offline(Doubt::Unidentified),
+                Offline(OfflineReason::Unidentified),
                 vec![Leave; 2],
             ),
             (
                 vec![moved(0), full(NEW)],
-                Offline(Doubt::Unidentified),
+                Offline(OfflineReason::Unidentified),
                 vec![Leave; 2],
             ),
             (

@@ -13,8 +13,8 @@ pub fn durable_end(flush_messages: i64, flushed_offset: Offset, log_end_offset: 
     }
 }
 
-/// Whether a fetcher's log diverges. `leaders_end` is the leader's last epoch up to `last_fetched_epoch`,
-/// with its end offset.
+/// Whether a fetcher's log diverges. `leaders_end` is the leader's last epoch up to
+/// `last_fetched_epoch`, with its end offset.
 #[doc(hidden)]
 pub fn diverges(
     last_fetched_epoch: LeaderEpoch,
@@ -27,9 +27,9 @@ pub fn diverges(
 
 /// Where to truncate, given that epoch `diverging.0` ends at `diverging.1` in the leader's log.
 ///
-/// `own_end` is this log's end for an epoch: the largest epoch at or below the one asked for, and where it ends. If
-/// this epoch is not the leader's, the log is truncated at the end of the records that both may have, and the next
-/// fetch asks again from there.
+/// `own_end` is this log's end for an epoch: the largest epoch at or below the one asked for, and
+/// where it ends. If this epoch is not the leader's, the log is truncated at the end of the records
+/// that both may have, and the next fetch asks again from there.
 pub fn truncation_offset(
     diverging: (LeaderEpoch, Offset),
     log_end_offset: Offset,
@@ -43,12 +43,14 @@ pub fn truncation_offset(
     }
 }
 
-/// Whether a follower that truncates at `to` must begin again where its leader's log begins: no record would stay, and the leader
-/// has earlier ones, which after an unclean election may be of another history.
+/// Whether a follower that truncates at `to` must truncate its whole log, and start at the leader's
+/// log start offset. This is the case if no record would stay, and the leader has earlier ones,
+/// which after an unclean election may be of another history.
 ///
-/// A replica that can be elected cleanly has the leader's history. Beginning again would take its log end offset below the high
-/// watermark, and as the leader it would assign committed offsets a second time.
-pub fn must_begin_again(
+/// A replica that can be elected cleanly has the leader's history. A full truncation would take its
+/// log end offset below the high watermark, and as the leader it would assign committed offsets a
+/// second time.
+pub fn must_truncate_fully(
     to: Offset,
     local: std::ops::Range<Offset>,
     log_start_offset: Offset,

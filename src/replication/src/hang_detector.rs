@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// A longer time between two observations was a pause of the process, and says nothing about the disk.
+/// A longer time between two observations was a pause of the process, and says nothing about the
+/// disk.
 const MAX_STEP: Duration = Duration::from_millis(500);
 /// The longest recovery, in timeouts. A disk that is healthy for twice as long has no history.
 const MAX_RECOVERY: u32 = 32;

@@ -1,4 +1,5 @@
-//! A leader's knowledge of its followers: the high watermark, and who should be in sync.
+//! A leader's knowledge of its followers: the high watermark, and the replicas that belong in the
+//! ISR.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ pub struct Replica {
     pub id: BrokerId,
     /// The epoch of the broker's registered incarnation.
     pub broker_epoch: BrokerEpoch,
-    /// Whether the replica may join the ISR: its broker is neither fenced nor shutting down, and its disk has not
-    /// failed.
+    /// Whether the replica may join the ISR: its broker is neither fenced nor shutting down, and
+    /// its disk has not failed.
     pub is_eligible: bool,
 }
 
@@ -27,9 +28,9 @@ pub struct Leadership {
     pub recovering: bool,
 }
 
-/// An in-sync set that the leader asks the controller for.
+/// A leader's request to the controller for a new ISR (KIP-497).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IsrWish {
+pub struct AlterPartitionRequest {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     pub new_isr: Vec<(BrokerId, BrokerEpoch)>,
@@ -38,7 +39,7 @@ pub struct IsrWish {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Follower {
-    /// End of its log as far as it vouches for it; −1 before its first fetch.
+    /// The offset below which the follower's records are durable; −1 before its first fetch.
     end_offset: Offset,
     /// Where the follower's log starts, durably; −1 before the follower has reported it.
     log_start_offset: Offset,
@@ -53,25 +54,25 @@ struct Follower {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Pending {
-    wish: IsrWish,
-    /// The answer was lost: ask the same again.
-    again: bool,
+struct InFlightRequest {
+    request: AlterPartitionRequest,
+    /// The response was lost, so the same request is sent again.
+    must_resend: bool,
 }
 
-/// Where the replicas of a partition stand, as its leader knows it.
+/// The progress of a partition's replicas, as its leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderState {
     local: BrokerId,
     leadership: Leadership,
     /// End of the log when this leader epoch began.
     epoch_start_offset: Offset,
-    /// End of the local log as far as this replica vouches for it: flushed where the topic flushes before it
-    /// acknowledges.
-    vouched: Offset,
+    /// The offset below which the local records count towards the high watermark: the flushed
+    /// offset, if the topic flushes before it acknowledges.
+    durable_end: Offset,
     followers: BTreeMap<BrokerId, Follower>,
-    /// The wish that the controller has not answered yet.
-    pending: Option<Pending>,
+    /// The AlterPartition request to which the controller has not responded yet.
+    in_flight: Option<InFlightRequest>,
     min_insync_replicas: usize,
     high_watermark: Offset,
     /// Where the leader's own log starts.
@@ -79,7 +80,8 @@ pub struct LeaderState {
 }
 
 impl LeaderState {
-    /// Begins to lead. Members of the ISR count as caught up now, so that a new leader gives each the full time.
+    /// Begins to lead. Members of the ISR count as caught up now, so that a new leader gives each
+    /// the full time.
     pub fn new(
         local: BrokerId,
         leadership: Leadership,
@@ -92,9 +94,9 @@ impl LeaderState {
             local,
             leadership,
             epoch_start_offset: log_end_offset,
-            vouched: high_watermark,
+            durable_end: high_watermark,
             followers: BTreeMap::new(),
-            pending: None,
+            in_flight: None,
             min_insync_replicas,
             high_watermark,
             log_start_offset: 0,
@@ -142,10 +144,10 @@ impl LeaderState {
         self.maximal_isr().count() >= self.min_isr()
     }
 
-    /// Takes over a newer state of the same leadership: a wish was granted, or a broker was fenced.
+    /// Applies a newer state of the same leadership: the ISR has changed, or a broker was fenced.
     pub fn update(&mut self, leadership: Leadership, now: MonotonicMs) {
         if leadership.partition_epoch > self.leadership.partition_epoch {
-            self.pending = None;
+            self.in_flight = None;
         }
         self.leadership = leadership;
         self.keep_followers(now);
@@ -172,23 +174,24 @@ impl LeaderState {
         }
     }
 
-    /// The committed ISR and the replicas that a pending wish adds: the high watermark waits for all of them, because
-    /// the controller may have added them already.
+    /// The committed ISR and the replicas that the request in flight adds: the high watermark waits
+    /// for all of them, because the controller may have added them already.
     fn maximal_isr(&self) -> impl Iterator<Item = BrokerId> + '_ {
-        let wished = self.pending.iter().flat_map(|p| &p.wish.new_isr);
-        let added = wished.map(|(id, _)| id);
+        let requested = self.in_flight.iter().flat_map(|p| &p.request.new_isr);
+        let added = requested.map(|(id, _)| id);
         let added = added.filter(|id| !self.leadership.isr.contains(id));
         self.leadership.isr.iter().chain(added).copied()
     }
 
-    /// Notes how far the local log is vouched for; returns the high watermark.
-    pub fn local_reached(&mut self, vouched: Offset) -> Offset {
-        self.vouched = self.vouched.max(vouched);
+    /// Records the durable end of the local log, and returns the high watermark.
+    pub fn local_reached(&mut self, durable_end: Offset) -> Offset {
+        self.durable_end = self.durable_end.max(durable_end);
         self.advance();
         self.high_watermark
     }
 
-    /// Notes a follower's fetch from `offset`, which vouches for everything below; returns the high watermark.
+    /// Records a follower's fetch from `offset`, which confirms all records below it. Returns the
+    /// high watermark.
     pub fn follower_fetched(
         &mut self,
         id: BrokerId,
@@ -206,8 +209,8 @@ impl LeaderState {
         if offset >= log_end_offset {
             follower.last_caught_up = Some(now);
         } else if offset >= follower.leader_end_at_fetch {
-            // The follower has every record that the leader had at the previous fetch, so it was caught up at that
-            // time.
+            // The follower has every record that the leader had at the previous fetch, so it was
+            // caught up at that time.
             follower.last_caught_up = follower.last_caught_up.max(follower.last_fetch);
         }
         follower.end_offset = offset;
@@ -218,7 +221,7 @@ impl LeaderState {
         self.high_watermark
     }
 
-    /// Notes that a follower waits for news: it fetched at `at` and is where it was.
+    /// Records that a follower has fetched at `at` without a change of its fetch offset.
     pub fn follower_waits(
         &mut self,
         id: BrokerId,
@@ -236,7 +239,7 @@ impl LeaderState {
         }
     }
 
-    /// Notes where a follower says that its log starts.
+    /// Records the log start offset that a follower has reported.
     pub fn follower_starts_at(
         &mut self,
         id: BrokerId,
@@ -250,14 +253,15 @@ impl LeaderState {
         }
     }
 
-    /// Notes where the leader's own log starts.
+    /// Records the leader's own log start offset.
     pub fn local_starts_at(&mut self, log_start_offset: Offset) {
         self.log_start_offset = log_start_offset;
     }
 
-    /// The smallest log start of the replicas that may lead next; `local` is the log start of this replica. Records
-    /// below the low watermark are deleted for good. `None` while fewer than `min.insync.replicas` are in sync: a replica
-    /// that has left the ISR may then lead next (KIP-966), and its log may start lower.
+    /// The smallest log start of the replicas that may lead next; `local` is the log start of this
+    /// replica. Records below the low watermark are deleted permanently. `None` while fewer than
+    /// `min.insync.replicas` are in sync: a replica that has left the ISR may then lead next
+    /// (KIP-966), and its log may start lower.
     pub fn low_watermark(&self, local: Offset) -> Option<Offset> {
         if !self.has_enough_replicas() {
             return None;
@@ -272,15 +276,16 @@ impl LeaderState {
         Some(starts.min().unwrap_or(local).min(local))
     }
 
-    /// Advances the high watermark to the smallest end offset of the in-sync replicas. The high watermark never moves
-    /// back, and stays where it is while fewer than `min.insync.replicas` are in sync (KIP-966).
+    /// Advances the high watermark to the smallest end offset of the in-sync replicas. The high
+    /// watermark never moves back, and stays where it is while fewer than `min.insync.replicas` are
+    /// in sync (KIP-966).
     fn advance(&mut self) {
         if !self.has_enough_replicas() {
             return;
         }
         let end = |id: BrokerId| {
             if id == self.local {
-                self.vouched
+                self.durable_end
             } else {
                 self.followers.get(&id).map_or(-1, |f| f.end_offset)
             }
@@ -290,9 +295,10 @@ impl LeaderState {
         }
     }
 
-    /// Whether replica `id` may join the ISR: the metadata knows its incarnation, it may lead, and it has every
-    /// committed record and every record from before this leader (KIP-841, KIP-903). Its log starts no lower than this
-    /// one: leading next, it would bring deleted records back.
+    /// Whether replica `id` may join the ISR: the metadata knows its incarnation, it may lead, and
+    /// it has every committed record and every record from before this leader (KIP-841, KIP-903).
+    /// Its log start offset must not be lower than the leader's, or its election would bring
+    /// deleted records back.
     fn may_join(&self, id: BrokerId) -> bool {
         let Some(replica) = self.leadership.replicas.iter().find(|r| r.id == id) else {
             return false;
@@ -304,15 +310,19 @@ impl LeaderState {
             && follower.broker_epoch == replica.broker_epoch
             && follower.end_offset >= self.high_watermark
             && follower.end_offset >= self.epoch_start_offset
-            // A follower that has not told it yet may start at 0.
+            // A follower that has not reported its log start offset yet may start at 0.
             && follower.log_start_offset.max(0) >= self.log_start_offset
     }
 
-    /// The in-sync set to ask the controller for, if it is another than now; nothing while an answer is outstanding.
-    pub fn wish(&mut self, now: MonotonicMs, max_lag_ms: i64) -> Option<IsrWish> {
-        if let Some(pending) = &mut self.pending {
-            let again = std::mem::replace(&mut pending.again, false);
-            return again.then(|| pending.wish.clone());
+    /// The request to send, if the ISR should change. `None` while a request is in flight.
+    pub(crate) fn next_alter_partition(
+        &mut self,
+        now: MonotonicMs,
+        max_lag_ms: i64,
+    ) -> Option<AlterPartitionRequest> {
+        if let Some(in_flight) = &mut self.in_flight {
+            let must_resend = std::mem::replace(&mut in_flight.must_resend, false);
+            return must_resend.then(|| in_flight.request.clone());
         }
         let recovered = self.leadership.recovering;
         let lags = |id: BrokerId| {
@@ -327,7 +337,8 @@ impl LeaderState {
             .copied()
             .collect();
         let joining = self.leadership.replicas.iter().map(|r| r.id);
-        // A leader that is still recovering reports its recovery first; others join with the next wish.
+        // A leader that is still recovering reports its recovery first; others join with the next
+        // request.
         let joining = joining.filter(|id| !recovered && !self.leadership.isr.contains(id));
         isr.extend(joining.filter(|id| *id != self.local && self.may_join(*id)));
         if isr == self.leadership.isr && !recovered {
@@ -337,38 +348,39 @@ impl LeaderState {
             let replica = self.leadership.replicas.iter().find(|r| r.id == id);
             replica.map_or(BrokerEpoch(-1), |r| r.broker_epoch)
         };
-        let wish = IsrWish {
+        let request = AlterPartitionRequest {
             leader_epoch: self.leadership.leader_epoch,
             partition_epoch: self.leadership.partition_epoch,
             new_isr: isr.iter().map(|id| (*id, epoch_of(*id))).collect(),
             recovered,
         };
-        self.pending = Some(Pending {
-            wish: wish.clone(),
-            again: false,
+        self.in_flight = Some(InFlightRequest {
+            request: request.clone(),
+            must_resend: false,
         });
-        Some(wish)
+        Some(request)
     }
 
-    /// The controller refused a wish, knowing the same state as this leader: the committed set holds.
-    pub fn wish_refused(&mut self, partition_epoch: i32) {
+    /// The controller has rejected the request of this partition epoch, so the committed ISR
+    /// applies.
+    pub(crate) fn alter_partition_rejected(&mut self, partition_epoch: i32) {
         if self.leadership.partition_epoch == partition_epoch {
-            self.pending = None;
+            self.in_flight = None;
         }
     }
 
-    /// The answer to a wish was lost. The wish may have been granted, so a replica that it adds counts as in sync until
-    /// the controller has answered again.
-    pub fn wish_unanswered(&mut self, partition_epoch: i32) {
+    /// The response was lost. The request may have been committed, so a replica that it adds counts
+    /// as in sync until the controller responds to the repeated request.
+    pub(crate) fn alter_partition_lost(&mut self, partition_epoch: i32) {
         if self.leadership.partition_epoch == partition_epoch
-            && let Some(pending) = &mut self.pending
+            && let Some(in_flight) = &mut self.in_flight
         {
-            pending.again = true;
+            in_flight.must_resend = true;
         }
     }
 
-    /// Whether every other member of the ISR has fetched within `max_silence_ms`: as long as they fetch here, none of
-    /// them knows another leader.
+    /// Whether every other member of the ISR has fetched within `max_silence_ms`: as long as they
+    /// fetch here, none of them knows another leader.
     pub fn hears_from_followers(&self, now: MonotonicMs, max_silence_ms: i64) -> bool {
         self.leadership
             .isr
@@ -383,9 +395,9 @@ impl LeaderState {
     }
 }
 
-/// Whether clients may learn where the log ends. A new leader's high watermark may be lower than one that clients have
-/// seen, until it has passed the beginning of the leader's epoch: `last_epoch` of the log and where it begins
-/// (KIP-207).
+/// Whether clients may learn where the log ends. A new leader's high watermark may be lower than
+/// one that clients have seen, until it has passed the beginning of the leader's epoch:
+/// `last_epoch` of the log and where it begins (KIP-207).
 pub fn end_is_known(
     leader_epoch: LeaderEpoch,
     last_epoch: Option<(LeaderEpoch, Offset)>,

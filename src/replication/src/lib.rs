@@ -1,8 +1,9 @@
 //! The decisions of replication. Nothing here does I/O or reads a clock.
 //!
-//! `machine` is the state machine of one replica. Its [`LeaderState`] turns the fetch offsets of followers into the high
-//! watermark and into AlterPartition requests. [`truncation_offset`] is the rule of KIP-101 and KIP-320: by leader epoch,
-//! never by high watermark. [`directories`] decides which of the directories on a disk a replica opens.
+//! `machine` is the state machine of one replica. Its [`LeaderState`] turns the fetch offsets of
+//! followers into the high watermark and into AlterPartition requests. [`truncation_offset`] is the
+//! rule of KIP-101 and KIP-320: by leader epoch, never by high watermark. [`directories`] decides
+//! which of the directories on a disk a replica opens.
 
 pub mod directories;
 mod follower;
@@ -10,12 +11,14 @@ mod hang_detector;
 mod leader;
 #[doc(hidden)]
 pub mod machine;
+mod released;
 #[cfg(test)]
 mod tests;
 
 #[doc(hidden)]
 pub use follower::{diverges, durable_end};
-pub use follower::{must_begin_again, truncation_offset};
+pub use follower::{must_truncate_fully, truncation_offset};
 #[doc(hidden)]
 pub use hang_detector::{DiskState, HangDetector};
-pub use leader::{IsrWish, LeaderState, Leadership, Replica, end_is_known};
+pub use leader::{AlterPartitionRequest, LeaderState, Leadership, Replica, end_is_known};
+pub use released::{IsrWish, must_begin_again};

@@ -36,9 +36,9 @@ fn fetch(state: &mut LeaderState, id: i32, offset: Offset, now: i64) -> Offset {
     state.follower_fetched(BrokerId(id), epoch, offset, 10, at(now))
 }
 
-fn wished(state: &mut LeaderState, now: i64) -> Option<Vec<i32>> {
-    let wish = state.wish(at(now), LAG)?;
-    Some(wish.new_isr.iter().map(|(id, _)| id.0).collect())
+fn requested_isr(state: &mut LeaderState, now: i64) -> Option<Vec<i32>> {
+    let request = state.next_alter_partition(at(now), LAG)?;
+    Some(request.new_isr.iter().map(|(id, _)| id.0).collect())
 }
 
 #[test]
@@ -69,23 +69,27 @@ fn it_waits_for_a_replica_that_is_about_to_join() {
     let mut state = leader(&[1], 1);
     state.local_reached(9);
     fetch(&mut state, 2, 10, 1);
-    assert_eq!(wished(&mut state, 1), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, 1), Some(vec![1, 2]));
     state.local_reached(20);
     assert_eq!(state.high_watermark(), 10, "it may be in the ISR already");
-    state.wish_refused(7);
+    state.alter_partition_rejected(7);
     assert_eq!(state.local_reached(20), 20);
 }
 
 #[test]
-fn a_wish_whose_answer_was_lost_counts_as_granted_until_it_is_asked_again() {
+fn a_request_whose_response_was_lost_counts_as_committed_until_it_is_sent_again() {
     let mut state = leader(&[1], 1);
     state.local_reached(9);
     fetch(&mut state, 2, 10, 1);
-    let wish = state.wish(at(1), LAG).unwrap();
-    state.wish_unanswered(7);
+    let request = state.next_alter_partition(at(1), LAG).unwrap();
+    state.alter_partition_lost(7);
     assert_eq!(state.local_reached(20), 10, "it may be in the ISR");
-    assert_eq!(state.wish(at(2), LAG), Some(wish), "the same, not another");
-    assert_eq!(state.wish(at(3), LAG), None);
+    assert_eq!(
+        state.next_alter_partition(at(2), LAG),
+        Some(request),
+        "the same, not another"
+    );
+    assert_eq!(state.next_alter_partition(at(3), LAG), None);
     state.update(leadership(8, &[1, 2], 3), at(4));
     assert_eq!(fetch(&mut state, 2, 20, 5), 20);
 }
@@ -96,47 +100,47 @@ fn a_replica_joins_when_it_has_what_is_committed_and_what_is_older_than_this_lea
     state.local_reached(8);
     fetch(&mut state, 2, 9, 1);
     assert_eq!(
-        wished(&mut state, 1),
+        requested_isr(&mut state, 1),
         None,
         "the leader's epoch began at 10"
     );
     fetch(&mut state, 2, 10, 2);
-    assert_eq!(wished(&mut state, 2), Some(vec![1, 2]));
-    assert_eq!(wished(&mut state, 3), None, "one wish at a time");
+    assert_eq!(requested_isr(&mut state, 2), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, 3), None, "one request at a time");
     state.update(leadership(8, &[1, 2], 3), at(4));
-    assert_eq!(wished(&mut state, 4), None);
+    assert_eq!(requested_isr(&mut state, 4), None);
 }
 
 #[test]
 fn a_stale_incarnation_or_a_fenced_broker_does_not_join() {
     let mut state = leader(&[1], 1);
     state.follower_fetched(BrokerId(2), BrokerEpoch(199), 10, 10, at(1));
-    assert_eq!(wished(&mut state, 1), None);
+    assert_eq!(requested_isr(&mut state, 1), None);
     fetch(&mut state, 2, 10, 2);
     let mut fenced = leadership(7, &[1], 3);
     fenced.replicas[1].is_eligible = false;
     state.update(fenced, at(3));
-    assert_eq!(wished(&mut state, 3), None);
+    assert_eq!(requested_isr(&mut state, 3), None);
     // The old process's last fetches come late and change nothing.
     state.follower_fetched(BrokerId(2), BrokerEpoch(199), 0, 10, at(4));
     state.update(leadership(7, &[1], 3), at(5));
-    assert_eq!(wished(&mut state, 5), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, 5), Some(vec![1, 2]));
 }
 
 #[test]
 fn a_replica_leaves_when_it_has_not_caught_up_for_the_allowed_time() {
     let mut state = leader(&[1, 2, 3], 1);
     fetch(&mut state, 3, 10, LAG);
-    assert_eq!(wished(&mut state, LAG), None);
-    assert_eq!(wished(&mut state, LAG + 1), Some(vec![1, 3]));
-    state.wish_refused(6);
+    assert_eq!(requested_isr(&mut state, LAG), None);
+    assert_eq!(requested_isr(&mut state, LAG + 1), Some(vec![1, 3]));
+    state.alter_partition_rejected(6);
     assert_eq!(
-        wished(&mut state, LAG + 2),
+        requested_isr(&mut state, LAG + 2),
         None,
-        "an answer to an older wish ends nothing"
+        "the response to an older request changes nothing"
     );
-    state.wish_refused(7);
-    assert_eq!(wished(&mut state, LAG + 3), Some(vec![1, 3]));
+    state.alter_partition_rejected(7);
+    assert_eq!(requested_isr(&mut state, LAG + 3), Some(vec![1, 3]));
 }
 
 #[test]
@@ -145,10 +149,10 @@ fn a_replica_that_joins_has_the_full_time_from_then_on() {
     state.local_reached(10);
     // The follower has every committed record, and never reaches the end of the log.
     state.follower_fetched(BrokerId(2), BrokerEpoch(200), 10, 20, at(LAG));
-    assert_eq!(wished(&mut state, LAG), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, LAG), Some(vec![1, 2]));
     state.update(leadership(8, &[1, 2], 3), at(LAG));
-    assert_eq!(wished(&mut state, 2 * LAG), None);
-    assert_eq!(wished(&mut state, 2 * LAG + 1), Some(vec![1]));
+    assert_eq!(requested_isr(&mut state, 2 * LAG), None);
+    assert_eq!(requested_isr(&mut state, 2 * LAG + 1), Some(vec![1]));
 }
 
 #[test]
@@ -157,9 +161,10 @@ fn a_replica_that_keeps_pace_with_a_moving_end_counts_as_caught_up() {
     let epoch = BrokerEpoch(200);
     for step in 1..=10 {
         let now = step * LAG;
-        // The follower always has the records that existed at its last fetch, and never those that exist now.
+        // The follower always has the records that existed at its last fetch, and never those that
+        // exist now.
         state.follower_fetched(BrokerId(2), epoch, step * 100, (step + 1) * 100, at(now));
-        assert_eq!(wished(&mut state, now), None, "step {step}");
+        assert_eq!(requested_isr(&mut state, now), None, "step {step}");
     }
 }
 
@@ -174,7 +179,8 @@ fn the_low_watermark_is_the_smallest_log_start_of_the_replicas_that_may_lead_nex
     state.follower_starts_at(BrokerId(2), BrokerEpoch(200), 5);
     assert_eq!(state.low_watermark(8), Some(5));
     assert_eq!(state.low_watermark(4), Some(4));
-    // An old process of the follower says nothing about the new one; a replica out of sync holds up nothing.
+    // An old process of the follower says nothing about the new one; a replica out of sync holds up
+    // nothing.
     fetch(&mut state, 2, 5, 1);
     state.follower_starts_at(BrokerId(2), BrokerEpoch(199), 9);
     state.follower_starts_at(BrokerId(3), BrokerEpoch(300), 0);
@@ -201,9 +207,9 @@ fn a_replica_joins_when_its_log_starts_no_lower_than_the_leaders() {
     fetch(&mut state, 2, 10, 1);
     fetch(&mut state, 3, 10, 1);
     state.follower_starts_at(BrokerId(3), epoch, 0);
-    assert_eq!(wished(&mut state, 1), None);
+    assert_eq!(requested_isr(&mut state, 1), None);
     state.follower_starts_at(BrokerId(3), epoch, 4);
-    assert_eq!(wished(&mut state, 1), Some(vec![1, 2, 3]));
+    assert_eq!(requested_isr(&mut state, 1), Some(vec![1, 2, 3]));
 }
 
 #[test]
@@ -222,10 +228,10 @@ fn a_leader_elected_uncleanly_recovers_alone_before_others_join() {
     };
     let mut state = LeaderState::new(BrokerId(1), recovering, 1, 10, 5, at(0));
     fetch(&mut state, 2, 10, 1);
-    let wish = state.wish(at(1), LAG).unwrap();
-    assert!(wish.recovered && wish.new_isr.len() == 1);
+    let request = state.next_alter_partition(at(1), LAG).unwrap();
+    assert!(request.recovered && request.new_isr.len() == 1);
     state.update(leadership(8, &[1], 3), at(2));
-    assert_eq!(wished(&mut state, 2), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, 2), Some(vec![1, 2]));
 }
 
 #[test]
@@ -242,7 +248,7 @@ fn silence_of_the_in_sync_followers_is_noticed() {
 }
 
 #[test]
-fn a_log_is_cut_by_epoch_and_never_by_high_watermark() {
+fn a_log_is_truncated_by_epoch_and_never_by_high_watermark() {
     let lineage = [(2, 0), (4, 10), (6, 20)];
     let end = 30;
     let own = |epoch: LeaderEpoch| -> Option<(LeaderEpoch, Offset)> {
@@ -250,15 +256,24 @@ fn a_log_is_cut_by_epoch_and_never_by_high_watermark() {
         let ends = lineage.get(at + 1).map_or(end, |(_, start)| *start);
         Some((LeaderEpoch(lineage[at].0), ends))
     };
-    let cut = |epoch, leader_end| truncation_offset((LeaderEpoch(epoch), leader_end), end, own);
-    assert_eq!(cut(6, 25), 25, "both have the epoch, the leader less of it");
-    assert_eq!(cut(4, 40), 20, "the leader has more of an older epoch");
+    let truncate_at =
+        |epoch, leader_end| truncation_offset((LeaderEpoch(epoch), leader_end), end, own);
     assert_eq!(
-        cut(5, 15),
+        truncate_at(6, 25),
+        25,
+        "both have the epoch, the leader less of it"
+    );
+    assert_eq!(
+        truncate_at(4, 40),
+        20,
+        "the leader has more of an older epoch"
+    );
+    assert_eq!(
+        truncate_at(5, 15),
         20,
         "an epoch this log never saw: ask again from what is older"
     );
-    assert_eq!(cut(1, 3), 3, "nothing in common but the beginning");
+    assert_eq!(truncate_at(1, 3), 3, "nothing in common but the beginning");
 }
 
 #[test]
@@ -267,13 +282,14 @@ fn the_end_is_unknown_until_the_high_watermark_has_passed_the_beginning_of_the_e
     let led_since = |start| Some((LeaderEpoch(5), start));
     assert!(!known(led_since(10), 9));
     assert!(known(led_since(10), 10));
-    // A leader notes the beginning of its epoch before it is found; where none is noted, nothing is hidden.
+    // A leader notes the beginning of its epoch before it is found; where none is noted, nothing is
+    // hidden.
     assert!(known(Some((LeaderEpoch(4), 10)), 9));
     assert!(known(None, 0));
 }
 
 #[test]
-fn a_follower_that_waits_for_news_is_caught_up_if_it_has_everything() {
+fn a_follower_that_waits_for_records_is_caught_up_if_it_has_everything() {
     let mut state = leader(&[1, 2, 3], 1);
     fetch(&mut state, 2, 10, 1);
     fetch(&mut state, 3, 9, 1);
@@ -282,7 +298,7 @@ fn a_follower_that_waits_for_news_is_caught_up_if_it_has_everything() {
         state.follower_waits(BrokerId(id), epoch, 10, at(LAG));
     }
     assert!(state.hears_from_followers(at(LAG + 1), 1));
-    assert_eq!(wished(&mut state, LAG + 2), Some(vec![1, 2]));
+    assert_eq!(requested_isr(&mut state, LAG + 2), Some(vec![1, 2]));
 }
 
 #[test]
@@ -291,5 +307,5 @@ fn another_incarnation_of_a_follower_says_nothing_of_the_one_that_fetched() {
     fetch(&mut state, 2, 10, 1);
     state.follower_waits(BrokerId(2), BrokerEpoch(201), 10, at(LAG));
     assert!(!state.hears_from_followers(at(LAG), 1));
-    assert_eq!(wished(&mut state, LAG + 2), Some(vec![1]));
+    assert_eq!(requested_isr(&mut state, LAG + 2), Some(vec![1]));
 }

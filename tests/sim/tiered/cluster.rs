@@ -14,7 +14,7 @@ use strandline_metadata::controller::{
 };
 use strandline_metadata::features::STRANDLINE_VERSION;
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage, RemoteLogImage};
-use strandline_replication::IsrWish;
+use strandline_replication::AlterPartitionRequest;
 use strandline_replication::machine::ReplicaMachine;
 use strandline_tiering::collector::{Collector, Garbage, LINGER_MS};
 use strandline_tiering::machine::{Event, PartitionMachine, Step};
@@ -65,7 +65,7 @@ pub struct Replica {
     pub is_cleaning: bool,
     pub replication: ReplicaMachine<()>,
     /// The leader's AlterPartition request, until the controller gets it.
-    pub alter_partition: Option<IsrWish>,
+    pub alter_partition: Option<AlterPartitionRequest>,
 }
 
 impl Replica {

@@ -5,7 +5,7 @@ use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::Answer;
 use strandline_replica::partition::leadership_of;
 use strandline_replication::machine::{Effect, Event, FollowerFetch, LeaderOffsets};
-use strandline_replication::{diverges, must_begin_again, truncation_offset};
+use strandline_replication::{diverges, must_truncate_fully, truncation_offset};
 use strandline_types::MonotonicMs;
 
 use super::bucket::Found;
@@ -163,7 +163,7 @@ impl Cluster {
         let id = broker_id(at);
         let is_electable = state.isr.contains(&id) || state.eligible_leader_replicas.contains(&id);
         let disk = &mut self.replicas[at].disk;
-        if must_begin_again(
+        if must_truncate_fully(
             to,
             disk.local_start()..disk.end(),
             disk.log_start,

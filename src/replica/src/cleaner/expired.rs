@@ -1,7 +1,9 @@
-//! Tombstones and markers whose delete horizon has passed in a log for which no round is due (ADR 56).
+//! Tombstones and markers whose delete horizon has passed in a log for which no round is due
+//! (ADR 56).
 //!
-//! Such a log gets a round of its own when every replica has cleaned past the first of them. A replica that has not is asked to:
-//! without new records, its dirty ratio may never make a round due.
+//! Such a log gets a round of its own when every replica has cleaned past the first of them. A
+//! replica that has not is asked to: without new records, its dirty ratio may never make a round
+//! due.
 
 use std::sync::Arc;
 
@@ -13,9 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::LogCleaner;
 use super::round::pace;
-use crate::partition::{Partition, Reach};
+use crate::partition::{CleaningScope, Partition};
 
-/// The tagged field of a [`CleaningRequest`] in a partition of `ListOffsets`. Kafka and older releases ignore it.
+/// The tagged field of a [`CleaningRequest`] in a partition of `ListOffsets`. Kafka and older
+/// releases ignore it.
 const TAG: i32 = 10_000;
 
 /// One replica's request that another one clean its log.
@@ -43,15 +46,17 @@ impl CleaningRequest {
         })
     }
 
-    /// Passes the request to the log cleaner, if this replica keeps the sender from removing the batch.
+    /// Passes the request to the log cleaner, if this replica keeps the sender from removing the
+    /// batch.
     pub fn receive(self, partition: &Partition) {
-        if partition.cleaned.get(Reach::Whole).unwrap_or(0) <= self.expired_offset {
+        if partition.cleaned.get(CleaningScope::Whole).unwrap_or(0) <= self.expired_offset {
             partition.cleaned.request(self.cleaned_offset);
         }
     }
 }
 
-/// The offset up to which another replica has asked this one to clean, once the log has the records below in sealed segments.
+/// The offset up to which another replica has asked this one to clean, once the log has the records
+/// below in sealed segments.
 pub(super) async fn requested_offset(partition: &Partition) -> Option<Offset> {
     let view = partition.view();
     let offset = partition.cleaned.take_request()?;
@@ -75,17 +80,17 @@ pub(super) async fn find_horizons(
     let threads = cleaning.threads.handle();
     let cleaning = cleaning.clone();
     let scanning = threads.spawn_blocking(move || {
-        let end_offset = partition.cleaned.get(Reach::Whole).unwrap_or(0);
+        let end_offset = partition.cleaned.get(CleaningScope::Whole).unwrap_or(0);
         let mut pace = |bytes: u64| pace(&cleaning, &stop, bytes);
         match partition.view().delete_horizons(end_offset, &mut pace) {
             Ok(Some(found)) => {
-                // A round may have ended meanwhile, and knows better.
+                // A round may have ended meanwhile, and its horizons are newer.
                 partition.cleaned.horizons().get_or_insert(found);
             }
             Ok(None) => {}
             Err(error) if error.is_not_found() => {}
             Err(error) => {
-                cleaning.leave_alone(&partition);
+                cleaning.mark_uncleanable(&partition);
                 tracing::error!(partition = %partition.topic_partition, %error, "a log cannot be read; its tombstones stay");
             }
         }

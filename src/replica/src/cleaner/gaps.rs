@@ -1,4 +1,5 @@
-//! Cleans the logs of replicas that wait to get in sync: see `partition/gaps.rs` for the reason. They go before all others.
+//! Cleans the logs of replicas that wait to join the ISR, before all other logs.
+//! `partition/gaps.rs` gives the reason.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,22 +12,22 @@ use tokio_util::sync::CancellationToken;
 
 use super::LogCleaner;
 use super::round::{Outcome, clean, pace};
-use super::{Due, cleanable, confirm_metadata, rules};
+use super::{DueRound, cleanable, confirm_metadata, rules};
 use crate::partition::Partition;
 
 /// Replicas with gaps, each once, in the order in which they came.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct GapQueue {
     queue: Mutex<VecDeque<Arc<Partition>>>,
-    pub news: Notify,
+    pub added: Notify,
 }
 
-impl Waiting {
+impl GapQueue {
     pub fn add(&self, partition: &Arc<Partition>) {
         let mut queue = self.queue.lock();
         if !queue.iter().any(|known| known.key() == partition.key()) {
             queue.push_back(partition.clone());
-            self.news.notify_one();
+            self.added.notify_one();
         }
     }
 
@@ -37,10 +38,11 @@ impl Waiting {
 
 /// The next step towards a log without gaps.
 enum Step {
-    /// Also where the rest lies in the cold tier, which has its own copies.
+    /// Also if the remaining gaps are in remote segments, which are compacted separately.
     HasNone,
-    Clean(Due),
-    /// A transaction is open as far as this replica knows. Its leader has cleaned behind it, so it is over.
+    Clean(DueRound),
+    /// A transaction is open as far as this replica knows. Its leader has cleaned behind it, so it
+    /// is over.
     FetchFirst,
 }
 
@@ -59,19 +61,20 @@ pub(super) async fn close_gaps(
         let Ok(Ok(())) = sealing.await else {
             return;
         };
-        let looking = {
+        let planning = {
             let (cleaning, partition, stop) = (cleaning.clone(), partition.clone(), stop.clone());
             let threads = cleaning.threads.handle().clone();
-            threads.spawn_blocking(move || look(&cleaning, partition, &stop))
+            threads.spawn_blocking(move || next_step(&cleaning, partition, &stop))
         };
-        let step = looking.await;
+        let step = planning.await;
         if stop.is_cancelled() {
             return;
         }
         let due = match step {
             Ok(Ok(Step::Clean(due))) => due,
             Ok(Ok(Step::FetchFirst)) => return partition.gaps.close_after_next_fetch(),
-            // With an error, the partition has gone, or its owner hears of the error when it reads the log itself.
+            // With an error, the partition has gone, or its owner gets the error when it reads the
+            // log itself.
             Ok(Ok(Step::HasNone) | Err(_)) | Err(_) => return partition.gaps.close(),
         };
         if stop.run_until_cancelled(confirm_metadata(cleaning)).await != Some(true) {
@@ -80,24 +83,24 @@ pub(super) async fn close_gaps(
         let cleaner = Cleaner::new(memory_bytes);
         let stop = stop.clone();
         match clean(cleaning, due, cleaner, stop).await {
-            // The next look tells whether all gaps are closed.
+            // The next step finds out whether all gaps are closed.
             Outcome::Done | Outcome::Full => {}
             // The fetcher asks again.
-            Outcome::NotNow => return,
+            Outcome::Postponed => return,
             Outcome::Failed => return partition.gaps.close(),
         }
     }
 }
 
-fn look(
+fn next_step(
     cleaning: &LogCleaner,
     partition: Arc<Partition>,
     stop: &CancellationToken,
 ) -> Result<Step, LogError> {
     let rules = rules(&partition.config());
-    let (reach, copied_end) = cleanable(&cleaning.node.quorum.image(), &partition);
+    let (scope, copied_end) = cleanable(&cleaning.node.quorum.image(), &partition);
     let view = partition.view().behind_copies(copied_end)?;
-    let cleaned = partition.cleaned.get(reach);
+    let cleaned = partition.cleaned.get(scope);
     let mut pace = |bytes: u64| pace(cleaning, stop, bytes);
     let Some(end_offset) = view.last_gap(cleaned.unwrap_or(0), &mut pace)? else {
         return Ok(Step::HasNone);
@@ -110,11 +113,11 @@ fn look(
             removal_limit: 0,
             ..plan
         };
-        Step::Clean(Due {
+        Step::Clean(DueRound {
             partition,
             rules,
             plan,
-            reach,
+            scope,
             expired_offset: None,
         })
     }))

@@ -1,10 +1,14 @@
-//! The log cleaner at run time (`log.cleaner.*`): which logs are compacted next, within which limits.
+//! The log cleaner at run time (`log.cleaner.*`): chooses the logs to compact, and limits threads,
+//! memory and I/O.
 //!
-//! Every replica compacts its own log; `strandline_log::Cleaner` has the work on one of them. The dirtiest log comes first. A log that
-//! cannot be cleaned is left alone for a while, and says why. Uploaded segments follow the remote ones (`uploaded.rs`). Read next: `replicated.rs` (when a tombstone may go),
-//! `gaps.rs` (replicas that were away), `expired.rs` (tombstones of an idle log).
+//! Every replica compacts its own log; `strandline_log::Cleaner` compacts one log. The dirtiest log
+//! comes first. A log that cannot be cleaned is skipped for a while, and the error is logged.
+//! Uploaded segments follow the remote ones (`uploaded.rs`). Read next: `replicated.rs` (when a
+//! tombstone may go), `gaps.rs` (replicas that were down), `expired.rs` (tombstones of an idle
+//! log).
 //!
-//! A round removes records, so it relies only on settings and replicas that the controller has confirmed after the round was planned.
+//! A round removes records, so it relies only on settings and replicas that the controller has
+//! confirmed after the round was planned.
 
 mod expired;
 mod gaps;
@@ -34,10 +38,10 @@ use tokio_util::sync::CancellationToken;
 use super::partition::PartitionManager;
 use super::{BrokerConnections, wait_until_current};
 use crate::last_copied_offset;
-use crate::partition::{Partition, Reach};
+use crate::partition::{CleaningScope, Partition};
 pub use expired::CleaningRequest;
 use expired::{find_horizons, requested_offset};
-use gaps::{Waiting, close_gaps};
+use gaps::{GapQueue, close_gaps};
 use replicated::{drop_limits_of_changed_replicas, set_removal_limits};
 use round::{Outcome, clean};
 use strandline_node::Node;
@@ -46,19 +50,19 @@ use strandline_node::runtime::background_threads::BackgroundThreads;
 use strandline_node::runtime::clock::now_ms;
 
 /// A log whose cleaning failed is tried again after this time.
-const LEFT_ALONE: Duration = Duration::from_secs(300);
+const UNCLEANABLE_BACKOFF: Duration = Duration::from_secs(300);
 /// Without the controller's response within this time, no log is cleaned.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The smallest map of keys that is worth a round.
-const LEAST_MEMORY: usize = 1 << 16;
+const MIN_MEMORY_BYTES: usize = 1 << 16;
 
 /// However large `log.cleaner.backoff.ms` is: a month.
-const LONGEST_PAUSE_MS: u64 = 30 * 24 * 3600 * 1000;
+const MAX_BACKOFF_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// The most logs that are cleaned at a time, whatever `log.cleaner.threads` says.
-const MOST_THREADS: usize = 512;
+const MAX_THREADS: usize = 512;
 
-/// The state of the log cleaner that others look at.
+/// The shared state of the log cleaner.
 pub struct LogCleaner {
     node: Arc<Node>,
     partitions: Arc<PartitionManager>,
@@ -69,7 +73,7 @@ pub struct LogCleaner {
     /// By the key of the partition: see [`Claim`].
     claimed: Mutex<HashSet<u64>>,
     /// Replicas that get in sync when their logs are clean.
-    waiting: Waiting,
+    waiting: GapQueue,
     pub throttle: Throttle,
     pub read_and_written: AtomicU64,
     pub rounds: AtomicU64,
@@ -77,8 +81,8 @@ pub struct LogCleaner {
     pub most_dirty: AtomicUsize,
 }
 
-/// The right to rely on the sealed segments of a log: a round of cleaning replaces them, and a copy to the cold tier reads them.
-/// Only one of the two may be under way. Ends when it is dropped.
+/// The right to rely on the sealed segments of a log: a round of cleaning replaces them, and an
+/// upload reads them. Only one of the two may be in flight. The claim ends when it is dropped.
 pub struct Claim<'a> {
     cleaning: &'a LogCleaner,
     key: u64,
@@ -100,10 +104,10 @@ impl LogCleaner {
             node,
             partitions,
             connections,
-            threads: BackgroundThreads::start("cleaner", 1, MOST_THREADS)?,
+            threads: BackgroundThreads::start("cleaner", 1, MAX_THREADS)?,
             failed: Mutex::default(),
             claimed: Mutex::default(),
-            waiting: Waiting::default(),
+            waiting: GapQueue::default(),
             throttle: Throttle::default(),
             read_and_written: AtomicU64::default(),
             rounds: AtomicU64::default(),
@@ -111,7 +115,7 @@ impl LogCleaner {
         })
     }
 
-    /// `None` while another one has the claim. The caller tries again with its next pass.
+    /// `None` while another task has the claim. The caller tries again with its next pass.
     pub fn claim(&self, partition: &Partition) -> Option<Claim<'_>> {
         let key = partition.key();
         let is_free = self.claimed.lock().insert(key);
@@ -125,18 +129,19 @@ impl LogCleaner {
         }
     }
 
-    /// Has the log of a replica cleaned that waits to get in sync. To be asked again while `partition.gaps` are open.
+    /// Queues the log of a replica that waits to join the ISR. The caller repeats the call while
+    /// `partition.gaps` are open.
     pub fn close_gaps(&self, partition: &Arc<Partition>) {
         self.waiting.add(partition);
     }
 
-    fn is_left_alone(&self, partition: &Partition) -> bool {
+    fn is_uncleanable(&self, partition: &Partition) -> bool {
         let mut failed = self.failed.lock();
-        failed.retain(|_, at| at.elapsed() < LEFT_ALONE);
+        failed.retain(|_, at| at.elapsed() < UNCLEANABLE_BACKOFF);
         failed.contains_key(&partition.key())
     }
 
-    fn leave_alone(&self, partition: &Partition) {
+    fn mark_uncleanable(&self, partition: &Partition) {
         self.failed.lock().insert(partition.key(), Instant::now());
     }
 
@@ -151,14 +156,14 @@ const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Cleans logs until `stop`.
 pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
-    // `None`: a look is due at once.
-    let mut looked_at: Option<Instant> = None;
+    // `None`: planning is due at once.
+    let mut planned_at: Option<Instant> = None;
     loop {
         let config = cleaning.node.config();
         let number = |key| config.number_of(key);
         let ms = u64::try_from(number(keys::LOG_CLEANER_BACKOFF_MS)).unwrap_or(0);
-        let backoff = Duration::from_millis(ms.clamp(10, LONGEST_PAUSE_MS));
-        let looks = looked_at.is_none_or(|at| at.elapsed() >= backoff);
+        let backoff = Duration::from_millis(ms.clamp(10, MAX_BACKOFF_MS));
+        let is_planning_due = planned_at.is_none_or(|at| at.elapsed() >= backoff);
         let is_on = config
             .get("log.cleaner.enable")
             .is_none_or(|on| on != "false");
@@ -171,7 +176,7 @@ pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
             .set_rate(rate.map_or(i64::MAX, |rate| rate as i64));
         let mut has_more = false;
         if is_on && threads > 0 {
-            let due = if looks {
+            let due = if is_planning_due {
                 stop.run_until_cancelled(due(&cleaning))
                     .await
                     .unwrap_or_default()
@@ -179,8 +184,8 @@ pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
                 Vec::new()
             };
             let memory = number(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE).max(0) as usize;
-            let threads = threads.min((memory / LEAST_MEMORY).clamp(1, MOST_THREADS));
-            let memory = (memory / threads).max(LEAST_MEMORY);
+            let threads = threads.min((memory / MIN_MEMORY_BYTES).clamp(1, MAX_THREADS));
+            let memory = (memory / threads).max(MIN_MEMORY_BYTES);
             let mut due = due.into_iter();
             let next = || {
                 let waiting = cleaning.waiting.next().map(Work::CloseGaps);
@@ -216,32 +221,32 @@ pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
             }
         }
         if has_more {
-            looked_at = None;
-        } else if looks {
-            looked_at = Some(Instant::now());
+            planned_at = None;
+        } else if is_planning_due {
+            planned_at = Some(Instant::now());
         }
-        let pause = looked_at.map_or(Duration::ZERO, |at| backoff.saturating_sub(at.elapsed()));
+        let pause = planned_at.map_or(Duration::ZERO, |at| backoff.saturating_sub(at.elapsed()));
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause.min(SETTINGS_INTERVAL)) => {}
-            () = cleaning.waiting.news.notified() => {}
+            () = cleaning.waiting.added.notified() => {}
         }
     }
 }
 
 enum Work {
     CloseGaps(Arc<Partition>),
-    Clean(Due),
+    Clean(DueRound),
     FindHorizons(Arc<Partition>),
 }
 
 /// A round that is due.
-struct Due {
+struct DueRound {
     partition: Arc<Partition>,
     rules: CompactionRules,
     plan: CleaningPlan,
-    /// The plan begins where rounds of this reach have ended.
-    reach: Reach,
+    /// The plan begins where rounds of this scope have ended.
+    scope: CleaningScope,
     /// The first expired batch, where the round has no other purpose than its removal.
     expired_offset: Option<Offset>,
 }
@@ -251,11 +256,12 @@ async fn due(cleaning: &LogCleaner) -> Vec<Work> {
     let partitions = cleaning.partitions.all().into_iter();
     let partitions = partitions
         .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
-        // Until log and cold tier are one log, it is unknown which segments are copied.
+        // Until the local and the remote log are reconciled, it is unknown which segments are
+        // copied.
         .filter(|p| !p.is_taking_over());
     let mut compacted = Vec::new();
     for partition in partitions {
-        if !cleaning.is_left_alone(&partition) {
+        if !cleaning.is_uncleanable(&partition) {
             let compacted_remotely = cleaning
                 .node
                 .quorum
@@ -271,25 +277,25 @@ async fn due(cleaning: &LogCleaner) -> Vec<Work> {
     }
     let image = cleaning.node.quorum.image();
     let threads = cleaning.threads.handle();
-    let looking = threads.spawn_blocking(move || {
+    let planning = threads.spawn_blocking(move || {
         let now = now_ms();
         let plan = |(partition, requested)| plan_work(&image, partition, requested, now);
         compacted.into_iter().filter_map(plan).collect::<Vec<_>>()
     });
     let (mut due, mut scans) = (Vec::new(), Vec::new());
-    for work in looking.await.unwrap_or_default() {
+    for work in planning.await.unwrap_or_default() {
         match work {
-            Work::Clean(one) => due.push(one),
+            Work::Clean(round) => due.push(round),
             scan => scans.push(scan),
         }
     }
     due.sort_by(|a, b| b.plan.dirty_ratio.total_cmp(&a.plan.dirty_ratio));
-    let most = due.first().map_or(0.0, |one| one.plan.dirty_ratio);
+    let most = due.first().map_or(0.0, |round| round.plan.dirty_ratio);
     let percent = (most * 100.0) as usize;
     cleaning.most_dirty.store(percent, Ordering::Relaxed);
     let asked = cleaning.node.quorum.image();
     set_removal_limits(cleaning, &asked, &mut due).await;
-    due.retain(|one| one.expired_offset < Some(one.plan.removal_limit));
+    due.retain(|round| round.expired_offset < Some(round.plan.removal_limit));
     if due.is_empty() || !confirm_metadata(cleaning).await {
         return scans;
     }
@@ -297,7 +303,8 @@ async fn due(cleaning: &LogCleaner) -> Vec<Work> {
     due.into_iter().map(Work::Clean).chain(scans).collect()
 }
 
-/// The work on one log, of which another replica may have `requested` that it be clean below an offset. Reads files.
+/// The work on one log, of which another replica may have `requested` that it be clean below an
+/// offset. Reads files.
 fn plan_work(
     image: &ClusterImage,
     partition: Arc<Partition>,
@@ -306,11 +313,11 @@ fn plan_work(
 ) -> Option<Work> {
     let rules = rules(&partition.config());
     let (usual, copied_end) = cleanable(image, &partition);
-    // A log that cannot be read says so to its readers.
+    // The readers of a log report its read errors.
     let whole = || {
         partition
             .view()
-            .to_clean(partition.cleaned.get(Reach::Whole), &rules)
+            .to_clean(partition.cleaned.get(CleaningScope::Whole), &rules)
             .ok()
     };
     let log = partition
@@ -319,30 +326,31 @@ fn plan_work(
         .ok()?
         .to_clean(partition.cleaned.get(usual), &rules)
         .ok()?;
-    // No round reaches a segment that begins inside an aborted transaction, so its upload must not wait for one.
-    if usual == Reach::BehindCopies && copied_end > 0 {
+    // No round reaches a segment that begins inside an aborted transaction, so its upload must not
+    // wait for one.
+    if usual == CleaningScope::BehindCopies && copied_end > 0 {
         partition
             .cleaned
             .set(usual, log.log_start_offset.min(log.last_stable_offset));
     }
     let remote = image.compaction(partition.id());
     let (requested, removal_limit) = match usual {
-        Reach::Whole => (requested, Offset::MAX),
-        Reach::BehindCopies => (
+        CleaningScope::Whole => (requested, Offset::MAX),
+        CleaningScope::BehindCopies => (
             requested.min(Some(remote.cleaned_offset)),
             remote.removed_offset,
         ),
     };
     let by_request =
         requested.and_then(|offset| plan_cleaning_below(&whole()?, &rules, offset, now));
-    let (plan, reach, expired_offset) = match (plan_cleaning(&log, &rules, now), by_request) {
-        (Some(plan), _) if usual == Reach::Whole => (plan, usual, None),
-        (_, Some(plan)) => (plan, Reach::Whole, None),
+    let (plan, scope, expired_offset) = match (plan_cleaning(&log, &rules, now), by_request) {
+        (Some(plan), _) if usual == CleaningScope::Whole => (plan, usual, None),
+        (_, Some(plan)) => (plan, CleaningScope::Whole, None),
         (Some(plan), None) => (plan, usual, None),
         (None, None) => {
             let cleaned = partition
                 .cleaned
-                .get(Reach::Whole)
+                .get(CleaningScope::Whole)
                 .filter(|_| removal_limit > 0)?;
             let horizons = partition.cleaned.horizons().clone();
             let Some(horizons) = horizons else {
@@ -353,7 +361,7 @@ fn plan_work(
                 .filter(|at| *at < cleaned.min(removal_limit))?;
             (
                 plan_removal(&whole()?, &rules, now),
-                Reach::Whole,
+                CleaningScope::Whole,
                 Some(expired),
             )
         }
@@ -362,17 +370,18 @@ fn plan_work(
         removal_limit,
         ..plan
     };
-    Some(Work::Clean(Due {
+    Some(Work::Clean(DueRound {
         partition,
         rules,
         plan,
-        reach,
+        scope,
         expired_offset,
     }))
 }
 
-/// Waits until the partitions reflect all metadata that the controller has now; `false` if it does not respond. A broker that is
-/// cut off from the controller still fetches from leaders, and would compact a topic whose `cleanup.policy` has become `delete`.
+/// Waits until the partitions reflect all metadata that the controller has now; `false` if it does
+/// not respond. A broker that is isolated from the controller still fetches from leaders, and would
+/// compact a topic whose `cleanup.policy` has become `delete`.
 async fn confirm_metadata(cleaning: &LogCleaner) -> bool {
     // The command commits nothing, and its response names the controller's index.
     let confirming = cleaning
@@ -387,8 +396,8 @@ async fn confirm_metadata(cleaning: &LogCleaner) -> bool {
     wait_until_current(&cleaning.node, &cleaning.partitions).await
 }
 
-/// The part of a log that may be cleaned, and the first offset that has no copy in the cold tier.
-fn cleanable(image: &ClusterImage, partition: &Partition) -> (Reach, Offset) {
+/// The part of a log that may be cleaned, and the first offset that has no remote copy.
+fn cleanable(image: &ClusterImage, partition: &Partition) -> (CleaningScope, Offset) {
     // Released entries may wait long for the garbage collector.
     let is_released = |entry: &RemoteLogSegmentMetadata| {
         entry.state == RemoteLogSegmentState::DeleteSegmentStarted
@@ -396,11 +405,11 @@ fn cleanable(image: &ClusterImage, partition: &Partition) -> (Reach, Offset) {
     let remote = image.remote_log(partition.id());
     match remote.filter(|log| !log.segments().all(is_released)) {
         Some(log) => (
-            Reach::BehindCopies,
+            CleaningScope::BehindCopies,
             last_copied_offset(log, &partition.view()).saturating_add(1),
         ),
-        None if partition.config().remote_storage_enable => (Reach::BehindCopies, 0),
-        None => (Reach::Whole, 0),
+        None if partition.config().remote_storage_enable => (CleaningScope::BehindCopies, 0),
+        None => (CleaningScope::Whole, 0),
     }
 }
 

@@ -13,13 +13,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::LogCleaner;
 
-use super::{Due, cleanable};
-use crate::partition::{Partition, PartitionError, Reach};
+use super::{DueRound, cleanable};
+use crate::partition::{CleaningScope, Partition, PartitionError};
 
-/// A throttled round looks at the stop so often.
-const LONGEST_SLEEP: Duration = Duration::from_millis(100);
+/// A throttled round checks at this interval whether the broker stops.
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 
-/// A round waits so long for the flush of its log, and looks so often.
+/// The deadline for the flush of a round's log, and the interval at which the round checks it.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 
@@ -29,46 +29,47 @@ pub(super) enum Outcome {
     Done,
     /// The keys did not fit into the memory: another round should follow at once.
     Full,
-    /// The log has changed meanwhile, is being copied to the cold tier or is not here any more; the disk is full; or the broker stops.
-    NotNow,
-    /// The log is left alone for a while.
+    /// The log has changed meanwhile, is being uploaded or was removed; the disk is full; or the
+    /// broker stops.
+    Postponed,
+    /// The log counts as uncleanable for a while.
     Failed,
 }
 
 /// Cleans a log.
 pub(super) async fn clean(
     cleaning: &Arc<LogCleaner>,
-    due: Due,
+    due: DueRound,
     mut cleaner: Cleaner,
     stop: CancellationToken,
 ) -> Outcome {
-    let Due {
+    let DueRound {
         partition,
         rules,
         plan,
-        reach,
+        scope,
         ..
     } = due;
     // The plan may have waited for other rounds.
     let config = partition.config();
     if !config.cleanup_policy.compact || super::rules(&config) != rules {
-        return Outcome::NotNow;
+        return Outcome::Postponed;
     }
     let Some(_claim) = cleaning.claim(&partition) else {
-        return Outcome::NotNow;
+        return Outcome::Postponed;
     };
-    if !partition.has_room_to_clean() {
-        return Outcome::NotNow;
+    if !partition.has_space_to_clean() {
+        return Outcome::Postponed;
     }
-    // Since the plan, copies may have been made, or the cold tier switched on or off.
+    // Since the plan, copies may have been made, or tiered storage switched on or off.
     let image = cleaning.node.quorum.image();
     let remote = image.compaction(partition.id());
     let follows_remote = plan.stays_from <= remote.cleaned_offset.max(plan.first_dirty_offset)
         && plan.removal_limit <= remote.removed_offset;
     let copied_end = match cleanable(&image, &partition) {
-        (reach_now, copied_end) if reach_now == reach => copied_end,
-        (Reach::BehindCopies, _) if follows_remote => 0,
-        _ => return Outcome::NotNow,
+        (scope_now, copied_end) if scope_now == scope => copied_end,
+        (CleaningScope::BehindCopies, _) if follows_remote => 0,
+        _ => return Outcome::Postponed,
     };
     drop(image);
     // Producers and records of one moment: the last batch of each producer stays.
@@ -77,15 +78,15 @@ pub(super) async fn clean(
         let log = owned.log();
         (log.view(), log.producers().last_batches(), log.cuts())
     });
-    let Ok((view, producers, cuts)) = taken.await else {
-        return Outcome::NotNow;
+    let Ok((view, producers, truncations)) = taken.await else {
+        return Outcome::Postponed;
     };
     let flushing = is_flushed(&partition, view.high_watermark);
     if stop.run_until_cancelled(flushing).await != Some(true) {
-        return Outcome::NotNow;
+        return Outcome::Postponed;
     }
     // The remote segments may still have the values, so `delete.retention.ms` has not begun.
-    if reach == Reach::BehindCopies {
+    if scope == CleaningScope::BehindCopies {
         cleaner.defer_delete_horizons();
     }
     let (shared, replica) = (cleaning.clone(), partition.clone());
@@ -93,7 +94,7 @@ pub(super) async fn clean(
     let working = threads.spawn_blocking(move || {
         let view = view.behind_copies(copied_end)?;
         // A truncation since the plan may have taken the clean part back.
-        let clean_below = replica.cleaned.get(reach).unwrap_or(0);
+        let clean_below = replica.cleaned.get(scope).unwrap_or(0);
         if plan.first_dirty_offset > clean_below.max(view.log_start_offset) {
             return Ok(None);
         }
@@ -104,10 +105,10 @@ pub(super) async fn clean(
             rules: &rules,
             now_ms: now_ms(),
         };
-        let mut has_room = true;
+        let mut has_space = true;
         let mut pace = |bytes: u64| {
-            has_room = replica.has_room_to_clean();
-            if !has_room {
+            has_space = replica.has_space_to_clean();
+            if !has_space {
                 return ControlFlow::Break(());
             }
             pace(&shared, &stop, bytes)
@@ -115,12 +116,12 @@ pub(super) async fn clean(
         let mut replace = |group| replace(&replica, group);
         let ended = cleaner.clean(&round, &mut pace, &mut replace);
         if let Ok(Some(_)) = ended {
-            let horizons = (reach == Reach::Whole).then(|| cleaner.delete_horizons().clone());
+            let horizons = (scope == CleaningScope::Whole).then(|| cleaner.delete_horizons().clone());
             *replica.cleaned.horizons() = horizons;
         }
-        if !has_room {
+        if !has_space {
             // The next round would fill the disk again.
-            shared.leave_alone(&replica);
+            shared.mark_uncleanable(&replica);
             tracing::error!(partition = %replica.topic_partition, "the disk has no space to clean a log (strandline.log.dir.reserved.bytes)");
         }
         ended
@@ -132,8 +133,8 @@ pub(super) async fn clean(
             map_was_full,
             keys,
         }))) => {
-            if !note_progress(&partition, cuts, reach, end_offset).await {
-                return Outcome::NotNow;
+            if !note_progress(&partition, truncations, scope, end_offset).await {
+                return Outcome::Postponed;
             }
             cleaning.rounds.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(partition = %name, end_offset, keys, map_was_full, "a log was cleaned");
@@ -143,24 +144,25 @@ pub(super) async fn clean(
                 Outcome::Done
             }
         }
-        Ok(Ok(None)) => Outcome::NotNow,
-        Ok(Err(error)) if error.is_not_found() => Outcome::NotNow,
+        Ok(Ok(None)) => Outcome::Postponed,
+        Ok(Err(error)) if error.is_not_found() => Outcome::Postponed,
         Ok(Err(error)) => {
             partition.report(&error);
-            cleaning.leave_alone(&partition);
+            cleaning.mark_uncleanable(&partition);
             tracing::error!(partition = %name, %error, "a log cannot be cleaned; it grows until it can");
             Outcome::Failed
         }
         Err(error) => {
-            cleaning.leave_alone(&partition);
+            cleaning.mark_uncleanable(&partition);
             tracing::error!(partition = %name, %error, "the cleaning task of a log has exited");
             Outcome::Failed
         }
     }
 }
 
-/// Waits for the flush of the records and markers by which a round decides. Where `flush.messages` is above 1, a power loss would
-/// otherwise take the newest value of a key after the round has removed the value before it.
+/// Waits for the flush of the records and markers by which a round decides. Where `flush.messages`
+/// is above 1, a power loss would otherwise take the newest value of a key after the round has
+/// removed the value before it.
 async fn is_flushed(partition: &Partition, end_offset: Offset) -> bool {
     let began = Instant::now();
     loop {
@@ -176,22 +178,29 @@ async fn is_flushed(partition: &Partition, end_offset: Offset) -> bool {
     }
 }
 
-/// Moves the end of the clean part, unless the log was truncated during the round: other records may lie there now.
-async fn note_progress(partition: &Partition, cuts: u64, reach: Reach, end_offset: Offset) -> bool {
+/// Moves the end of the clean part, unless the log was truncated during the round: other records
+/// may lie there now.
+async fn note_progress(
+    partition: &Partition,
+    truncations: u64,
+    scope: CleaningScope,
+    end_offset: Offset,
+) -> bool {
     let noted = partition.run(move |owned| {
-        let is_same = owned.log().cuts() == cuts;
+        let is_same = owned.log().cuts() == truncations;
         if is_same {
             owned
                 .handle
                 .cleaned
-                .note_round(reach, end_offset, Instant::now());
+                .note_round(scope, end_offset, Instant::now());
         }
         is_same
     });
     noted.await.unwrap_or(false)
 }
 
-/// Hears of bytes that were read or written: holds them up where `log.cleaner.io.max.bytes.per.second` says so.
+/// Counts bytes that were read or written, and sleeps as long as
+/// `log.cleaner.io.max.bytes.per.second` requires.
 pub(super) fn pace(cleaning: &LogCleaner, stop: &CancellationToken, bytes: u64) -> ControlFlow<()> {
     cleaning
         .read_and_written
@@ -204,13 +213,13 @@ pub(super) fn pace(cleaning: &LogCleaner, stop: &CancellationToken, bytes: u64) 
             return ControlFlow::Break(());
         }
         match cleaning.throttle.wait(Instant::now()) {
-            Some(wait) => std::thread::sleep(wait.min(LONGEST_SLEEP)),
+            Some(wait) => std::thread::sleep(wait.min(MAX_SLEEP)),
             None => return ControlFlow::Continue(()),
         }
     }
 }
 
-/// Has the owner of the log put new segments in place.
+/// Has the replica swap in the cleaned segments.
 fn replace(partition: &Partition, group: CleanedGroup) -> Result<bool, LogError> {
     let replacing = partition.run(|owned| owned.change_log(|log| log.replace_cleaned(group)));
     let replaced = Handle::current().block_on(replacing);

@@ -1,5 +1,6 @@
-//! Local segments with a remote copy are cleaned as far as remote compaction has come (ADR 68), so that
-//! neither tier keeps a deleted value. A tombstone leaves the bucket after every replica has cleaned past it.
+//! Local segments with a remote copy are cleaned as far as remote compaction has come (ADR 68), so
+//! that neither tier keeps a deleted value. A tombstone leaves the bucket after every replica has
+//! cleaned past it.
 
 use std::time::{Duration, Instant};
 
@@ -7,13 +8,13 @@ use strandline_types::Offset;
 
 use super::replicated::first_dirty_offsets;
 use super::{LogCleaner, confirm_metadata};
-use crate::partition::{Partition, Reach};
+use crate::partition::{CleaningScope, Partition};
 
 impl Partition {
     /// Below this offset, the replica has no record that compaction would remove.
     pub fn first_dirty_offset(&self) -> Offset {
         self.cleaned
-            .get(Reach::Whole)
+            .get(CleaningScope::Whole)
             .unwrap_or(0)
             .max(self.view().local_log_start_offset)
     }
@@ -27,7 +28,8 @@ impl Partition {
 }
 
 impl LogCleaner {
-    /// The lowest [`Partition::tombstone_removal_offset`] of all assigned replicas; 0 if one does not respond.
+    /// The lowest [`Partition::tombstone_removal_offset`] of all assigned replicas; 0 if one does
+    /// not respond.
     pub async fn cleaned_by_replicas(&self, partition: &Partition) -> Offset {
         let replicas = || {
             self.node

@@ -10,15 +10,15 @@ use futures::{FutureExt, StreamExt};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_types::EpochStart;
 
-use super::answer::RequestedPartition;
+use super::response::RequestedPartition;
 use super::round::Fetcher;
 use super::tasks::Outcome;
 use crate::partition::{FetchedRecords, Partition, PartitionManager};
 
 /// Shorter work on the disk costs less than leaving the fetch session.
-pub(super) const DISK_PATIENCE: Duration = Duration::from_millis(10);
+pub(super) const MAX_DISK_WAIT: Duration = Duration::from_millis(10);
 /// The partitions of one log directory wait this long for the flush of another.
-pub(super) const FLUSH_PATIENCE: Duration = Duration::from_millis(100);
+pub(super) const MAX_FLUSH_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct PendingAppend {
     partition: Arc<Partition>,
@@ -29,25 +29,25 @@ pub(super) struct PendingAppend {
 impl PendingAppend {
     /// `None` if the response has nothing new.
     pub fn of(
-        one: RequestedPartition,
+        requested: RequestedPartition,
         response: PartitionData,
         leader_epochs: Vec<EpochStart>,
     ) -> Option<Self> {
         let fetched = FetchedRecords {
-            leader_epoch: one.leader_epoch,
+            leader_epoch: requested.leader_epoch,
             records: response.records.unwrap_or_default(),
             leader_epochs,
             high_watermark: response.high_watermark,
             log_start_offset: response.log_start_offset,
         };
-        let view = one.partition.view();
+        let view = requested.partition.view();
         let is_new = !fetched.records.is_empty()
             || fetched.high_watermark.min(view.log_end_offset) > view.high_watermark
             || fetched.log_start_offset > view.log_start_offset;
-        let partition = is_new.then(|| one.partition.clone())?;
+        let partition = is_new.then(|| requested.partition.clone())?;
         let durable = async move {
-            let appended = one.partition.append_fetched(fetched).await;
-            (one, appended.map_err(Into::into))
+            let appended = requested.partition.append_fetched(fetched).await;
+            (requested, appended.map_err(Into::into))
         };
         Some(Self {
             partition,
@@ -85,11 +85,11 @@ impl Fetcher {
                     self.note_outcome(outcome);
                 }
             };
-            let _ = tokio::time::timeout(DISK_PATIENCE, waiting).await;
+            let _ = tokio::time::timeout(MAX_DISK_WAIT, waiting).await;
             let has_others =
                 self.followed.len() > 1 || self.receiver.has_changed().unwrap_or(false);
             let delays_other_disks =
-                self.parts.partitions.log_dirs.dirs.len() > 1 && began.elapsed() > FLUSH_PATIENCE;
+                self.parts.partitions.log_dirs.dirs.len() > 1 && began.elapsed() > MAX_FLUSH_WAIT;
             appends.retain_mut(|append| {
                 let partition = &append.partition;
                 let is_slow = has_others && (delays_other_disks || partition.waits_for_disk());

@@ -9,8 +9,8 @@ use strandline_types::Offset;
 use strandline_wire::special_timestamp::EARLIEST_LOCAL;
 use strandline_wire::{ApiKey, text};
 
-use super::answer::RequestedPartition;
 use super::error::FollowError;
+use super::response::RequestedPartition;
 use super::resync::Resynchroniser;
 use crate::partition::Partition;
 use crate::partition::PartitionManager;
@@ -28,7 +28,7 @@ pub(super) struct LogStart {
 impl LogStart {
     pub async fn restart(
         self,
-        one: &RequestedPartition,
+        requested: &RequestedPartition,
         partitions: &Arc<PartitionManager>,
     ) -> Result<(), FollowError> {
         let Self {
@@ -36,8 +36,8 @@ impl LogStart {
             log_start,
             state: (epochs, producers),
         } = self;
-        let epoch = one.leader_epoch;
-        let restarted = partitions.run_and_checkpoint(&one.partition, move |owned| {
+        let epoch = requested.leader_epoch;
+        let restarted = partitions.run_and_checkpoint(&requested.partition, move |owned| {
             if owned.handle.leader_epoch() != epoch || owned.handle.is_leader() {
                 return Ok(());
             }
@@ -53,14 +53,14 @@ impl Resynchroniser {
     /// Changes nothing, and so is cancel safe.
     pub(super) async fn find_start(
         &self,
-        one: &RequestedPartition,
+        requested: &RequestedPartition,
         log_start: Offset,
     ) -> Result<LogStart, FollowError> {
         // First, because local retention moves the leader's start during the wait.
-        let _turn = self.remote_turn(&one.partition).await;
-        let local_start = self.leaders_local_start(one).await?;
+        let _turn = self.remote_turn(&requested.partition).await;
+        let local_start = self.leaders_local_start(requested).await?;
         let state = if local_start > log_start {
-            self.remote_state(&one.partition, local_start).await?
+            self.remote_state(&requested.partition, local_start).await?
         } else {
             RemoteState::default()
         };
@@ -71,11 +71,14 @@ impl Resynchroniser {
         })
     }
 
-    async fn leaders_local_start(&self, one: &RequestedPartition) -> Result<Offset, FollowError> {
-        let tp = &one.partition.topic_partition;
+    async fn leaders_local_start(
+        &self,
+        requested: &RequestedPartition,
+    ) -> Result<Offset, FollowError> {
+        let tp = &requested.partition.topic_partition;
         let wanted = ListOffsetsPartition::default()
             .with_partition_index(tp.partition)
-            .with_current_leader_epoch(one.leader_epoch.0)
+            .with_current_leader_epoch(requested.leader_epoch.0)
             .with_timestamp(EARLIEST_LOCAL);
         let topic = ListOffsetsTopic::default()
             .with_name(m::TopicName(text(tp.topic.to_string())))

@@ -110,7 +110,7 @@ async fn compare(
 ) -> Result<(), ComparisonError> {
     let epoch = partition.leader_epoch();
     let before = partition.run(|owned| (owned.log().cuts(), owned.log().high_watermark()));
-    let (cuts, committed) = before.await?;
+    let (truncations, committed) = before.await?;
     let request = KnownProducers {
         topic: partition.topic_partition.topic.to_string(),
         id: partition.id(),
@@ -122,7 +122,7 @@ async fn compare(
         .await?;
     known.sort_unstable();
     let forgetting = partition.run(move |owned| {
-        if owned.handle.leader_epoch() == epoch && owned.log().cuts() == cuts {
+        if owned.handle.leader_epoch() == epoch && owned.log().cuts() == truncations {
             owned.forget_unknown_producers(&known, committed);
         }
     });

@@ -1,7 +1,9 @@
-//! The leader epochs of fetched batches: which ones a follower accepts, and which ones it must ask its leader for.
+//! The leader epochs of fetched batches: which ones a follower accepts, and which ones it must ask
+//! its leader for.
 //!
-//! Compaction may have removed the first batches of an epoch, or all of them. The follower then requests the starts of those
-//! epochs with `OffsetForLeaderEpoch`, so that every replica and every remote segment has the same lineage.
+//! Compaction may have removed the first batches of an epoch, or all of them. The follower then
+//! requests the starts of those epochs with `OffsetForLeaderEpoch`, so that every replica and every
+//! remote segment has the same lineage.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
@@ -12,34 +14,34 @@ use strandline_types::{EpochStart, LeaderEpoch, Offset};
 use strandline_wire::batch::split_batches;
 use strandline_wire::{ApiKey, text};
 
-use super::answer::RequestedPartition;
 use super::error::FollowError;
+use super::response::RequestedPartition;
 use super::round::Fetcher;
 
 /// First flexible version of `OffsetForLeaderEpoch`.
 pub(super) const EPOCH_END_API: (ApiKey, i16) = (ApiKey::OffsetForLeaderEpoch, 4);
 
 impl Fetcher {
-    /// The leader's epochs from this log's end to the last gap of `records` in which an epoch began, ascending. Empty where
-    /// the batches show every start.
+    /// The leader's epochs from this log's end to the last gap of `records` in which an epoch
+    /// began, ascending. Empty where the batches show every start.
     pub(super) async fn leader_epochs_for(
         &self,
-        one: &RequestedPartition,
+        requested: &RequestedPartition,
         records: &[u8],
-        open: &mut Connection,
+        connection: &mut Connection,
     ) -> Result<Vec<EpochStart>, FollowError> {
-        let view = one.partition.view();
+        let view = requested.partition.view();
         let log_end = view.log_end_offset;
         let own = view.epochs.epoch_of(log_end.saturating_sub(1));
         let mut epochs: Vec<EpochStart> = Vec::new();
-        let mut next = last_epoch_behind_gap(records, (own, log_end), one.leader_epoch)?;
+        let mut next = last_epoch_behind_gap(records, (own, log_end), requested.leader_epoch)?;
         // Each response tells where an epoch starts, and which epoch comes before it.
         while let Some(epoch) = next.filter(|epoch| Some(*epoch) > own) {
             let (before, start_offset) = if epoch.0 > 0 {
                 let previous = LeaderEpoch(epoch.0.saturating_sub(1));
-                let request = epoch_end_request(self.parts.node.id(), one, previous);
+                let request = epoch_end_request(self.parts.node.id(), requested, previous);
                 let (key, version) = EPOCH_END_API;
-                epoch_end_in(&open.call(key, version, &request).await?, previous)?
+                epoch_end_in(&connection.call(key, version, &request).await?, previous)?
             } else {
                 (epoch, log_end)
             };
@@ -63,13 +65,13 @@ impl Fetcher {
 
 pub(super) fn epoch_end_request(
     replica_id: i32,
-    one: &RequestedPartition,
+    requested: &RequestedPartition,
     epoch: LeaderEpoch,
 ) -> m::OffsetForLeaderEpochRequest {
-    let tp = &one.partition.topic_partition;
+    let tp = &requested.partition.topic_partition;
     let wanted = OffsetForLeaderPartition::default()
         .with_partition(tp.partition)
-        .with_current_leader_epoch(one.leader_epoch.0)
+        .with_current_leader_epoch(requested.leader_epoch.0)
         .with_leader_epoch(epoch.0);
     let topic = OffsetForLeaderTopic::default()
         .with_topic(m::TopicName(text(tp.topic.to_string())))
@@ -97,11 +99,13 @@ pub(super) fn epoch_end_in(
     }
 }
 
-/// The last epoch of `records` whose first batch follows a gap. The log has its last record in `epoch`, and ends at `end`.
+/// The last epoch of `records` whose first batch follows a gap. The log has its last record in
+/// `epoch`, and ends at `end`.
 ///
 /// # Errors
-/// An epoch is newer than the leader's, or older than the one before it. The CRC does not cover the epoch. A replaced leader
-/// may have truncated its log and appended other batches while this response was still in its socket (KAFKA-18723).
+/// An epoch is newer than the leader's, or older than the one before it. The CRC does not cover the
+/// epoch. A replaced leader may have truncated its log and appended other batches while this
+/// response was still in its socket (KAFKA-18723).
 fn last_epoch_behind_gap(
     records: &[u8],
     (mut epoch, mut end): (Option<LeaderEpoch>, Offset),
@@ -133,7 +137,8 @@ mod tests {
 
     use super::*;
 
-    /// The result for batches of one record, by offset and epoch, behind a log that ends at 10 in epoch 2. Epoch 5 leads.
+    /// The result for batches of one record, by offset and epoch, behind a log that ends at 10 in
+    /// epoch 2. Epoch 5 leads.
     fn scan(batches: &[(Offset, i32)]) -> Result<Option<i32>, FollowError> {
         let mut records = Vec::new();
         for (offset, epoch) in batches {

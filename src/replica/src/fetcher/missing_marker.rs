@@ -1,8 +1,9 @@
 //! Finds a transaction whose marker a new replica will never get (ADR 56).
 //!
-//! One leader may still have records of an old transaction, while the next one has compacted the records and the marker away. A
-//! replica that copies from both would keep the transaction open for ever. The replica finds out before it appends the records
-//! with which it would reach the high watermark, and so before it can join the ISR. The replica then copies the log again.
+//! One leader may still have records of an old transaction, while the next one has compacted the
+//! records and the marker away. A replica that copies from both would keep the transaction open for
+//! ever. The replica finds out before it appends the records with which it would reach the high
+//! watermark, and so before it can join the ISR. The replica then copies the log again.
 
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_types::Offset;
@@ -10,7 +11,8 @@ use strandline_wire::batch::split_batches;
 
 use crate::partition::Partition;
 
-/// The first offset of a transaction that has ended on the leader, and would stay open here after the response is appended.
+/// The first offset of a transaction that has ended on the leader, and would stay open here after
+/// the response is appended.
 pub(super) async fn transaction_without_marker(
     partition: &Partition,
     response: &PartitionData,
@@ -38,7 +40,8 @@ pub(super) async fn transaction_without_marker(
     let is_all_local = view.local_log_start_offset <= view.log_start_offset;
     let first_offsets = open.into_iter().map(|(_, first_offset)| first_offset);
     first_offsets
-        // The leader's last stable offset is never below its log start, even where an open transaction begins there.
+        // The leader's last stable offset is never below its log start, even where an open
+        // transaction begins there.
         .filter(|first| (*first).max(response.log_start_offset) < response.last_stable_offset)
         // A transaction that begins in a remote segment would be open in the next copy, too.
         .find(|first| *first >= view.local_log_start_offset || is_all_local)

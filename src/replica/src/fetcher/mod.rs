@@ -1,25 +1,28 @@
-//! Replica fetchers: one task for each leader that this broker follows. The task fetches all partitions of that leader,
-//! appends the records, and fetches again from the new ends of the logs.
+//! Replica fetchers: one task for each leader that this broker follows. The task fetches all
+//! partitions of that leader, appends the records, and fetches again from the new ends of the logs.
 //!
-//! The position in a fetch is a promise: all records below it are in the log, and on disk where the topic flushes
-//! before it acknowledges. So a round ends when its appends are durable. A partition that must truncate, roll or
-//! read from the store continues in a task (`tasks.rs`), and the rounds go on without it.
+//! A fetch offset confirms that all records below it are in the log, and on disk where the topic
+//! flushes before it acknowledges. So a round ends when its appends are durable. A partition that
+//! must truncate, roll or read from the store continues in a task (`tasks.rs`), and the rounds
+//! continue without it.
 //!
-//! The leader keeps a fetch session (KIP-227): after the first request, a request names only positions that have
-//! changed. So the cost of a round depends on how many partitions have changed, not on how many there are.
+//! The leader keeps a fetch session (KIP-227): after the first request, a request names only
+//! positions that have changed. So the cost of a round depends on how many partitions have changed,
+//! not on how many there are.
 //!
-//! Read next: `round.rs` (one fetch and its answer), `positions.rs` (the contents of a request), `answer.rs`.
+//! Read next: `round.rs` (one fetch and its response), `positions.rs` (the contents of a request),
+//! `response.rs`.
 
-mod answer;
 mod append;
 mod bootstrap;
 mod error;
+mod error_log;
 mod known_producers;
 mod leader_epochs;
 mod missing_marker;
 mod positions;
-mod refused;
 mod request;
+mod response;
 mod resync;
 mod round;
 mod session;
@@ -43,9 +46,9 @@ use super::partition::PartitionManager;
 use super::{BrokerConnections, RemoteStates};
 use crate::partition::Partition;
 use crate::relayed::RelayedBodies;
+use error_log::FollowErrorLog;
 pub use known_producers::KnownProducers;
 use known_producers::ProducerComparisons;
-use refused::RefusedBatches;
 use request::FetchLimits;
 use resync::Resynchroniser;
 use round::Fetcher;
@@ -143,7 +146,7 @@ impl ReplicaFetchers {
                     session: Session::default(),
                     tasks: PartitionTasks::default(),
                     resynchroniser: Arc::new(Resynchroniser::new(parts.clone(), leader)),
-                    refused: RefusedBatches::default(),
+                    error_log: FollowErrorLog::default(),
                     comparisons: ProducerComparisons::default(),
                     suspicion: Suspicion::new(parts.node.quorum.clone(), leader),
                 };

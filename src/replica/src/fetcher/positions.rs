@@ -1,4 +1,5 @@
-//! Chooses the partitions of the next request to the leader: positions that have changed, and partitions to leave out.
+//! Chooses the partitions of the next request to the leader: positions that have changed, and
+//! partitions to leave out.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,12 +14,13 @@ use super::session::{Position, SessionUpdate};
 use super::tasks::PartitionTasks;
 use crate::partition::{Partition, Wait};
 
-/// Before a partition is asked for again whose disk is full or hangs.
+/// The back-off of a partition whose disk is full or hangs.
 const FULL_BACKOFF: Duration = Duration::from_millis(250);
 
 impl Fetcher {
-    /// Positions that the leader does not know yet, and partitions that the leader must leave out for now.
-    pub(super) fn what_to_tell(&mut self) -> SessionUpdate {
+    /// Positions that the leader does not know yet, and partitions that the leader must leave out
+    /// for now.
+    pub(super) fn next_session_update(&mut self) -> SessionUpdate {
         let now = Instant::now();
         let session = &mut self.session;
         self.backoff.retain(|id, until| {
@@ -28,13 +30,13 @@ impl Fetcher {
             }
             waits
         });
-        let mut telling = SessionUpdate::default();
+        let mut update = SessionUpdate::default();
         let candidates: Vec<TopicIdPartition> = if session.all_changed {
             let known = session
-                .told
+                .sent
                 .keys()
                 .filter(|id| !self.followed.contains_key(id));
-            telling.forgotten.extend(known);
+            update.forgotten.extend(known);
             self.followed.keys().copied().collect()
         } else {
             session.changed.iter().copied().collect()
@@ -47,8 +49,8 @@ impl Fetcher {
                 .get(&id)
                 .filter(|p| p.fetches() && !self.tasks.has(id));
             let Some(partition) = partition.filter(|_| !self.backoff.contains_key(&id)) else {
-                if session.told.contains_key(&id) {
-                    telling.forgotten.push(id);
+                if session.sent.contains_key(&id) {
+                    update.forgotten.push(id);
                 }
                 continue;
             };
@@ -60,14 +62,14 @@ impl Fetcher {
             });
             if let Some(wait) = wait {
                 self.backoff.insert(id, now + wait);
-                if session.told.contains_key(&id) {
-                    telling.forgotten.push(id);
+                if session.sent.contains_key(&id) {
+                    update.forgotten.push(id);
                 }
                 continue;
             }
             match position(partition, self.leader) {
-                Some(position) if session.told.get(&id) != Some(&position) => {
-                    telling.positions.push((id, position));
+                Some(position) if session.sent.get(&id) != Some(&position) => {
+                    update.positions.push((id, position));
                 }
                 Some(_) => {}
                 None => {
@@ -75,7 +77,7 @@ impl Fetcher {
                 }
             }
         }
-        telling
+        update
     }
 }
 
@@ -93,14 +95,15 @@ pub(super) fn pauses_for_hang(
                 .is_in_sync(partition.id(), BrokerId(parts.node.id())))
 }
 
-/// How long a partition is left out of the requests: its disk is full or hangs, its rate is limited, or its log has gaps to close.
+/// How long a partition is left out of the requests: its disk is full or hangs, its rate is
+/// limited, or its log has gaps to close.
 fn must_wait(
     parts: &FetcherParts,
     tasks: &PartitionTasks,
     partition: &Arc<Partition>,
     now: Instant,
 ) -> Option<Duration> {
-    if !partition.has_room() || pauses_for_hang(parts, tasks, partition) {
+    if !partition.has_space() || pauses_for_hang(parts, tasks, partition) {
         return Some(FULL_BACKOFF);
     }
     if let Some(wait) = throttle_of(parts, partition).and_then(|throttle| throttle.wait(now)) {
@@ -125,7 +128,8 @@ fn must_wait(
     }
 }
 
-/// The throttle of a replica that is not in sync, and that `follower.replication.throttled.replicas` names or the balancer adds.
+/// The throttle of a replica that is not in sync, and that
+/// `follower.replication.throttled.replicas` names or the balancer adds.
 pub(super) fn throttle_of<'a>(
     parts: &'a FetcherParts,
     partition: &Partition,

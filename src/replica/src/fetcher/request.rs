@@ -13,8 +13,8 @@ use strandline_types::{BrokerId, TopicId};
 use super::round::{BACKOFF, Fetcher};
 use super::session::SessionUpdate;
 
-/// The default of `replica.fetch.max.bytes` for a replica in the ISR. Each response costs it a flush,
-/// and producers wait for that. A replica that catches up keeps Kafka's default, because the
+/// The default of `replica.fetch.max.bytes` for a replica in the ISR. Each response costs it a
+/// flush, and producers wait for that. A replica that catches up keeps Kafka's default, because the
 /// other partitions of its fetcher wait for its flush too.
 const IN_SYNC_MAX_BYTES: i32 = 4 << 20;
 
@@ -46,11 +46,11 @@ impl FetchLimits {
 }
 
 impl Fetcher {
-    pub(super) fn request(&self, telling: &SessionUpdate) -> m::FetchRequest {
+    pub(super) fn request(&self, update: &SessionUpdate) -> m::FetchRequest {
         let limits = &self.limits;
         let mut topics: BTreeMap<TopicId, Vec<FetchPartition>> = BTreeMap::new();
         let node = &self.parts.node;
-        for (id, position) in &telling.positions {
+        for (id, position) in &update.positions {
             let max_bytes = if node.is_in_sync(*id, BrokerId(node.id())) {
                 limits.in_sync_max_bytes
             } else {
@@ -71,7 +71,7 @@ impl Fetcher {
                 .with_partitions(partitions)
         });
         let mut forgotten: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
-        for id in &telling.forgotten {
+        for id in &update.forgotten {
             forgotten.entry(id.topic_id).or_default().push(id.partition);
         }
         let forgotten = forgotten.into_iter().map(|(id, partitions)| {
@@ -82,9 +82,9 @@ impl Fetcher {
         let replica = ReplicaState::default()
             .with_replica_id(m::BrokerId(self.parts.node.id()))
             .with_replica_epoch(self.parts.node.broker_epoch().0);
-        // Partitions that are left alone, or wait for the disk, are looked at again soon.
-        let waits_for_nobody = self.backoff.is_empty() && self.session.changed.is_empty();
-        let max_wait_ms = if waits_for_nobody {
+        // Partitions that back off, or wait for their disk, must join the next request soon.
+        let has_no_backoff = self.backoff.is_empty() && self.session.changed.is_empty();
+        let max_wait_ms = if has_no_backoff {
             limits.max_wait_ms
         } else {
             limits.max_wait_ms.min(BACKOFF.as_millis() as i32)

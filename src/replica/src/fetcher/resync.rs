@@ -15,9 +15,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::FetcherParts;
-use super::answer::RequestedPartition;
 use super::error::FollowError;
 use super::leader_epochs::{EPOCH_END_API, epoch_end_in, epoch_end_request};
+use super::response::RequestedPartition;
 use super::truncation::{Truncated, TruncationPoint};
 use crate::partition::Partition;
 
@@ -61,7 +61,7 @@ impl Resynchroniser {
     /// `log_start` is the leader's log start offset.
     pub async fn run(
         &self,
-        one: &RequestedPartition,
+        requested: &RequestedPartition,
         mismatch: Mismatch,
         log_start: Offset,
         obsolete: &CancellationToken,
@@ -69,24 +69,25 @@ impl Resynchroniser {
         let point = match mismatch {
             Mismatch::Diverging(epoch, end) => Some(TruncationPoint::Diverging(epoch, end)),
             Mismatch::Ahead => {
-                let request = epoch_end_request(self.parts.node.id(), one, one.leader_epoch);
+                let request =
+                    epoch_end_request(self.parts.node.id(), requested, requested.leader_epoch);
                 let response = self.call(EPOCH_END_API, &request).await?;
                 Some(TruncationPoint::Offset(
-                    epoch_end_in(&response, one.leader_epoch)?.1,
+                    epoch_end_in(&response, requested.leader_epoch)?.1,
                 ))
             }
             Mismatch::Behind => None,
         };
         if let Some(point) = point
-            && let Truncated::Done = self.truncate(one, point, log_start).await?
+            && let Truncated::Done = self.truncate(requested, point, log_start).await?
         {
             return Ok(());
         }
         match obsolete
-            .run_until_cancelled(self.find_start(one, log_start))
+            .run_until_cancelled(self.find_start(requested, log_start))
             .await
         {
-            Some(start) => start?.restart(one, &self.parts.partitions).await,
+            Some(start) => start?.restart(requested, &self.parts.partitions).await,
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! The life of a fetcher: connects to its leader, and makes one fetch after the other.
+//! The loop of a fetcher: connects to its leader, and sends one fetch request after the other.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,24 +12,26 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Followed;
+use super::error_log::FollowErrorLog;
 use super::known_producers::ProducerComparisons;
-use super::refused::RefusedBatches;
 use super::request::FetchLimits;
 use super::resync::Resynchroniser;
 use super::session::Session;
-use super::suspicion::{LATE, Suspicion};
+use super::suspicion::{MAX_RESPONSE_DELAY, Suspicion};
 use super::tasks::PartitionTasks;
 use super::{FetcherParts, RelayedBodies};
 use crate::partition::Partition;
 
 const FETCH_VERSION: i16 = 17;
-/// Before a partition is asked for again whose leader refused, and before a leader that cannot be reached is tried again.
+/// The back-off of a partition after an error.
 pub(super) const BACKOFF: Duration = Duration::from_millis(50);
-const RECONNECT: Duration = Duration::from_millis(100);
-/// A live leader answers soon after `replica.fetch.wait.max.ms`. After this time the fetcher connects again.
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
+/// A live leader responds soon after `replica.fetch.wait.max.ms`. After this time the fetcher
+/// connects again.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a fetch on which other partitions wait may take before newly followed partitions are requested.
-const PATIENCE: Duration = Duration::from_millis(10);
+/// How long a fetch on which other partitions wait may take before newly followed partitions are
+/// requested.
+const NEW_PARTITION_DELAY: Duration = Duration::from_millis(10);
 
 pub(super) struct Fetcher {
     pub parts: Arc<FetcherParts>,
@@ -39,10 +41,10 @@ pub(super) struct Fetcher {
     pub receiver: watch::Receiver<Followed>,
     /// The partitions that the receiver named last.
     pub followed: HashMap<TopicIdPartition, Arc<Partition>>,
-    /// Partitions that are left alone until then.
+    /// The end of each partition's back-off.
     pub backoff: HashMap<TopicIdPartition, Instant>,
     pub session: Session,
-    pub refused: RefusedBatches,
+    pub error_log: FollowErrorLog,
     pub comparisons: ProducerComparisons,
     pub suspicion: Suspicion,
     pub tasks: PartitionTasks,
@@ -62,13 +64,13 @@ impl Fetcher {
                 connection = None;
                 tokio::select! {
                     () = stop.cancelled() => return,
-                    () = tokio::time::sleep(RECONNECT) => {}
+                    () = tokio::time::sleep(RECONNECT_BACKOFF) => {}
                 }
             }
         }
     }
 
-    /// Sends one fetch and handles its answer.
+    /// Sends one fetch and handles its response.
     async fn round(&mut self, connection: &mut Option<Connection>) -> Result<(), ClientError> {
         if connection.as_ref().is_some_and(Connection::is_old) {
             *connection = None;
@@ -87,10 +89,11 @@ impl Fetcher {
             self.session.changed.insert(outcome.0.partition.id());
             self.note_outcome(outcome);
         }
-        let telling = self.what_to_tell();
-        if telling.positions.is_empty() && telling.forgotten.len() >= self.session.told.len() {
+        let update = self.next_session_update();
+        if update.positions.is_empty() && update.forgotten.len() >= self.session.sent.len() {
             *connection = None;
-            // Every partition is being flushed or has a task, or its leader has not yet learnt that it leads.
+            // Every partition is being flushed or has a task, or its leader has not yet learnt that
+            // it leads.
             let mut changes = self.receiver.clone();
             tokio::select! {
                 _ = tokio::time::timeout(BACKOFF, changes.changed()) => {}
@@ -111,16 +114,17 @@ impl Fetcher {
                 }
             },
         };
-        let request = self.request(&telling);
+        let request = self.request(&update);
         let mut changes = self.receiver.clone();
-        let patience = async {
+        let interruption = async {
             tokio::select! {
-                Ok(()) = changes.changed() => tokio::time::sleep(PATIENCE).await,
+                Ok(()) = changes.changed() => tokio::time::sleep(NEW_PARTITION_DELAY).await,
                 () = self.tasks.wait() => {}
             }
         };
         let (suspicion, address) = (&mut self.suspicion, open.address().to_owned());
-        let late = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)) + LATE;
+        let late = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
+            + MAX_RESPONSE_DELAY;
         let too_late = async {
             tokio::time::sleep(late).await;
             suspicion.raise();
@@ -128,27 +132,27 @@ impl Fetcher {
         };
         let response: m::FetchResponse = tokio::select! {
             // New and returning partitions do not wait for a long poll of the others.
-            answered = open.call_until(ApiKey::Fetch, FETCH_VERSION, &request, patience) => answered?,
+            response = open.call_until(ApiKey::Fetch, FETCH_VERSION, &request, interruption) => response?,
             () = too_late => {
                 let source = std::io::ErrorKind::TimedOut.into();
                 return Err(ClientError::Io { address, source });
             }
         };
-        self.suspicion.dispel();
-        if let Some(refused) =
+        self.suspicion.clear();
+        if let Some(error) =
             ErrorCode::from_code(response.error_code).filter(|c| *c != ErrorCode::None)
         {
             // The session is gone, most likely; the next request begins another one.
-            tracing::debug!(%refused, "a fetch session was closed");
+            tracing::debug!(%error, "a fetch session was closed");
             return Ok(());
         }
-        self.session.note(telling, response.session_id);
-        self.take(response, &mut open).await;
+        self.session.note(update, response.session_id);
+        self.handle_response(response, &mut open).await;
         *connection = Some(open);
         Ok(())
     }
 
-    /// Takes the partitions over that this fetcher has from now on; only what differs is looked at in the next round.
+    /// Replaces the partitions of this fetcher. The next round visits only those that have changed.
     fn follow(&mut self, followed: &[Arc<Partition>]) {
         for partition in followed {
             let id = partition.id();

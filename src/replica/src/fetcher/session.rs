@@ -10,14 +10,14 @@ pub(super) struct Session {
     pub id: i32,
     /// 0 begins a session.
     pub epoch: i32,
-    pub told: HashMap<TopicIdPartition, Position>,
+    pub sent: HashMap<TopicIdPartition, Position>,
     /// Partitions whose positions may have changed since.
     pub changed: HashSet<TopicIdPartition>,
     /// All positions may have changed.
     pub all_changed: bool,
 }
 
-/// Where this replica is.
+/// A replica's fetch offset, with the other fields of its partition in a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub leader_epoch: LeaderEpoch,
@@ -26,7 +26,7 @@ pub(super) struct Position {
     pub log_start: Offset,
 }
 
-/// The changes that one request tells the leader.
+/// The changes that one request sends to the leader.
 #[derive(Default)]
 pub(super) struct SessionUpdate {
     pub positions: Vec<(TopicIdPartition, Position)>,
@@ -34,16 +34,16 @@ pub(super) struct SessionUpdate {
 }
 
 impl Session {
-    /// Notes that the leader has answered a request.
-    pub(super) fn note(&mut self, telling: SessionUpdate, id: i32) {
+    /// Applies the changes of a request to which the leader has responded.
+    pub(super) fn note(&mut self, update: SessionUpdate, id: i32) {
         if self.epoch == 0 {
             self.id = id;
         }
         if self.id == 0 {
             // The leader keeps no session for this follower: every request names all positions.
             self.all_changed = true;
-            self.told.clear();
-            self.told.extend(telling.positions);
+            self.sent.clear();
+            self.sent.extend(update.positions);
             return;
         }
         self.epoch = if self.epoch == i32::MAX {
@@ -51,9 +51,9 @@ impl Session {
         } else {
             self.epoch + 1
         };
-        for id in telling.forgotten {
-            self.told.remove(&id);
+        for id in update.forgotten {
+            self.sent.remove(&id);
         }
-        self.told.extend(telling.positions);
+        self.sent.extend(update.positions);
     }
 }

@@ -1,4 +1,4 @@
-//! A leader that leaves a fetch unanswered is suspected; the controller is told, and decides.
+//! Reports a leader that does not respond to a fetch. The controller decides whether to fence it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,9 @@ use std::time::Duration;
 use strandline_quorum::Quorum;
 use strandline_types::BrokerId;
 
-/// A leader that is later than this with an answer is suspected. Less than half of the shortest silence that fences.
-pub(super) const LATE: Duration = Duration::from_millis(400);
+/// A leader is suspected if its response is late by more than this. The value is less than half of
+/// the shortest silence after which a broker is fenced.
+pub(super) const MAX_RESPONSE_DELAY: Duration = Duration::from_millis(400);
 
 /// One fetcher's suspicion of its leader. Ends with the fetcher.
 pub(super) struct Suspicion {
@@ -33,7 +34,7 @@ impl Suspicion {
         }
     }
 
-    pub fn dispel(&mut self) {
+    pub fn clear(&mut self) {
         if self.is_raised {
             self.is_raised = false;
             self.quorum.suspect(self.leader, false);
@@ -43,6 +44,6 @@ impl Suspicion {
 
 impl Drop for Suspicion {
     fn drop(&mut self) {
-        self.dispel();
+        self.clear();
     }
 }

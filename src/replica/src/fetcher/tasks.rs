@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use super::answer::RequestedPartition;
 use super::error::FollowError;
+use super::response::RequestedPartition;
 
 /// Bytes of the fetch responses that the tasks of one fetcher keep.
 const RESPONSE_BYTES: usize = 32 << 20;
@@ -86,8 +86,8 @@ impl PartitionTasks {
     pub fn take_ended(&mut self) -> Vec<Outcome> {
         let mut ended = std::mem::take(&mut self.ended);
         ended.extend(std::iter::from_fn(|| self.tasks.try_join_next()).flatten());
-        for (one, _) in &ended {
-            self.running.remove(&one.partition.id());
+        for (requested, _) in &ended {
+            self.running.remove(&requested.partition.id());
         }
         ended
     }

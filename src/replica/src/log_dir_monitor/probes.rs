@@ -103,8 +103,9 @@ impl DiskProbes {
                 }
             }
             let health = log_dirs.health.clone();
-            let check_space =
-                on_directory(partitions, index, move |dir| health.look_at(index, dir));
+            let check_space = on_directory(partitions, index, move |dir| {
+                health.check_directory(index, dir)
+            });
             probes.space.start_after(Duration::ZERO, check_space);
             if !self.timeout.is_zero() {
                 // An error is a response too. Only the errors of logs fail a directory.
@@ -149,7 +150,7 @@ impl DiskProbes {
     }
 }
 
-/// Work that leaves a failed directory alone.
+/// Wraps `work` so that it skips a failed directory.
 fn on_directory<F: FnOnce(&LogDir)>(
     partitions: &Arc<PartitionManager>,
     index: usize,

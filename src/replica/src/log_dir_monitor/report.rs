@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 
 use super::{LogDirMonitor, SlowReplicas};
 use crate::partition::{
-    Partition, Standing, Statement, hung_replica_resigns, may_return, metadata_disk, statement,
+    Partition, ReplicaHealth, ReplicaReport, hung_replica_resigns, may_return, metadata_disk,
+    report_for,
 };
 
 const REPLICAS_PER_COMMAND: usize = 10_000;
@@ -63,43 +64,43 @@ impl LogDirMonitor {
         is_complete
     }
 
-    async fn submit(&self, state: Statement, partitions: Vec<TopicIdPartition>) -> bool {
+    async fn submit(&self, state: ReplicaReport, partitions: Vec<TopicIdPartition>) -> bool {
         let id = BrokerId(self.node.id());
         let epoch = self.node.broker_epoch();
         let count = partitions.len();
         let command = match state {
-            Statement::Failed => Command::ReplicasFailed {
+            ReplicaReport::Failed => Command::ReplicasFailed {
                 id,
                 epoch,
                 partitions,
             },
-            Statement::Full => Command::ReplicasFull {
+            ReplicaReport::Full => Command::ReplicasFull {
                 id,
                 epoch,
                 partitions,
             },
-            Statement::Usable => Command::ReplicasUsable {
+            ReplicaReport::Usable => Command::ReplicasUsable {
                 id,
                 epoch,
                 partitions,
             },
         };
-        let told = match state {
-            Statement::Failed => "Failed",
-            Statement::Full => "Full or hung",
-            Statement::Usable => "Usable",
+        let state_name = match state {
+            ReplicaReport::Failed => "Failed",
+            ReplicaReport::Full => "Full or hung",
+            ReplicaReport::Usable => "Usable",
         };
         let error = match tokio::time::timeout(RESPONSE_TIMEOUT, self.node.quorum.submit(command))
             .await
         {
             Ok(Ok(_)) => {
-                tracing::info!(%told, count, "reported the log directory state of replicas to the controller");
+                tracing::info!(state = %state_name, count, "reported the log directory state of replicas to the controller");
                 return true;
             }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "no response".to_owned(),
         };
-        tracing::debug!(%told, count, %error, "the log directory state of replicas was not reported to the controller");
+        tracing::debug!(state = %state_name, count, %error, "the log directory state of replicas was not reported to the controller");
         false
     }
 
@@ -108,7 +109,7 @@ impl LogDirMonitor {
         &self,
         image: &ClusterImage,
         slow: &HashSet<(BrokerId, TopicIdPartition)>,
-    ) -> BTreeMap<Statement, Vec<TopicIdPartition>> {
+    ) -> BTreeMap<ReplicaReport, Vec<TopicIdPartition>> {
         let own = BrokerId(self.node.id());
         let table = self.partitions.table();
         let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -125,7 +126,7 @@ impl LogDirMonitor {
                 let is_healthy = |other| image.is_active(other) && !slow.contains(&(other, id));
                 let difference = match table.get(&topic.name, *number) {
                     Some(replica) => self.difference(replica, state, is_healthy),
-                    None => statement(own, state, Standing::Offline),
+                    None => report_for(own, state, ReplicaHealth::Offline),
                 };
                 if let Some(difference) = difference {
                     all.entry(difference).or_default().push(id);
@@ -140,21 +141,22 @@ impl LogDirMonitor {
         replica: &Partition,
         state: &PartitionImage,
         is_healthy: impl Fn(BrokerId) -> bool,
-    ) -> Option<Statement> {
+    ) -> Option<ReplicaReport> {
         let own = BrokerId(self.node.id());
         let min_isr = || replica.min_insync_replicas();
         if replica.is_offline() || replica.is_on_failed_directory() {
-            statement(own, state, Standing::Offline)
-        } else if !replica.has_room() {
-            statement(own, state, Standing::Full)
+            report_for(own, state, ReplicaHealth::Offline)
+        } else if !replica.has_space() {
+            report_for(own, state, ReplicaHealth::Full)
         } else if replica.is_on_hung_disk()
             && hung_replica_resigns(own, state, min_isr(), is_healthy)
         {
             // The controller treats a replica that cannot append alike, whatever the reason.
-            Some(Statement::Full)
+            Some(ReplicaReport::Full)
         } else {
             let disk = || replica.disk_state().max(metadata_disk(&self.node));
-            statement(own, state, Standing::Well).filter(|_| may_return(disk(), state, min_isr()))
+            report_for(own, state, ReplicaHealth::Healthy)
+                .filter(|_| may_return(disk(), state, min_isr()))
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Appends to a replica's log: the batches of producers at a leader, and fetched records at a follower.
+//! Appends to a replica's log: the batches of producers at a leader, and fetched records at a
+//! follower.
 
 use strandline_log::{AppendError, AppendInfo, FetchedError, SequenceError};
 use strandline_node::runtime::clock::now_ms;
@@ -7,8 +8,8 @@ use strandline_wire::ErrorCode;
 use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
+use super::append_group::{AppendGroup, AppendRequest};
 use super::effects::{Waiter, error_of};
-use super::gathered::{AppendRequest, Gathered};
 use super::handle::{Acks, AppendReply, FetchedRecords, PartitionError};
 use super::owned::OwnedPartition;
 use super::producer_admission::GAP;
@@ -22,7 +23,7 @@ fn required(acks: Acks) -> RequiredAcks {
 }
 
 impl OwnedPartition {
-    pub(super) fn append(&mut self, mut appends: Gathered) {
+    pub(super) fn append(&mut self, mut appends: AppendGroup) {
         self.write_due_checkpoint();
         let log = self.log_state();
         if let Err(rejection) = self.machine.admit(RequiredAcks::Leader, &log) {
@@ -60,7 +61,7 @@ impl OwnedPartition {
         }
     }
 
-    fn write(&mut self, appends: &Gathered) -> Vec<Result<AppendInfo, PartitionError>> {
+    fn write(&mut self, appends: &AppendGroup) -> Vec<Result<AppendInfo, PartitionError>> {
         let epoch = self.machine.leader_epoch();
         // A batch that is acknowledged before its flush must survive a crash of the process.
         let is_early = !self.machine.awaits_commit(RequiredAcks::Leader)
@@ -86,8 +87,8 @@ impl OwnedPartition {
             .collect()
     }
 
-    /// Remembers the rejection of an idempotent producer's batch, and explains why its next batch is ahead of the
-    /// sequence.
+    /// Remembers the rejection of an idempotent producer's batch, and explains why its next batch
+    /// is ahead of the sequence.
     fn note_result(
         &self,
         result: Result<AppendInfo, AppendError>,
@@ -96,7 +97,7 @@ impl OwnedPartition {
         let header = &batch.header;
         let error = match result {
             Ok(info) => {
-                self.handle.refusals.forget(header);
+                self.handle.rejected_batches().forget(header);
                 if !info.duplicate {
                     self.handle.note_transaction(header);
                 }
@@ -106,32 +107,34 @@ impl OwnedPartition {
         };
         let partition = &self.handle.topic_partition;
         tracing::debug!(%partition, %error, "a batch was refused");
-        let refusals = &self.handle.refusals;
+        let rejected_batches = self.handle.rejected_batches();
         if matches!(
             error,
             AppendError::Sequence(SequenceError::TransactionState { .. })
         ) && self.log.is_verification_outdated(batch.origin)
         {
-            refusals.note(header, ErrorCode::NotLeaderOrFollower);
+            rejected_batches.note(header, ErrorCode::NotLeaderOrFollower);
             return Err(error_of(Rejection::NotLeader));
         }
         if let AppendError::Sequence(SequenceError::OutOfOrder { expected, .. }) = error
-            && let Some(code) = refusals.explain(header, expected, self.led_since)
+            && let Some(code) = rejected_batches.explain(header, expected, self.led_since)
         {
             let message = GAP.into();
             return Err(PartitionError::Refused { code, message });
         }
         let error = PartitionError::from(error);
         if error.code() == ErrorCode::KafkaStorageError {
-            refusals.note(header, error.code());
+            rejected_batches.note(header, error.code());
         }
         Err(error)
     }
 
-    fn reject(&self, appends: Gathered, rejection: Rejection) {
+    fn reject(&self, appends: AppendGroup, rejection: Rejection) {
         let error = error_of(rejection);
         for batch in &appends.batches {
-            self.handle.refusals.note(&batch.header, error.code());
+            self.handle
+                .rejected_batches()
+                .note(&batch.header, error.code());
         }
         appends.fail(&error);
     }
@@ -169,17 +172,19 @@ impl OwnedPartition {
             self.log.learn_epochs(&fetched.leader_epochs)?;
         }
         self.log.append_fetched(&fetched.records, now_ms())?;
-        self.handle.refusals.forget_fetched(&fetched.records);
+        self.handle
+            .rejected_batches()
+            .forget_fetched(&fetched.records);
         Ok(())
     }
 
     pub(super) fn take_space(&self, bytes: usize) -> Result<(), PartitionError> {
         let error = || PartitionError::Refused {
             code: ErrorCode::KafkaStorageError,
-            message: self.handle.lack_of_room().into(),
+            message: self.handle.no_space_message().into(),
         };
         self.handle
-            .take_room(bytes as u64)
+            .try_take_space(bytes as u64)
             .then_some(())
             .ok_or_else(error)
     }

@@ -1,5 +1,5 @@
-//! A map by topic and partition number. A look-up borrows the topic's name: requests look up each of their partitions, and
-//! none of these look-ups allocates.
+//! A map by topic and partition number. A look-up borrows the topic's name: requests look up each
+//! of their partitions, and none of these look-ups allocates.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,9 +1,10 @@
-//! Checkpoints of the log directories: recovery points, high watermarks, log starts, and the lineage of each partition.
+//! Checkpoints of the log directories: recovery points, high watermarks, log starts, and the
+//! lineage of each partition.
 //!
-//! Crash consistency: checkpoints lag; recovery reads the batches that they do not cover. Checkpoints know partitions
-//! by name, so a name is removed from them, durably, before a directory is created under it. A replica that is offline
-//! keeps its entries: without a recovery point, the next start would truncate bytes that this start refused to
-//! truncate.
+//! Crash consistency: checkpoints lag; recovery reads the batches that they do not cover.
+//! Checkpoints know partitions by name, so a name is removed from them, durably, before a directory
+//! is created under it. A replica that is offline keeps its entries: without a recovery point, the
+//! next start would truncate bytes that this start refused to truncate.
 
 use std::collections::HashSet;
 use std::io;
@@ -24,7 +25,7 @@ pub(super) struct DirectoryCheckpoints {
     pub recovery_points: OffsetCheckpoint,
     pub high_watermarks: OffsetCheckpoint,
     pub log_starts: OffsetCheckpoint,
-    /// Up to where the log cleaner has come.
+    /// The first dirty offsets of the log cleaner.
     pub cleaned: OffsetCheckpoint,
     /// The replicas that may have lost records in a corrupt flush journal. The offsets are 0.
     pub suspects: OffsetCheckpoint,
@@ -33,8 +34,9 @@ pub(super) struct DirectoryCheckpoints {
 }
 
 impl DirectoryCheckpoints {
-    /// Reads the checkpoints of the last process. A lost high watermark is found again among the replicas, and a lost
-    /// log start in the partition's own directory; a lost recovery point is not.
+    /// Reads the checkpoints of the last process. A lost high watermark is found again among the
+    /// replicas, and a lost log start in the partition's own directory; a lost recovery point is
+    /// not.
     pub fn read(dir: &LogDir) -> Self {
         let lost = |what: &str, error: &io::Error| {
             tracing::error!(directory = %dir.path.display(), %error, "the checkpoint of {what} cannot be read");
@@ -127,7 +129,8 @@ impl DirectoryCheckpoints {
         }
     }
 
-    /// Lost recovery points are not overwritten by fewer: the next start must find that they are lost.
+    /// Lost recovery points are not overwritten by fewer: the next start must find that they are
+    /// lost.
     fn write(&self, dir: &LogDir) -> io::Result<()> {
         if !self.recovery_points_are_lost {
             dir.write_recovery_points(&self.recovery_points)?;
@@ -188,8 +191,8 @@ impl CheckpointWriter {
 }
 
 impl PartitionManager {
-    /// Waits for a write of a directory's checkpoints that has begun after the call, and returns its
-    /// failures. Callers that arrive during a write share the next one.
+    /// Waits for a write of a directory's checkpoints that has begun after the call, and returns
+    /// its failures. Callers that arrive during a write share the next one.
     #[doc(hidden)]
     pub async fn checkpoint(self: &Arc<Self>, log_dir: usize) -> usize {
         let Some(writer) = self.checkpoint_writers.get(log_dir) else {
@@ -257,7 +260,8 @@ impl PartitionManager {
         let _turn = writer.turn.lock();
         let replicas = {
             let mut contents = writer.contents.lock();
-            // Loaded behind the lock: a name that was forgotten is in no table that is loaded later.
+            // Loaded behind the lock: a name that was forgotten is in no table that is loaded
+            // later.
             contents.writing = Arc::new(self.in_log_dir(log_dir));
             contents.writing.clone()
         };
@@ -266,7 +270,8 @@ impl PartitionManager {
         let mut failures = 0;
         for partition in replicas.iter() {
             let tp = &partition.topic_partition;
-            // Recovery does not read batches below a recovery point again, so their epochs must be on disk first.
+            // Recovery does not read batches below a recovery point again, so their epochs must be
+            // on disk first.
             match partition.store_epochs() {
                 Ok(view) => now.note(partition, &view),
                 Err(error) => {
@@ -294,8 +299,9 @@ impl PartitionManager {
         failures
     }
 
-    /// Writes the checkpoints at once if recovery has left a log shorter than they say. Otherwise, after a second crash,
-    /// they would vouch for the records that are appended next.
+    /// Writes the checkpoints at once if recovery has left a log shorter than they say. Otherwise,
+    /// after a second crash, they would mark the records that are appended next as flushed and
+    /// committed.
     pub async fn lower_checkpoints(self: &Arc<Self>) {
         let is_shorter = |partition: &Arc<Partition>| {
             let (tp, end_offset) = (&partition.topic_partition, partition.view().log_end_offset);
@@ -325,8 +331,8 @@ impl PartitionManager {
         here.map(|f| f.topic_partition.clone()).collect()
     }
 
-    /// Removes these names from the checkpoints of all directories, durably: the entries belong to directories that are
-    /// gone. Blocks.
+    /// Removes these names from the checkpoints of all directories, durably: the entries belong to
+    /// directories that are gone. Blocks.
     pub(super) fn forget_checkpoints(&self, names: &HashSet<TopicPartition>) -> io::Result<()> {
         let log_dirs = self.checkpoints_naming(names).into_iter();
         for (dir, writer) in log_dirs.filter_map(|log_dir| self.usable_writer(log_dir)) {

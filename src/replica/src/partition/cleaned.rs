@@ -1,7 +1,8 @@
-//! How far the log cleaner has come in a replica.
+//! The progress of the log cleaner in one replica.
 //!
-//! An ordinary round leaves segments with a copy in the cold tier alone, so they keep values that newer records have replaced. Such a round
-//! counts only while the cold tier lasts. Otherwise a later round would remove a tombstone and leave its value.
+//! An ordinary round skips segments with a remote copy, so they keep values that newer records have
+//! replaced. Such a round counts only while tiered storage is enabled. Otherwise a later round
+//! would remove a tombstone and leave its value.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -17,13 +18,14 @@ const MAX_ROUNDS: usize = 32;
 
 /// The part of a log that a round cleans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum CleaningScope {
     Whole,
-    /// The segments without a copy in the cold tier.
+    /// The segments without a remote copy.
     BehindCopies,
 }
 
-/// Where the dirty part begins, for each [`Reach`]; −1 before the first round. The checkpoint has the offset of the whole log.
+/// Where the dirty part begins, for each [`CleaningScope`]; −1 before the first round. The
+/// checkpoint has the offset of the whole log.
 #[derive(Debug)]
 pub struct CleanedOffsets {
     whole: AtomicI64,
@@ -51,26 +53,26 @@ impl Default for CleanedOffsets {
 }
 
 impl CleanedOffsets {
-    pub fn get(&self, reach: Reach) -> Option<Offset> {
-        let offset = match reach {
-            Reach::Whole => &self.whole,
-            Reach::BehindCopies => &self.behind_copies,
+    pub fn get(&self, scope: CleaningScope) -> Option<Offset> {
+        let offset = match scope {
+            CleaningScope::Whole => &self.whole,
+            CleaningScope::BehindCopies => &self.behind_copies,
         };
         Some(offset.load(Ordering::Acquire)).filter(|offset| *offset >= 0)
     }
 
-    pub fn set(&self, reach: Reach, offset: Offset) {
+    pub fn set(&self, scope: CleaningScope, offset: Offset) {
         self.behind_copies.fetch_max(offset, Ordering::AcqRel);
-        if reach == Reach::Whole {
+        if scope == CleaningScope::Whole {
             self.whole.store(offset, Ordering::Release);
         }
     }
 
     /// As [`Self::set`], for a round that has just ended.
-    pub(crate) fn note_round(&self, reach: Reach, offset: Offset, now: Instant) {
-        let before = self.get(Reach::Whole).unwrap_or(0);
+    pub(crate) fn note_round(&self, scope: CleaningScope, offset: Offset, now: Instant) {
+        let before = self.get(CleaningScope::Whole).unwrap_or(0);
         let mut rounds = self.rounds.lock();
-        if reach == Reach::Whole && offset > before {
+        if scope == CleaningScope::Whole && offset > before {
             rounds.push((now, before));
         }
         let spans = rounds
@@ -87,14 +89,15 @@ impl CleanedOffsets {
             *later = *earlier;
             rounds.dedup();
         }
-        self.set(reach, offset);
+        self.set(scope, offset);
     }
 
-    /// The first dirty offset of the whole log as it was `age` ago. Earlier processes count as older.
+    /// The first dirty offset of the whole log as it was `age` ago. Earlier processes count as
+    /// older.
     pub(crate) fn as_of(&self, age: Duration, now: Instant) -> Offset {
         let mut rounds = self.rounds.lock();
         rounds.retain(|(ended, _)| now.duration_since(*ended) < age);
-        let present = self.get(Reach::Whole).unwrap_or(0);
+        let present = self.get(CleaningScope::Whole).unwrap_or(0);
         rounds
             .iter()
             .map(|(_, offset)| *offset)
@@ -117,7 +120,7 @@ impl CleanedOffsets {
             .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Asks the log cleaner for a round up to `offset` at its next look.
+    /// Asks the log cleaner for a round up to `offset` when it next plans its work.
     pub fn request(&self, offset: Offset) {
         self.requested.fetch_max(offset, Ordering::AcqRel);
     }
@@ -138,7 +141,8 @@ impl CleanedOffsets {
 impl Partition {
     /// Whether compaction may have removed records from this log or from another replica's.
     pub fn is_or_was_compacted(&self) -> bool {
-        self.config().cleanup_policy.compact || self.cleaned.get(Reach::BehindCopies).is_some()
+        self.config().cleanup_policy.compact
+            || self.cleaned.get(CleaningScope::BehindCopies).is_some()
     }
 }
 
@@ -152,7 +156,7 @@ mod tests {
         let start = Instant::now();
         for second in 1..=5000 {
             let now = start + Duration::from_secs(second as u64);
-            cleaned.note_round(Reach::Whole, second, now);
+            cleaned.note_round(CleaningScope::Whole, second, now);
             let exact = (second - 1000).max(0);
             let found = cleaned.as_of(Duration::from_secs(1000), now);
             assert!(

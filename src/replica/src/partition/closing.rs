@@ -1,4 +1,5 @@
-//! Closing all logs at a clean stop: each is completed by its owner, then a directory is flushed once for all of its logs.
+//! Closing all logs at a clean stop: each is completed by its owner, then a directory is flushed
+//! once for all of its logs.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,8 +30,8 @@ enum FlushError {
 }
 
 impl PartitionManager {
-    /// Completes every log and flushes all logs of a directory at once. Returns the directories in which a log was not closed
-    /// cleanly.
+    /// Completes every log and flushes all logs of a directory at once. Returns the directories in
+    /// which a log was not closed cleanly.
     pub(super) async fn complete_all(&self) -> HashSet<usize> {
         let (offline, serving): (Vec<_>, Vec<_>) =
             self.all().into_iter().partition(|p| p.is_offline());

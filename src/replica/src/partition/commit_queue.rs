@@ -1,4 +1,5 @@
-//! The requests that wait for a commit of the flush journal, and the rule by which they share one (ADR 46).
+//! The requests that wait for a commit of the flush journal, and the rule by which they share one
+//! (ADR 46).
 //!
 //! Appends arrive in groups: the partitions of one request, or the next requests of the producers
 //! that a commit has just acknowledged. A commit that begins with the first of a group makes the
@@ -10,7 +11,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// A slow commit does not make the next one wait longer than this.
-const LONGEST_LINGER: Duration = Duration::from_millis(1);
+const MAX_LINGER: Duration = Duration::from_millis(1);
 
 /// The group that the next commit waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +25,7 @@ impl ExpectedGroup {
     pub fn after(requests: usize, duration: Duration) -> Self {
         Self {
             requests,
-            linger: LONGEST_LINGER.min(duration / 2),
+            linger: MAX_LINGER.min(duration / 2),
         }
     }
 }
@@ -134,7 +135,7 @@ mod tests {
     fn a_group_that_stays_incomplete_is_committed_after_half_a_flush() {
         let after = |micros| ExpectedGroup::after(5, Duration::from_micros(micros));
         assert_eq!(after(300).linger, Duration::from_micros(150));
-        assert_eq!(after(9_000_000).linger, LONGEST_LINGER);
+        assert_eq!(after(9_000_000).linger, MAX_LINGER);
         let queue = CommitQueue::new();
         assert_eq!(queue.take(after(300), Duration::ZERO), Some(Vec::new()));
         queue.push(1);

@@ -22,8 +22,8 @@ impl CorruptSegments {
 }
 
 impl Partition {
-    /// Notes that a follower gets the records at `offset`. Returns whether it got them last time too, and
-    /// so may have rejected them.
+    /// Notes that a follower gets the records at `offset`. Returns whether it got them last time
+    /// too, and so may have rejected them.
     pub fn note_sent(&self, follower: BrokerId, offset: Offset) -> bool {
         let mut sent = self.sent.lock();
         if let Some((_, last)) = sent.iter_mut().find(|(id, _)| *id == follower) {

@@ -25,8 +25,8 @@ async fn a_new_replica_is_created_when_there_are_file_descriptors_again() {
         let name = "a_new_replica_is_created_when_there_are_file_descriptors_again";
         let mut child = Command::new(std::env::current_exe().unwrap());
         let output = child.arg(name).env(ALONE, "1").output();
-        let said = String::from_utf8(output.unwrap().stdout).unwrap();
-        return assert!(said.contains(" 1 passed"), "{said}");
+        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
+        return assert!(stdout.contains(" 1 passed"), "{stdout}");
     }
     let limit = Rlimit {
         current: Some(200),

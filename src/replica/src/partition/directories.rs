@@ -1,8 +1,10 @@
-//! Partition directories: found at start, claimed by the first image, chosen for new replicas, set aside.
+//! Partition directories: found at start, claimed by the first image, chosen for new replicas, set
+//! aside.
 //!
-//! Crash consistency: [`claim_assigned`] decides for all directories of a name before any of them is opened. Renames come first and
-//! are durable before anything is created or opened; a crash between two of them leaves a state from which the next start
-//! decides the same again. A directory whose rename failed keeps its name, and no other is created under it.
+//! Crash consistency: [`claim_assigned`] decides for all directories of a name before any of them
+//! is opened. Renames come first and are durable before anything is created or opened; a crash
+//! between two of them leaves a state from which the next start decides the same again. A directory
+//! whose rename failed keeps its name, and no other is created under it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -38,7 +40,8 @@ pub(super) struct Claimed {
     pub to_open: HashMap<TopicIdPartition, (usize, PathBuf)>,
     /// Log directories to which the last stop interrupted a move.
     pub moves: HashMap<TopicIdPartition, usize>,
-    /// The checkpointed high watermarks of names that have no directory. They count for the first image only.
+    /// The checkpointed high watermarks of names that have no directory. They count for the first
+    /// image only.
     pub missing: HashMap<TopicPartition, Offset>,
 }
 
@@ -77,8 +80,8 @@ fn set_aside(found: &Located) -> std::io::Result<()> {
 }
 
 impl PartitionManager {
-    /// Decides over every directory that was found at start, and renames those that are not to be opened. Only the first
-    /// image finds any. Blocks.
+    /// Decides about every directory that was found at start, and renames those that are not to be
+    /// opened. Only the first image finds any. Blocks.
     pub(super) fn claim_found(&self, image: &ClusterImage, broker: &BrokerConfig) {
         let unclaimed = std::mem::take(&mut *self.unclaimed.lock());
         if unclaimed.is_empty() {
@@ -171,7 +174,7 @@ impl PartitionManager {
         }
         let Some(id) = id else { return Vec::new() };
         let reason = match outcome {
-            Outcome::Offline(doubt) => format!("{doubt}"),
+            Outcome::Offline(reason) => format!("{reason}"),
             Outcome::Create if !left.is_empty() => {
                 "a directory of another topic has its name".to_owned()
             }
@@ -193,7 +196,8 @@ impl PartitionManager {
         Vec::new()
     }
 
-    /// Directories take turns; a failed one gets nothing new, and a hung, cordoned, full or slow one only as the last resort.
+    /// Directories take turns; a failed one gets nothing new, and a hung, cordoned, full or slow
+    /// one only as the last resort.
     pub(super) fn next_directory(&self, broker: &BrokerConfig) -> usize {
         let ranked: Vec<_> = self
             .log_dirs
@@ -226,7 +230,8 @@ impl PartitionManager {
         self.preferred.lock().insert(tp, index);
     }
 
-    /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved topics. Blocks.
+    /// Removes directories that were set aside longer ago than `age_ms`, except the logs of unsaved
+    /// topics. Blocks.
     pub(crate) fn remove_strays_in(&self, dir: &LogDir, age_ms: i64) {
         let until_ms = now_ms().saturating_sub(age_ms);
         // An operator may have linked the same target under a partition's name again.

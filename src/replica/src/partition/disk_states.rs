@@ -113,7 +113,8 @@ impl Partition {
         let code = ErrorCode::KafkaStorageError;
         self.mailbox.reject_appends(|appends| {
             for (batch, connection) in appends.with_connections() {
-                self.refusals.note_unknown(&batch.header, code, connection);
+                self.rejected_batches()
+                    .note_unknown(&batch.header, code, connection);
             }
             let message = "the log directory of this partition hangs".into();
             appends.fail(&PartitionError::Refused { code, message });

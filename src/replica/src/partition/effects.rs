@@ -107,10 +107,10 @@ impl OwnedPartition {
                 Effect::Complete(waiter, result) => {
                     waiter.complete(followed.clone().and(result.map_err(error_of)));
                 }
-                Effect::AlterPartition(wish) => {
+                Effect::AlterPartition(request) => {
                     let partition = self.handle.clone();
                     // The receiver ends with the broker.
-                    drop(self.isr_requests.send(IsrRequest { partition, wish }));
+                    drop(self.isr_requests.send(IsrRequest::new(partition, request)));
                 }
             }
         }

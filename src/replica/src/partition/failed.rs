@@ -1,8 +1,9 @@
-//! Replicas that failed to open. Such a replica stays offline until the next start: if it were opened again with other
-//! offsets, its log could be truncated below acknowledged records. Its directory and its checkpoints stay as they are.
+//! Replicas that failed to open. Such a replica stays offline until the next start: if it were
+//! opened again with other offsets, its log could be truncated below acknowledged records. Its
+//! directory and its checkpoints stay as they are.
 //!
-//! A new replica has no log to lose. If it found no space or no file descriptor, or its log directory failed, its creation is
-//! postponed, and tried again with each image.
+//! A new replica has no log to lose. If it found no space or no file descriptor, or its log
+//! directory failed, its creation is postponed, and tried again with each image.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -49,8 +50,8 @@ impl PartitionManager {
         all.cloned().collect()
     }
 
-    /// Sets the directories of failed replicas aside that the metadata does not want here any more, so that their names are
-    /// free.
+    /// Sets the directories of failed replicas aside that the metadata does not want here any more,
+    /// so that their names are free.
     pub(super) async fn release_failed(self: &Arc<Self>, image: &ClusterImage) {
         let wanted = |id: &TopicIdPartition| {
             let state = image.partition(*id);

@@ -1,7 +1,7 @@
 //! Makes the appends of a log directory durable (ADR 46).
 //!
-//! One thread commits small appends to the flush journal: those that gather in the [`CommitQueue`]
-//! share a commit. A large append goes to a [`ThreadPool`], which flushes its segment. A partition has at
+//! One thread commits small appends to the flush journal: all requests in the [`CommitQueue`] share
+//! a commit. A large append goes to a [`ThreadPool`], which flushes its segment. A partition has at
 //! most one request in either, so its results arrive in order.
 
 use std::collections::HashMap;
@@ -60,7 +60,7 @@ impl FlushRequest {
 /// A request, and the flushes that it still needs.
 type PoolJob = (FlushRequest, Vec<SegmentFlush>);
 
-/// The way of requests to a [`Flusher`]. Both queues are bounded by the number of partitions.
+/// The queues of a [`Flusher`]. Both queues are bounded by the number of partitions.
 #[derive(Clone)]
 pub(super) struct FlushQueue {
     journal: Arc<CommitSender>,
@@ -98,7 +98,7 @@ pub struct Flusher {
 }
 
 impl Flusher {
-    /// Of the log directory at `index`, with its journal.
+    /// Starts the flusher of the log directory at `index`.
     #[expect(clippy::disallowed_methods, reason = "`stop` joins the thread")]
     pub fn start(
         journal: FlushJournal,
@@ -153,7 +153,7 @@ impl Flusher {
         self.queue.lock().clone()
     }
 
-    /// Ends the threads, once the partitions that could ask for a flush are gone. Blocks.
+    /// Ends the threads, once the partitions that could request a flush are gone. Blocks.
     pub fn stop(&self) {
         drop(self.queue.lock().take());
         if let Some(thread) = self.thread.lock().take() {

@@ -1,9 +1,11 @@
-//! Gaps in a follower's log: its leader's log cleaner had removed records before this replica came to them.
+//! Gaps in a follower's log: its leader's log cleaner had removed records before this replica came
+//! to them.
 //!
-//! A replica that was away still has an older value of a key, gets the newest one, and lacks those between: no reader would
-//! find such a history elsewhere. So the replica cleans its log before it counts as in sync. A leader takes a follower as
-//! caught up when it fetches from the high watermark; this fetch waits for the log cleaner, for [`LONGEST_WAIT`] at the most,
-//! because a second copy is worth more than a history without gaps (ADR 59).
+//! A replica that was down still has an older value of a key, gets the newest one, and lacks those
+//! between: no reader would find such a history elsewhere. So the replica cleans its log before it
+//! counts as in sync. A leader takes a follower as caught up when it fetches from the high
+//! watermark; this fetch waits for the log cleaner, for [`MAX_WAIT`] at the most, because a second
+//! copy is worth more than a history without gaps (ADR 59).
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +14,7 @@ use strandline_types::Offset;
 use strandline_wire::batch::split_batches;
 
 /// After this time a replica gets in sync with its gaps. The log cleaner closes them later.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// The gaps of one replica.
 #[derive(Debug, Default)]
@@ -23,7 +25,7 @@ enum State {
     #[default]
     None,
     Open {
-        /// The leader's high watermark, as it said last.
+        /// The leader's high watermark, from its last response.
         committed_end: Offset,
         /// When the replica had caught up, and began to wait.
         since: Option<Instant>,
@@ -67,7 +69,7 @@ impl Gaps {
         }
     }
 
-    /// Looks before a fetch from `log_end_offset`.
+    /// Decides whether a fetch from `log_end_offset` must wait.
     pub fn wait(
         &self,
         log_end_offset: Offset,
@@ -83,7 +85,7 @@ impl Gaps {
             State::Open { committed_end, .. } if log_end_offset < *committed_end => Wait::No,
             State::Open { since, .. } => {
                 let since = *since.get_or_insert(now);
-                if now.saturating_duration_since(since) < LONGEST_WAIT {
+                if now.saturating_duration_since(since) < MAX_WAIT {
                     return Wait::ForCleaner;
                 }
                 *state = State::Tolerated;
@@ -126,10 +128,10 @@ mod tests {
         gaps.leader_has(10);
         assert_eq!(gaps.wait(9, || false, start), Wait::No);
         assert_eq!(gaps.wait(10, || false, start), Wait::ForCleaner);
-        // Its leader has cleaned again meanwhile; the time goes on.
+        // Its leader has cleaned again meanwhile; the deadline stays.
         gaps.leader_has(20);
         assert_eq!(gaps.wait(10, || false, start), Wait::No);
-        let late = start + LONGEST_WAIT;
+        let late = start + MAX_WAIT;
         assert_eq!(gaps.wait(20, || false, late), Wait::TooLong);
         gaps.open();
         assert_eq!(gaps.wait(20, || false, late), Wait::No);

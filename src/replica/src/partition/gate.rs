@@ -1,6 +1,7 @@
-//! The gate that every append of a leader passes on its way to a mailbox, markers and the records of
-//! coordinators included. A restore point closes it for an instant; a restore closes it for good,
-//! in the old cluster and for the old cluster's producers (ADR 67). A mirror admits only its link.
+//! The gate that every append of a leader passes on its way to a mailbox, markers and the records
+//! of coordinators included. A restore point closes it for an instant; a restore closes it
+//! permanently, in the old cluster and for the old cluster's producers (ADR 67). A mirror admits
+//! only its link.
 
 use std::sync::Arc;
 
@@ -79,7 +80,7 @@ impl Partition {
         &self,
         batches: &[ValidatedBatch],
     ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
-        self.refuse_mirror()?;
+        self.reject_if_mirror()?;
         self.pass_gate(batches).await
     }
 

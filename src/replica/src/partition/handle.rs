@@ -18,7 +18,7 @@ use strandline_wire::ErrorCode;
 use strandline_wire::batch::BatchHeader;
 use thiserror::Error;
 
-use super::cleaned::{CleanedOffsets, Reach};
+use super::cleaned::{CleanedOffsets, CleaningScope};
 use super::gaps::Gaps;
 use super::gate::AppendGate;
 use super::health::Health;
@@ -27,18 +27,19 @@ use super::lost_records::LostRecords;
 use super::mailbox::Mailbox;
 use super::message::Message;
 use super::open_transactions::OpenTransactions;
-use super::refusals::Refusals;
+use super::rejected_batches::RejectedBatches;
 use super::relocate::Move;
 use super::shard::ShardPool;
 use super::watch::{WaitingFollower, Watch, Watchers};
 
-/// When a producer is answered.
+/// The moment at which a producer gets its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
     /// Never (`acks` 0): the request is over after the leader's append.
     None,
-    /// After the leader's append, and where the leader is the only replica in sync, when the high watermark has passed the batch
-    /// (`acks` 1). In Kafka both are the same moment there; a client that reads its own write relies on it (ADR 36).
+    /// After the leader's append, and where the leader is the only replica in sync, when the high
+    /// watermark has passed the batch (`acks` 1). In Kafka both are the same moment there; a client
+    /// that reads its own write relies on it (ADR 36).
     Leader,
     /// When the high watermark has passed the batch (`acks` −1).
     All,
@@ -84,7 +85,7 @@ pub struct AppendReply {
     pub log_start_offset: i64,
 }
 
-/// This broker's role for a partition, as far as the owner has taken it over.
+/// This broker's role for a partition, as far as the replica has applied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Role {
     pub leader: Option<BrokerId>,
@@ -94,7 +95,7 @@ pub struct Role {
     pub enough_in_sync: bool,
 }
 
-/// A follower's fetch as its leader notes it.
+/// The fields of a follower's fetch that its leader tracks.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaFetch {
     pub replica: BrokerId,
@@ -115,10 +116,11 @@ impl ReplicaFetch {
     }
 }
 
-/// The same position is noted again after this long, so that the follower counts as caught up.
-const NOTE_AGAIN_MS: i64 = 500;
+/// An unchanged fetch offset is passed to the replica again after this long, so that the follower
+/// counts as caught up.
+const REPEATED_FETCH_INTERVAL_MS: i64 = 500;
 
-/// The records and offsets that a leader sent in answer to a fetch.
+/// The records and offsets that a leader sent in a fetch response.
 #[derive(Clone, Debug)]
 pub struct FetchedRecords {
     pub leader_epoch: LeaderEpoch,
@@ -135,10 +137,11 @@ pub struct Partition {
     pub topic_id: TopicId,
     /// Index of its directory in `log.dirs`.
     log_dir: AtomicUsize,
-    /// A move to another directory that is under way.
+    /// A move to another directory that is in flight.
     pub(super) moving: Mutex<Option<Arc<Move>>>,
     key: u64,
-    /// Locked only to clone or replace the pointer. Each store to an `ArcSwap` would visit every thread.
+    /// Locked only to clone or replace the pointer. Each store to an `ArcSwap` would visit every
+    /// thread.
     view: RwLock<Arc<LogView>>,
     config: ArcSwap<TopicConfig>,
     role: ArcSwap<Role>,
@@ -150,10 +153,10 @@ pub struct Partition {
     pub(super) gate: Arc<AppendGate>,
     /// Of all log directories.
     pub(super) health: Arc<Health>,
-    /// Fetches that wait for news.
+    /// Fetches that wait for new records or a new high watermark.
     watchers: Watchers,
-    /// Batches that may come again.
-    pub refusals: Refusals,
+    /// Rejected batches that their producers may retry.
+    pub refusals: RejectedBatches,
     /// This follower may have many producers that its leader has forgotten.
     pub(crate) has_surplus_producers: AtomicBool,
     pub cleaned: CleanedOffsets,
@@ -162,12 +165,12 @@ pub struct Partition {
     pub(super) lost_records: LostRecords,
     pub transactions: OpenTransactions,
     /// The last fetch of each follower, and the time at which it was noted.
-    noted: Mutex<Vec<(ReplicaFetch, MonotonicMs)>>,
+    last_fetches: Mutex<Vec<(ReplicaFetch, MonotonicMs)>>,
     /// The offset from which each follower last got records.
     pub(super) sent: Mutex<Vec<(BrokerId, Offset)>>,
     /// Set when the log gets its owner.
     pub(super) epoch_checkpoint: OnceLock<Arc<EpochCheckpoint>>,
-    /// A reader did not find a file; the owner has not looked for it yet.
+    /// A reader did not find a file; the owner has not checked its files yet.
     pub(super) misses_file: AtomicBool,
 }
 
@@ -212,14 +215,14 @@ impl Partition {
             gate: shards.gate_of(key),
             health,
             watchers: Watchers::default(),
-            refusals: Refusals::default(),
+            refusals: RejectedBatches::default(),
             has_surplus_producers: AtomicBool::new(false),
             cleaned: CleanedOffsets::default(),
             gaps: Gaps::default(),
             idleness: Idleness::default(),
             lost_records: LostRecords::default(),
             transactions: OpenTransactions::default(),
-            noted: Mutex::default(),
+            last_fetches: Mutex::default(),
             sent: Mutex::default(),
         }
     }
@@ -240,20 +243,26 @@ impl Partition {
         self.log_dir.store(index, Ordering::Release);
     }
 
-    /// The move to another directory that is under way.
+    /// The move to another directory that is in flight.
     pub fn moving(&self) -> Option<Arc<Move>> {
         self.moving.lock().clone()
     }
 
-    /// Unique in this process: a partition that was deleted and created again has another one, and messages to the first
-    /// go nowhere.
+    /// Unique in this process: a partition that was deleted and created again has another one, and
+    /// messages to the first go nowhere.
     pub fn key(&self) -> u64 {
         self.key
     }
 
-    /// The picture that the owner published last.
+    /// The view of the log that was published last.
     pub fn view(&self) -> Arc<LogView> {
         Arc::clone(&self.view.read())
+    }
+
+    /// The batches of idempotent producers that this replica has rejected recently.
+    #[doc(hidden)]
+    pub fn rejected_batches(&self) -> &RejectedBatches {
+        &self.refusals
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {
@@ -307,7 +316,7 @@ impl Partition {
             role.enough_in_sync = false;
         }
         self.role.store(Arc::new(role));
-        // Waiting readers must look again: most likely another broker leads now.
+        // Waiting fetches must check the role again, because most likely another broker leads now.
         self.wake_all();
     }
 
@@ -318,7 +327,8 @@ impl Partition {
         end_is_known(self.leader_epoch(), last, view.high_watermark)
     }
 
-    /// The replica or its log directory has failed; reads and writes are refused until the broker restarts.
+    /// The replica or its log directory has failed; reads and writes are rejected until the broker
+    /// restarts.
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
@@ -333,9 +343,11 @@ impl Partition {
         self.mailbox.waits_for_disk()
     }
 
-    /// Reports an error of this partition's log; an I/O error takes the log directory offline. Returns whether it has.
+    /// Reports an error of this partition's log; an I/O error takes the log directory offline.
+    /// Returns whether it has.
     ///
-    /// A reader's view may be older than a move or a removal of the directory, so only the owner can tell that a file is missing.
+    /// A reader's view may be older than a move or a removal of the directory, so only the owner
+    /// can tell that a file is missing.
     pub fn report(&self, error: &LogError) -> bool {
         self.misses_file
             .fetch_or(error.is_not_found(), Ordering::AcqRel);
@@ -349,8 +361,8 @@ impl Partition {
         self.health.report(error)
     }
 
-    /// Reports the error of a client's read, and returns the client's error code. `None` for a missing file: the next
-    /// attempt has a newer view, or finds the replica offline.
+    /// Reports the error of a client's read, and returns the client's error code. `None` for a
+    /// missing file: the next attempt has a newer view, or finds the replica offline.
     pub fn report_read(&self, request: &str, error: &LogError) -> Option<ErrorCode> {
         self.report(error);
         let code = super::read::error_code(error)?;
@@ -363,7 +375,7 @@ impl Partition {
         self.misses_file.swap(false, Ordering::AcqRel)
     }
 
-    /// Takes this replica offline, and leaves its log directory alone.
+    /// Takes this replica offline, but not its log directory.
     pub(super) fn fail_replica(&self, reason: &dyn std::fmt::Display) {
         if !self.is_offline() {
             tracing::error!(partition = %self.topic_partition, %reason, "the replica is offline until the next start");
@@ -378,18 +390,20 @@ impl Partition {
     }
 
     /// Whether records may be appended without touching the reserve of the disk.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         !self.health.is_full(self.log_dir()) && !self.is_full_elsewhere()
     }
 
-    /// Whether `bytes` may be appended without touching the reserve of the disk; counts them as used.
-    pub fn take_room(&self, bytes: u64) -> bool {
+    /// Whether `bytes` may be appended without touching the reserve of the disk; counts them as
+    /// used.
+    #[doc(hidden)]
+    pub fn try_take_space(&self, bytes: u64) -> bool {
         !self.is_full_elsewhere() && self.health.take(self.log_dir(), bytes)
     }
 
-    /// The message for a client after [`Partition::take_room`] has failed.
+    /// The message for a client after [`Partition::try_take_space`] has failed.
     #[doc(hidden)]
-    pub fn lack_of_room(&self) -> &'static str {
+    pub fn no_space_message(&self) -> &'static str {
         if self.is_full_elsewhere() {
             "the disk from which the partition is linked or mounted is full"
         } else {
@@ -403,41 +417,43 @@ impl Partition {
     }
 
     /// Whether the log cleaner may write to the disk.
-    pub fn has_room_to_clean(&self) -> bool {
-        self.health.has_room_to_clean(self.log_dir())
+    pub(crate) fn has_space_to_clean(&self) -> bool {
+        self.health.has_space_to_clean(self.log_dir())
     }
 
-    /// The partition's entry in `cleaner-offset-checkpoint`; −1 for a log with open gaps, which is cleaned from its beginning after a
-    /// restart.
+    /// The partition's entry in `cleaner-offset-checkpoint`; −1 for a log with open gaps, which is
+    /// cleaned from its beginning after a restart.
     pub(super) fn cleaner_checkpoint(&self) -> Option<Offset> {
         if self.gaps.are_open() {
             Some(-1)
         } else {
-            self.cleaned.get(Reach::Whole)
+            self.cleaned.get(CleaningScope::Whole)
         }
     }
 
-    /// Takes over what [`Partition::cleaner_checkpoint`] gave before a restart.
+    /// Applies the value of [`Partition::cleaner_checkpoint`] from before a restart.
     pub(super) fn restore_cleaner_checkpoint(&self, offset: Offset) {
         if offset < 0 {
             self.gaps.open();
         }
         self.cleaned
-            .set(Reach::Whole, offset.min(self.view().log_end_offset));
+            .set(CleaningScope::Whole, offset.min(self.view().log_end_offset));
     }
 
-    /// Whether the producer has an open transaction here: its next batches need no question.
+    /// Whether the producer has an open transaction here, so that its next batches need no
+    /// verification.
     pub fn has_open_transaction(&self, producer_id: i64, epoch: i16) -> bool {
         let id = producer_id;
         self.transactions.contains(Producer { id, epoch })
     }
 
-    /// Whether a transaction is open for longer, as far as this leader knows: its coordinator does not end it.
+    /// Whether a transaction has been open under this leader for more than `longest_ms`, which
+    /// means that its coordinator does not end it.
     pub fn has_late_transaction(&self, longest_ms: i64) -> bool {
         self.transactions.has_older_than(longest_ms)
     }
 
-    /// A batch is in the log.
+    /// Tracks the transaction of a batch that was appended.
     pub(super) fn note_transaction(&self, header: &BatchHeader) {
         if header.is_transactional() {
             self.transactions.note(header);
@@ -453,26 +469,27 @@ impl Partition {
             || now.log_start_offset > before.log_start_offset;
         let appended = now.log_end_offset > before.log_end_offset;
         if committed || appended {
-            self.watchers.tell(committed, appended);
+            self.watchers.notify(committed, appended);
         }
     }
 
-    /// Wakes all callers that wait for news, so that they look again.
+    /// Wakes all waiting fetches, so that they read the view and the role again.
     pub(super) fn wake_all(&self) {
-        self.watchers.tell(true, true);
+        self.watchers.notify(true, true);
     }
 
-    /// Announces news to `watch` under `number` from now on. Look at the view after this.
+    /// Notifies `watch` of each change from now on, under `number`. The caller reads the view after
+    /// this call, so that it misses no change.
     pub fn watch(&self, watch: &Arc<Watch>, number: u32) {
         self.watchers.add(watch, number);
     }
 
-    /// Ends what [`Partition::watch`] began.
+    /// Ends the notifications of [`Partition::watch`].
     pub fn unwatch(&self, watch: &Arc<Watch>, number: u32) {
         self.watchers.remove(watch, number);
     }
 
-    /// The followers that fetch this partition and wait for news.
+    /// The followers that fetch this partition and wait for new records.
     pub(super) fn waiting_followers(&self) -> Vec<WaitingFollower> {
         self.watchers.waiting()
     }
@@ -481,11 +498,18 @@ impl Partition {
     #[expect(clippy::unused_async, reason = "the signature is released")]
     pub async fn note_replica_fetch(&self, fetch: ReplicaFetch, now: MonotonicMs) {
         {
-            let mut noted = self.noted.lock();
-            match noted.iter_mut().find(|(f, _)| f.replica == fetch.replica) {
-                Some((f, at)) if fetch.repeats(f) && now.ms_since(*at) < NOTE_AGAIN_MS => return,
+            let mut last_fetches = self.last_fetches.lock();
+            match last_fetches
+                .iter_mut()
+                .find(|(f, _)| f.replica == fetch.replica)
+            {
+                Some((f, at))
+                    if fetch.repeats(f) && now.ms_since(*at) < REPEATED_FETCH_INTERVAL_MS =>
+                {
+                    return;
+                }
                 Some(known) => *known = (fetch, now),
-                None => noted.push((fetch, now)),
+                None => last_fetches.push((fetch, now)),
             }
         }
         self.mailbox

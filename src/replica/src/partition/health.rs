@@ -1,9 +1,10 @@
-//! The standing of each log directory: well, full or failed. Every I/O error of a log directory is reported here: of
-//! appends, reads, flushes, rolls, checkpoints, truncation, recovery and moves.
+//! The state of each log directory: healthy, full or failed. Every I/O error of a log directory is
+//! reported here: of appends, reads, flushes, rolls, checkpoints, truncation, recovery and moves.
 //!
-//! A failed directory stays failed until the next start, because nobody knows what of it reached the disk. A full one has
-//! lost nothing: an append that did not fit is not in the log. A full directory is well again as soon as there is room. The reader of
-//! [`Health::changed`] takes replicas offline and tells the controller (`log_dir_monitor`).
+//! A failed directory stays failed until the next start, because nobody knows what of it reached
+//! the disk. A full one has lost nothing: an append that did not fit is not in the log. A full
+//! directory is healthy again as soon as it has space. The reader of [`Health::changed`] takes
+//! replicas offline and tells the controller (`log_dir_monitor`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,8 +31,8 @@ enum Fault {
     Elsewhere,
 }
 
-/// Only errors of the operating system say something about a directory: a read behind the end of a file that was cut
-/// meanwhile has none.
+/// Only errors of the operating system say something about a directory: a read behind the end of a
+/// file that was truncated meanwhile has none.
 fn fault_of(error: &io::Error) -> Fault {
     let Some(errno) = Errno::from_io_error(error) else {
         return Fault::Elsewhere;
@@ -39,7 +40,8 @@ fn fault_of(error: &io::Error) -> Fault {
     match errno {
         Errno::NOSPC | Errno::DQUOT => Fault::Full,
         Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::INTR | Errno::AGAIN
-        // A name that is missing, taken, or cannot be one. `look_at` finds a directory that is gone.
+        // A name that is missing, taken, or cannot be one. `check_directory` finds a directory that
+        // is gone.
         | Errno::NOENT | Errno::EXIST | Errno::NOTEMPTY | Errno::NAMETOOLONG => Fault::Elsewhere,
         _ => Fault::Failed,
     }
@@ -51,7 +53,7 @@ pub(super) fn errno_of(error: &io::Error) -> Option<Errno> {
     Errno::from_io_error(wrapped().unwrap_or(error))
 }
 
-/// Whether the same operation may succeed later, with more space, descriptors or memory.
+/// Whether the same operation may succeed later, with more space, file descriptors or memory.
 pub(super) fn is_shortage(error: &io::Error) -> bool {
     matches!(
         errno_of(error),
@@ -59,7 +61,7 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
     )
 }
 
-/// The standing of all log directories of a broker, by their indexes.
+/// The state of all log directories of a broker, by their indexes.
 #[derive(Debug)]
 pub struct Health {
     pub corrupt: CorruptSegments,
@@ -108,7 +110,7 @@ impl Health {
         directory.is_none_or(|d| d.failed.load(Ordering::Acquire))
     }
 
-    /// Whether appends are refused for want of space.
+    /// Whether appends are rejected for lack of space.
     pub fn is_full(&self, index: usize) -> bool {
         let directory = self.directories.get(index);
         directory.is_some_and(|d| d.full.load(Ordering::Acquire))
@@ -135,7 +137,7 @@ impl Health {
             .collect()
     }
 
-    /// Returns when a directory has another standing, or had since this returned last.
+    /// Returns when the state of a directory has changed since the last return.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -157,12 +159,13 @@ impl Health {
         enough
     }
 
-    pub fn has_room_to_clean(&self, index: usize) -> bool {
+    pub(crate) fn has_space_to_clean(&self, index: usize) -> bool {
         let directory = self.directories.get(index);
         directory.is_some_and(|directory| directory.space.has_room_to_clean())
     }
 
-    /// Reports an error of a log. Damaged bytes say nothing about the directory. Returns whether the directory has failed.
+    /// Reports an error of a log. Corrupt bytes say nothing about the directory. Returns whether
+    /// the directory has failed.
     pub fn report(&self, error: &LogError) -> bool {
         match error {
             LogError::Io { path, source } => self.report_io(path, source),
@@ -176,7 +179,8 @@ impl Health {
         }
     }
 
-    /// Reports an I/O error at `path`, in one of the log directories. Returns whether that directory has failed.
+    /// Reports an I/O error at `path`, in one of the log directories. Returns whether that
+    /// directory has failed.
     pub fn report_io(&self, path: &Path, error: &io::Error) -> bool {
         let Some(directory) = self.directory_of(path) else {
             return false;
@@ -194,13 +198,13 @@ impl Health {
         }
     }
 
-    /// One replica is offline, and the controller must be told.
+    /// One replica is offline, and the controller must learn that.
     pub(super) fn note_replica_failed(&self) {
         self.changed.notify_one();
     }
 
-    /// A flush has failed. After any error, the kernel may have dropped the pages, so the directory has failed.
-    /// A flush that is only postponed has lost nothing.
+    /// A flush has failed. After any error, the kernel may have dropped the pages, so the directory
+    /// has failed. A flush that is only postponed has lost nothing.
     pub(super) fn flush_failed(&self, index: usize, error: &LogError) {
         let Some(directory) = self.directories.get(index) else {
             return;
@@ -216,8 +220,9 @@ impl Health {
         }
     }
 
-    /// Looks whether a directory is still the one that was opened, and how much room it has. Blocks.
-    pub(crate) fn look_at(&self, index: usize, dir: &LogDir) {
+    /// Checks that a directory is still the one that was opened, and measures its free space.
+    /// Blocks.
+    pub(crate) fn check_directory(&self, index: usize, dir: &LogDir) {
         let Some(directory) = self.directories.get(index) else {
             return;
         };
@@ -231,7 +236,7 @@ impl Health {
         let mut journals = directory.corrupt_journals.lock().clone();
         journals.retain(|path| path.try_exists().unwrap_or(true));
         *directory.corrupt_journals.lock() = journals;
-        if directory.other_disks.look() {
+        if directory.other_disks.check() {
             self.changed.notify_one();
         }
         if !directory.space.has_room() {
@@ -303,8 +308,8 @@ mod tests {
         ] {
             assert_eq!(fault_of(&os(errno)), Fault::Elsewhere, "{errno:?}");
         }
-        let cut = io::Error::from(io::ErrorKind::UnexpectedEof);
-        assert_eq!(fault_of(&cut), Fault::Elsewhere);
+        let truncated = io::Error::from(io::ErrorKind::UnexpectedEof);
+        assert_eq!(fault_of(&truncated), Fault::Elsewhere);
     }
 
     fn two() -> (tempfile::TempDir, Vec<LogDir>, Arc<Health>) {
@@ -329,7 +334,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_fails_its_own_directory_for_good_and_is_told_once() {
+    async fn an_error_fails_its_own_directory_permanently_and_is_reported_once() {
         let (parent, dirs, health) = two();
         let source = io::Error::from_raw_os_error(Errno::IO.raw_os_error());
         let path = parent.path().join("ab").join("t-0").join("0.log");
@@ -338,8 +343,8 @@ mod tests {
         health.changed().await;
         dirs.iter()
             .enumerate()
-            .for_each(|(index, dir)| health.look_at(index, dir));
-        assert!(health.is_failed(1), "a look that succeeds proves nothing");
+            .for_each(|(index, dir)| health.check_directory(index, dir));
+        assert!(health.is_failed(1), "a check that succeeds proves nothing");
         assert!(health.failure(1).unwrap().contains("0.log"));
     }
 
@@ -347,23 +352,23 @@ mod tests {
     async fn a_directory_that_was_moved_away_or_replaced_has_failed() {
         let (parent, dirs, health) = two();
         std::fs::rename(parent.path().join("a"), parent.path().join("gone")).unwrap();
-        health.look_at(0, &dirs[0]);
+        health.check_directory(0, &dirs[0]);
         assert!(health.is_failed(0));
         std::fs::rename(parent.path().join("ab"), parent.path().join("gone-too")).unwrap();
         std::fs::create_dir(parent.path().join("ab")).unwrap();
-        health.look_at(1, &dirs[1]);
+        health.check_directory(1, &dirs[1]);
         assert!(health.is_failed(1));
     }
 
     #[tokio::test]
-    async fn a_full_directory_is_well_again_when_there_is_room() {
+    async fn a_full_directory_is_healthy_again_when_it_has_space() {
         let (parent, dirs, health) = two();
         let source = io::Error::from_raw_os_error(Errno::NOSPC.raw_os_error());
         let path = parent.path().join("a").join("t-0");
         assert!(!health.report(&LogError::Io { path, source }));
         assert!(health.is_full(0) && !health.is_failed(0) && !health.is_full(1));
         health.changed().await;
-        health.look_at(0, &dirs[0]);
+        health.check_directory(0, &dirs[0]);
         assert!(!health.is_full(0));
         assert!(!health.take(1, u64::MAX));
         assert!(health.is_full(1), "more was wanted than there is");

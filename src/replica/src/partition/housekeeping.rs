@@ -1,4 +1,5 @@
-//! The work of every second on each partition, in the hands of its owner: who is in sync, segments that are overdue.
+//! The periodic check of a replica, once a second: shrinks the ISR, detects an isolated leader, and
+//! rolls overdue segments.
 
 use std::sync::atomic::Ordering;
 
@@ -9,42 +10,43 @@ use strandline_types::Now;
 
 use super::owned::OwnedPartition;
 
-/// A look at all partitions.
+/// The inputs of one periodic check of all replicas.
 #[derive(Clone, Copy, Debug)]
-pub struct Look {
+pub struct PeriodicCheck {
     pub now: Now,
     /// `replica.lag.time.max.ms`
     pub max_lag_ms: i64,
-    /// The controller has not answered for longer than this: other brokers may lead by now. `None` if it has answered.
+    /// `Some` if the controller has not responded for longer than this, so that other brokers may
+    /// lead by now.
     pub cut_off_ms: Option<i64>,
     /// `strandline.version` 3 is finalised.
     pub has_level_3: bool,
 }
 
 impl OwnedPartition {
-    pub(super) fn look_may_flush(&mut self, look: &Look) -> bool {
+    pub(super) fn check_may_flush(&mut self, check: &PeriodicCheck) -> bool {
         !self.handle.is_offline()
             && (self.handle.misses_file.load(Ordering::Acquire)
-                || look.has_level_3 && self.log.has_outdated_checksums()
-                || self.log.is_roll_overdue(look.now))
+                || check.has_level_3 && self.log.has_outdated_checksums()
+                || self.log.is_roll_overdue(check.now))
     }
 
-    /// Does what is due. Returns whether [`OwnedPartition::after_change`] is.
-    pub(super) fn look(&mut self, look: &Look) -> bool {
+    /// Does the work that is due. Returns whether [`OwnedPartition::after_change`] must follow.
+    pub(super) fn run_check(&mut self, check: &PeriodicCheck) -> bool {
         if self.handle.is_offline() {
             return false;
         }
         if self.handle.take_missed_file() && self.change_log(|log| log.check_files()).is_err() {
             return true;
         }
-        if look.has_level_3 {
+        if check.has_level_3 {
             self.checkpoint_transaction_indexes();
         }
-        let changed = self.review_probation(look);
-        self.look_at_followers(look);
+        let changed = self.review_probation(check);
+        self.check_followers(check);
         let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
             && self.log.config.flush_ms < i64::MAX;
-        changed | may_flush | self.roll_if_overdue(look.now)
+        changed | may_flush | self.roll_if_overdue(check.now)
     }
 
     pub(super) fn checkpoint_transaction_indexes(&mut self) {
@@ -54,7 +56,7 @@ impl OwnedPartition {
         }
     }
 
-    fn look_at_followers(&mut self, look: &Look) {
+    fn check_followers(&mut self, check: &PeriodicCheck) {
         if !self
             .machine
             .leader()
@@ -70,13 +72,13 @@ impl OwnedPartition {
             ));
         }
         self.step(Event::CheckIsr {
-            max_lag_ms: look.max_lag_ms,
+            max_lag_ms: check.max_lag_ms,
         });
-        let is_cut_off = look
+        let is_isolated = check
             .cut_off_ms
             .is_some_and(|silence_ms| !self.hears_from_followers(silence_ms));
-        if is_cut_off != self.machine.serving_leader().is_none() {
-            self.set_cut_off(is_cut_off);
+        if is_isolated != self.machine.serving_leader().is_none() {
+            self.set_isolated(is_isolated);
         }
     }
 

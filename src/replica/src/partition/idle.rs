@@ -23,7 +23,8 @@ const ACTIVE: u64 = 0;
 const QUIET: u64 = 1;
 
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// After a time-out, appends fail at once for so long, because one request may have many partitions.
+/// After a time-out, appends fail at once for so long, because one request may have many
+/// partitions.
 const FAILURE_LASTS: Duration = Duration::from_secs(1);
 /// A request appends to its partitions one by one. So after several commits in close succession,
 /// one commit activates all partitions of the broker.
@@ -108,7 +109,8 @@ impl Partition {
 }
 
 impl PartitionManager {
-    /// Must succeed before a leader proposes a mark. Fails if the log has changed since [`Partition::note_pause`].
+    /// Must succeed before a leader proposes a mark. Fails if the log has changed since
+    /// [`Partition::note_pause`].
     pub fn hold_idle(&self, partition: &Partition) -> bool {
         self.raise(partition, |state| (state >= QUIET).then_some(state + 1))
     }

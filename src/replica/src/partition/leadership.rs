@@ -1,4 +1,5 @@
-//! Turns the role that the metadata give a replica into events of its state machine, and publishes that role.
+//! Turns the role that the metadata give a replica into events of its state machine, and publishes
+//! that role.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,7 +7,7 @@ use std::time::Instant;
 use strandline_metadata::{ClusterImage, PartitionImage, RemoteLogImage};
 use strandline_node::runtime::clock::monotonic;
 use strandline_replication::machine::{Event, FollowerFetch};
-use strandline_replication::{IsrWish, Leadership, Replica};
+use strandline_replication::{AlterPartitionRequest, Leadership, Replica};
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
 use tokio::sync::oneshot;
@@ -20,29 +21,39 @@ use super::owned::OwnedPartition;
 #[derive(Debug)]
 pub struct IsrRequest {
     pub partition: Arc<Partition>,
-    pub wish: IsrWish,
+    pub wish: AlterPartitionRequest,
 }
 
 impl IsrRequest {
+    pub(super) fn new(partition: Arc<Partition>, request: AlterPartitionRequest) -> Self {
+        Self {
+            partition,
+            wish: request,
+        }
+    }
+
+    /// The ISR that the leader proposes, with the epochs that it knows.
+    pub(crate) fn body(&self) -> &AlterPartitionRequest {
+        &self.wish
+    }
+
     pub(crate) fn reject(self) {
-        self.partition
-            .mailbox
-            .enqueue(Message::AlterPartitionRejected(self.wish.partition_epoch));
+        let message = Message::AlterPartitionRejected(self.body().partition_epoch);
+        self.partition.mailbox.enqueue(message);
     }
 
     /// The response is lost, so the leader sends the request again.
     pub(crate) fn repeat(self) {
-        self.partition
-            .mailbox
-            .enqueue(Message::AlterPartitionLost(self.wish.partition_epoch));
+        let message = Message::AlterPartitionLost(self.body().partition_epoch);
+        self.partition.mailbox.enqueue(message);
     }
 }
 
 /// The role that the metadata assigns to this replica.
 #[derive(Clone, Debug)]
 pub enum Assignment {
-    /// The cold tier of the same image comes along. Its image has all copies of earlier leaders, because only the
-    /// current leader epoch may finish a copy.
+    /// The remote log is that of the same image. The image has all copies of earlier leaders,
+    /// because only the current leader epoch may finish a copy.
     Lead(Leadership, Option<Arc<RemoteLogImage>>),
     Follow {
         leader: Option<BrokerId>,
@@ -77,7 +88,7 @@ pub fn leadership_of(image: &ClusterImage, state: &PartitionImage) -> Leadership
 }
 
 impl OwnedPartition {
-    /// Takes over the role that the metadata assigns to this replica.
+    /// Applies the role that the metadata assigns to this replica.
     pub fn assign(&mut self, assignment: Assignment) {
         match assignment {
             Assignment::Lead(leadership, _) if self.machine.leads_in(leadership.leader_epoch) => {
@@ -143,8 +154,8 @@ impl OwnedPartition {
         }));
     }
 
-    /// Deletes records below `to`, durably here. The receiver gets a value when every in-sync replica has deleted them,
-    /// too. The channel closes if this broker stops leading before.
+    /// Deletes records below `to`, durably here. The receiver gets a value when every in-sync
+    /// replica has deleted them, too. The channel closes if this broker stops leading before.
     pub fn delete_records(&mut self, to: Offset) -> Result<oneshot::Receiver<Offset>, ErrorCode> {
         self.machine
             .serving_leader()
@@ -169,16 +180,18 @@ impl OwnedPartition {
         self.min_insync_replicas = self.handle.min_insync_replicas();
     }
 
-    /// Whether every in-sync follower has fetched within `max_silence_ms`; then no other broker can be leading.
+    /// Whether every in-sync follower has fetched within `max_silence_ms`; then no other broker can
+    /// be leading.
     pub fn hears_from_followers(&self, max_silence_ms: i64) -> bool {
         self.machine
             .leader()
             .is_none_or(|state| state.hears_from_followers(monotonic(), max_silence_ms))
     }
 
-    /// Stops or resumes serving without waiting for the metadata, because another broker may lead by now.
-    pub(crate) fn set_cut_off(&mut self, is_cut_off: bool) {
-        self.step(Event::CutOff(is_cut_off));
+    /// Stops or resumes serving without waiting for the metadata, because another broker may lead
+    /// by now.
+    pub(crate) fn set_isolated(&mut self, is_isolated: bool) {
+        self.step(Event::Isolated(is_isolated));
         self.after_change();
     }
 }

@@ -30,9 +30,9 @@ pub struct LogDirs {
     has_level_3: Arc<AtomicBool>,
 }
 
-/// Space of each directory that is not for records.
+/// The space in each log directory that records may not use.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SetApart {
+pub struct ReservedSpace {
     /// Stays free (`strandline.log.dir.reserved.bytes`).
     pub reserved_bytes: u64,
     /// For the flush journal at most (`strandline.log.dir.journal.bytes`).
@@ -47,20 +47,20 @@ pub struct AbsentDir {
 }
 
 impl LogDirs {
-    /// Opens all directories. The broker starts without those that fail, unless it is `indispensable`, because the metadata
-    /// lies there, or the last. Blocks.
+    /// Opens all directories. The broker starts without those that fail, unless it is
+    /// `indispensable`, because the metadata lies there, or the last. Blocks.
     pub fn open(
         paths: &[PathBuf],
         node_id: i32,
         cluster_id: Option<&str>,
-        set_apart: SetApart,
+        reserved: ReservedSpace,
         indispensable: &Path,
     ) -> Result<Self, LogDirError> {
         check_moved_partitions(paths)?;
         let (mut dirs, mut found, mut absent) = (Vec::new(), Vec::new(), Vec::new());
         let mut last_error = None;
         for path in paths {
-            match open_one(path, node_id, cluster_id, set_apart.reserved_bytes) {
+            match open_one(path, node_id, cluster_id, reserved.reserved_bytes) {
                 Ok((dir, partitions)) => {
                     dirs.push(dir);
                     found.push(partitions);
@@ -84,7 +84,7 @@ impl LogDirs {
         let has_level_3 = Arc::<AtomicBool>::default();
         let flusher = |(index, d): (usize, &LogDir)| {
             let times = flush_times.clone();
-            let journal = FlushJournal::new(d, set_apart.journal_bytes);
+            let journal = FlushJournal::new(d, reserved.journal_bytes);
             let started =
                 Flusher::start(journal, index, health.clone(), times, has_level_3.clone());
             started.map_err(|source| LogDirError::Io {
@@ -157,21 +157,16 @@ impl LogDirs {
         all.filter(|(index, _)| !self.is_failed(*index))
     }
 
-    /// Keeps this many bytes free in each directory from now on (`strandline.log.dir.reserved.bytes`).
+    /// Keeps this many bytes free in each directory from now on
+    /// (`strandline.log.dir.reserved.bytes`).
     pub fn set_reserve(&self, bytes: u64) {
         self.dirs.iter().for_each(|d| d.space.set_reserve(bytes));
-    }
-
-    /// Looks whether the directories are still there, and how much room they have. Blocks.
-    pub fn look(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.health.look_at(index, dir);
-        }
     }
 }
 
 /// Log directories in which no log is open yet. If the start ends before it takes them, those that
-/// were clean are marked clean again: the next start then recovers nothing, and keeps its replicas in the ISR.
+/// were clean are marked clean again: the next start then recovers nothing, and keeps its replicas
+/// in the ISR.
 pub struct UntouchedLogDirs(Option<LogDirs>);
 
 impl UntouchedLogDirs {

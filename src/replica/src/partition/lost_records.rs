@@ -1,13 +1,16 @@
-//! A replica that starts with fewer records than its checkpoint calls committed: its directory or its last segment was
-//! removed while the broker was down.
+//! A replica that starts with fewer records than its checkpoint calls committed: its directory or
+//! its last segment was removed while the broker was down.
 //!
-//! The controller still counts such a replica as eligible. As a leader it would make the other replicas truncate their whole
-//! logs. So the replica follows as usual, but resigns from a clean election until it has the records again. The checkpoint
-//! keeps the old high watermark meanwhile, so the next start finds the loss again. A missing directory is the exception for a
-//! moment: its name leaves the checkpoints before the new directory is made, and returns with the next checkpoint.
+//! The controller still counts such a replica as eligible. As a leader it would make the other
+//! replicas truncate their whole logs. So the replica follows as usual, but resigns from a clean
+//! election until it has the records again. The checkpoint keeps the old high watermark meanwhile,
+//! so the next start finds the loss again. A missing directory is the exception for a moment: its
+//! name leaves the checkpoints before the new directory is made, and returns with the next
+//! checkpoint.
 //!
-//! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its replicas are *suspect*
-//! until they have been in sync with a leader or have passed their `probation`. A checkpoint of their own lists them meanwhile.
+//! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its
+//! replicas are *suspect* until they have been in sync with a leader or have passed their
+//! `probation`. A checkpoint of their own lists them meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +50,8 @@ pub(super) struct LostRecords {
 }
 
 impl LostRecords {
-    /// Compares a log that was just opened with its checkpointed high watermark. Returns whether records are missing.
+    /// Compares a log that was just opened with its checkpointed high watermark. Returns whether
+    /// records are missing.
     pub fn detect(&self, checkpointed: Offset, log_end_offset: Offset) -> bool {
         let is_short = log_end_offset < checkpointed;
         if is_short {

@@ -1,8 +1,8 @@
 //! The messages of one replica, and the choice of the thread that handles each (ADR 48).
 //!
-//! An idle replica lies in its mailbox. A message takes it out, and it returns when no message is
-//! left. So one thread at a time has the replica, messages keep their order, and no thread waits
-//! for a replica that another one has.
+//! The mailbox holds its replica while the replica is idle. A message takes it out, and it returns
+//! when no message is left. So one thread at a time has the replica, messages keep their order, and
+//! no thread waits for a replica that another one has.
 //!
 //! | message | thread |
 //! |---|---|
@@ -17,13 +17,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::gathered::Gathered;
+use super::append_group::AppendGroup;
 use super::handle::PartitionError;
 use super::message::Message;
 use super::owned::OwnedPartition;
 
-/// Appends that wait for one replica, and again tasks. Further senders wait.
-pub(super) const PLACES: usize = 256;
+/// The most appends that may be queued for one replica. Tasks have a limit of the same size.
+/// Further senders wait.
+pub(super) const CAPACITY: usize = 256;
 /// An append of this size ends sooner than another thread wakes up. With larger ones, one thread
 /// reads the socket while another writes.
 const SHORT_BYTES: usize = 32 << 10;
@@ -54,9 +55,9 @@ impl Drop for InlineWorker<'_> {
 
 pub(super) struct Mailbox {
     state: Mutex<State>,
-    append_places: Semaphore,
-    /// Separate, because an append holds its place while it waits at the gate.
-    task_places: Semaphore,
+    append_permits: Semaphore,
+    /// Separate, because an append holds its permit while it waits at the gate.
+    task_permits: Semaphore,
     waits_for_disk: AtomicBool,
     inline_workers: Arc<InlineWorkers>,
 }
@@ -73,36 +74,37 @@ impl Mailbox {
     pub fn new(inline_workers: Arc<InlineWorkers>) -> Self {
         Self {
             state: Mutex::default(),
-            append_places: Semaphore::new(PLACES),
-            task_places: Semaphore::new(PLACES),
+            append_permits: Semaphore::new(CAPACITY),
+            task_permits: Semaphore::new(CAPACITY),
             waits_for_disk: AtomicBool::new(false),
             inline_workers,
         }
     }
 
-    /// Waits for the place of an append. The sender forgets the permit when it delivers the message.
+    /// Waits for the permit of an append. The sender forgets the permit when it delivers the
+    /// message.
     pub async fn reserve(&self) -> Result<SemaphorePermit<'_>, PartitionError> {
-        self.append_places
+        self.append_permits
             .acquire()
             .await
             .map_err(|_| PartitionError::Gone)
     }
 
-    /// Waits for a place, and delivers a task or fetched records.
+    /// Waits for a permit, and delivers a task or fetched records.
     pub async fn send(&self, message: Message, bytes: usize) -> Result<(), PartitionError> {
-        let place = self.task_places.acquire().await;
-        place.map_err(|_| PartitionError::Gone)?.forget();
+        let permit = self.task_permits.acquire().await;
+        permit.map_err(|_| PartitionError::Gone)?.forget();
         self.deliver_records(message, bytes);
         Ok(())
     }
 
-    fn return_places(&self, message: &Message) {
+    fn return_permits(&self, message: &Message) {
         match message {
             Message::Append { appends, .. } => {
-                self.append_places.add_permits(appends.requests.len());
+                self.append_permits.add_permits(appends.requests.len());
             }
             Message::AppendFetched { .. } | Message::Run(_) | Message::RunInMemory(_) => {
-                self.task_places.add_permits(1);
+                self.task_permits.add_permits(1);
             }
             // These senders serve many partitions, and must not wait. Each sends its message once,
             // or replaces the earlier one.
@@ -115,7 +117,8 @@ impl Mailbox {
         self.waits_for_disk.load(Ordering::Relaxed)
     }
 
-    /// Delivers a message without records. A closed mailbox drops the message with its reply channel.
+    /// Delivers a message without records. A closed mailbox drops the message with its reply
+    /// channel.
     pub fn deliver(&self, message: Message) {
         if let Some(replica) = self.push(message) {
             self.work(replica, 1);
@@ -144,11 +147,11 @@ impl Mailbox {
     }
 
     /// Removes the appends. No later one begins before `reject` has returned.
-    pub fn reject_appends(&self, reject: impl Fn(Gathered)) {
+    pub fn reject_appends(&self, reject: impl Fn(AppendGroup)) {
         let messages = &mut self.state.lock().messages;
         for message in std::mem::take(messages) {
             if let Message::Append { appends, .. } = message {
-                self.append_places.add_permits(appends.requests.len());
+                self.append_permits.add_permits(appends.requests.len());
                 reject(appends);
             } else {
                 messages.push_back(message);
@@ -178,7 +181,7 @@ impl Mailbox {
                 let shard = replica.shard.clone();
                 return shard.disk_threads.push(replica.handle.topic_id, replica);
             }
-            self.return_places(&message);
+            self.return_permits(&message);
             match replica.receive(message) {
                 Some(open) => replica = open,
                 None => return self.close(),
@@ -201,8 +204,8 @@ impl Mailbox {
     }
 
     fn close(&self) {
-        self.append_places.close();
-        self.task_places.close();
+        self.append_permits.close();
+        self.task_permits.close();
         let mut state = self.state.lock();
         state.is_closed = true;
         let unhandled = std::mem::take(&mut state.messages);
@@ -224,7 +227,7 @@ pub(super) fn take_disk_turn(replica: Box<OwnedPartition>) {
     let message = mailbox.state.lock().messages.pop_front();
     let open = match message {
         Some(message) => {
-            mailbox.return_places(&message);
+            mailbox.return_permits(&message);
             replica.receive(message)
         }
         None => Some(replica),

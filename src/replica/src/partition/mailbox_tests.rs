@@ -11,10 +11,10 @@ use strandline_wire::compression::Compression;
 use tokio::sync::oneshot;
 
 use super::leadership::{Assignment, leadership_of};
-use super::mailbox::PLACES;
+use super::mailbox::CAPACITY;
 use super::table_tests::{Node, create};
 use super::updates::Update;
-use super::{Acks, Look, Partition, ReplicaFetch};
+use super::{Acks, Partition, PeriodicCheck, ReplicaFetch};
 
 fn batch() -> Vec<ValidatedBatch> {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -40,7 +40,7 @@ async fn a_full_mailbox_keeps_its_order_and_stops_no_task_that_serves_other_part
     for round in 0..2 {
         let hung = hang(&partition);
         let mut replies = Vec::new();
-        for _ in 0..PLACES {
+        for _ in 0..CAPACITY {
             replies.push(partition.append(batch(), Acks::All).await.unwrap());
         }
         let mut last = std::pin::pin!(tokio::task::unconstrained(
@@ -48,13 +48,13 @@ async fn a_full_mailbox_keeps_its_order_and_stops_no_task_that_serves_other_part
         ));
         assert!(futures::poll!(&mut last).is_pending());
         let shared_work = async {
-            let look = Look {
+            let check = PeriodicCheck {
                 now: now(),
                 max_lag_ms: 0,
                 cut_off_ms: None,
                 has_level_3: true,
             };
-            node.manager.begin_housekeeping(look).await;
+            node.manager.begin_housekeeping(check).await;
             node.manager.pause_appends().await;
             let fetch = ReplicaFetch {
                 replica: BrokerId(2),
@@ -70,7 +70,7 @@ async fn a_full_mailbox_keeps_its_order_and_stops_no_task_that_serves_other_part
             .unwrap();
         drop(hung);
         replies.push(last.await.unwrap());
-        for (offset, reply) in (round * (PLACES as i64 + 1)..).zip(replies) {
+        for (offset, reply) in (round * (CAPACITY as i64 + 1)..).zip(replies) {
             let results = reply.await.unwrap().results;
             assert_eq!(results[0].as_ref().unwrap().base_offset, offset);
         }

@@ -1,9 +1,10 @@
-//! Finds out from the metadata whether this broker's replica was removed and added again while the broker was down, or between
-//! two images that it applied. Pure.
+//! Finds out from the metadata whether this broker's replica was removed and added again while the
+//! broker was down, or between two images that it applied. Pure.
 //!
-//! The log of an earlier assignment must not be continued: no replica has kept tombstones for it (ADR 56). A log that the
-//! partition relies on is always kept. A replica stays in `adding_replicas` until it has been in sync, and it cannot fetch
-//! with the leader epoch from before its removal, so only an unclean election makes a partition rely on an earlier log.
+//! The log of an earlier assignment must not be continued: no replica has kept tombstones for it
+//! (ADR 56). A log that the partition relies on is always kept. A replica stays in
+//! `adding_replicas` until it has been in sync, and it cannot fetch with the leader epoch from
+//! before its removal, so only an unclean election makes a partition rely on an earlier log.
 
 use strandline_metadata::PartitionImage;
 use strandline_replication::directories::Membership;
@@ -11,8 +12,9 @@ use strandline_types::BrokerId;
 
 use super::removal::Disposal;
 
-/// The membership of `own`. `is_compacted` is called only where the metadata has no assignment epoch: the log of another
-/// topic has nothing that epochs and truncation do not repair, and is not copied again on a doubt.
+/// The membership of `own`. `is_compacted` is called only where the metadata has no assignment
+/// epoch: the log of another topic has nothing that epochs and truncation do not repair, and is not
+/// copied again on a doubt.
 pub(super) fn membership(
     own: BrokerId,
     state: &PartitionImage,
@@ -31,7 +33,8 @@ pub(super) fn membership(
     }
 }
 
-/// The disposal of an open log, whose partition had the state `before` in the last image; `None` if the log stays.
+/// The disposal of an open log, whose partition had the state `before` in the last image; `None` if
+/// the log stays.
 pub(super) fn disposal(
     own: BrokerId,
     before: Option<&PartitionImage>,

@@ -1,4 +1,5 @@
-//! The messages of a replica: how they share a mailbox, which of them may flush, and their handlers.
+//! The messages of a replica: how they share a mailbox, which of them may flush, and their
+//! handlers.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -8,10 +9,10 @@ use strandline_types::LeaderEpoch;
 use strandline_wire::batch::split_batches;
 use tokio::sync::oneshot;
 
+use super::append_group::AppendGroup;
 use super::gate::LeaderLog;
-use super::gathered::Gathered;
 use super::handle::{FetchedRecords, PartitionError, ReplicaFetch};
-use super::housekeeping::Look;
+use super::housekeeping::PeriodicCheck;
 use super::owned::OwnedPartition;
 use super::updates::Update;
 
@@ -21,7 +22,7 @@ pub(super) enum Message {
     Append {
         /// `None` accepts any epoch.
         leader_epoch: Option<LeaderEpoch>,
-        appends: Gathered,
+        appends: AppendGroup,
     },
     Flushed(Flush, FlushResult),
     /// Records from the leader, for a follower.
@@ -39,7 +40,7 @@ pub(super) enum Message {
     AlterPartitionRejected(i32),
     /// The request may or may not have been committed.
     AlterPartitionLost(i32),
-    Look(Look),
+    PeriodicCheck(PeriodicCheck),
     LeaderLog(oneshot::Sender<Option<LeaderLog>>),
     /// The log directory has failed.
     Offline,
@@ -50,9 +51,10 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// Enters a queue. Successive appends share one write.
+    /// Adds the message to a queue. Successive appends share one write.
     pub fn join(mut self, queue: &mut VecDeque<Self>) {
-        // The place stays, or steady appends would keep a follower's fetch from its turn.
+        // The new message keeps the position of the old one. Otherwise steady appends would starve
+        // a follower's fetch.
         if let Some(earlier) = queue.iter_mut().rfind(|earlier| self.replaces(earlier)) {
             if let (Self::Update(update), Self::Update(earlier)) = (&mut self, &mut *earlier) {
                 update.absorb(earlier);
@@ -81,7 +83,8 @@ impl Message {
 
     fn replaces(&self, earlier: &Self) -> bool {
         match (self, earlier) {
-            (Self::Look(_), Self::Look(_)) | (Self::Update(_), Self::Update(_)) => true,
+            (Self::PeriodicCheck(_), Self::PeriodicCheck(_))
+            | (Self::Update(_), Self::Update(_)) => true,
             (Self::ReplicaFetched(new), Self::ReplicaFetched(old)) => new.replica == old.replica,
             _ => false,
         }
@@ -105,7 +108,7 @@ impl OwnedPartition {
             | Message::AlterPartitionRejected(_)
             | Message::AlterPartitionLost(_) => false,
             Message::Update(update) => self.update_may_flush(update),
-            Message::Look(look) => self.look_may_flush(look),
+            Message::PeriodicCheck(check) => self.check_may_flush(check),
             Message::Append { appends, .. } => self
                 .log
                 .may_roll(appends.batches.iter().map(|batch| batch.header)),
@@ -156,8 +159,8 @@ impl OwnedPartition {
                 self.step(Event::AlterPartitionRejected(epoch));
             }
             Message::AlterPartitionLost(epoch) => self.step(Event::AlterPartitionLost(epoch)),
-            Message::Look(look) => {
-                if self.look(&look) {
+            Message::PeriodicCheck(check) => {
+                if self.run_check(&check) {
                     self.after_change();
                 }
             }

@@ -31,7 +31,7 @@ impl Partition {
             .cloned()
     }
 
-    pub(super) fn refuse_mirror(&self) -> Result<(), PartitionError> {
+    pub(super) fn reject_if_mirror(&self) -> Result<(), PartitionError> {
         self.mirror().map_or(Ok(()), |mirror| {
             Err(PartitionError::Refused {
                 // Clients retry this error, so they may start before the promotion has ended.
@@ -47,8 +47,8 @@ impl Partition {
         })
     }
 
-    /// Appends whole batches of `leader_epoch` to a log that ends at `end_offset`, and raises the log
-    /// start offset. The receiver completes when the batches are committed, or never will be.
+    /// Appends whole batches of `leader_epoch` to a log that ends at `end_offset`, and raises the
+    /// log start offset. The receiver completes when the batches are committed, or never will be.
     pub async fn append_mirrored(
         &self,
         leader_epoch: LeaderEpoch,

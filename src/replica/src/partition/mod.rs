@@ -1,6 +1,8 @@
-//! Partitions at run time: the owners of logs, the flushers, and the views that the rest of the broker reads.
+//! Partitions at run time: the owners of logs, the flushers, and the views that the rest of the
+//! broker reads.
 
 mod append;
+mod append_group;
 mod by_name;
 mod checkpoints;
 mod cleaned;
@@ -15,7 +17,6 @@ mod failed;
 mod flusher;
 mod gaps;
 mod gate;
-mod gathered;
 mod handle;
 mod health;
 mod housekeeping;
@@ -36,13 +37,13 @@ mod producer_admission;
 mod producer_expiry;
 mod producer_pool;
 mod read;
-mod refusals;
+mod rejected_batches;
 mod relocate;
 mod removal;
+mod replica_health;
 mod requests;
 mod restoring;
 mod shard;
-mod standing;
 mod table;
 mod takeover;
 mod thread_pool;
@@ -59,25 +60,30 @@ mod reassignment_tests;
 #[cfg(test)]
 mod table_tests;
 
-pub use cleaned::Reach;
+pub use cleaned::CleaningScope;
 pub(crate) use disk_states::metadata_disk;
 pub use gaps::{Wait, has_gaps};
 pub use gate::{AppendPause, LeaderLog};
 pub use handle::{
     Acks, AppendReply, FetchedRecords, Partition, PartitionError, ReplicaFetch, Role,
 };
-pub use housekeeping::Look;
+pub(crate) use health::Health;
+pub use housekeeping::PeriodicCheck;
 pub use idle::PartitionActivation;
 pub use leadership::IsrRequest;
 #[doc(hidden)]
 pub use leadership::leadership_of;
-pub use log_dirs::{LogDirs, SetApart, UntouchedLogDirs};
-pub use open_transactions::{OpenTransaction, Trust};
+pub use log_dirs::{LogDirs, ReservedSpace, UntouchedLogDirs};
+pub use open_transactions::{OpenTransaction, TransactionTrust};
 pub use owned::OwnedPartition;
 pub use read::read_batches;
-pub use standing::{Standing, Statement, statement};
+pub use replica_health::ReplicaReport;
+pub(crate) use replica_health::{ReplicaHealth, report_for};
 #[doc(hidden)]
-pub use standing::{hung_replica_resigns, may_return};
+pub use replica_health::{hung_replica_resigns, may_return};
+pub(crate) use shard::ShardPool;
 pub use table::PartitionManager;
 pub use unsaved::UnsavedLogRemoval;
 pub use watch::{Interest, WaitingFollower, Watch};
+
+pub use crate::released::{Look, Reach, SetApart, Standing, Statement, Trust, statement};

@@ -1,5 +1,5 @@
-//! The transactions that are open in a partition that this broker leads, and how far each is
-//! trusted to get its marker.
+//! The transactions that are open in a partition that this broker leads, and whether each can be
+//! expected to get its marker.
 //!
 //! A log that lost its end may have lost a marker. The producer's next transaction would then
 //! extend the open one, and one marker would decide both. So a leader holds back the batches and
@@ -16,7 +16,7 @@ use strandline_wire::batch::{BatchHeader, TransactionResult};
 
 /// How far an open transaction is trusted to get its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum TransactionTrust {
     /// The transaction began under this leader.
     Trusted,
     /// The transaction was open when this leadership began, and has not been checked.
@@ -32,7 +32,7 @@ pub enum Trust {
 pub struct OpenTransaction {
     /// With the epoch of its last batch.
     pub producer: Producer,
-    pub trust: Trust,
+    pub trust: TransactionTrust,
     /// Known only for a transaction that began under an earlier leader.
     pub first_offset: Option<Offset>,
     /// Tells the transactions of one producer apart.
@@ -54,7 +54,7 @@ struct Table {
 }
 
 impl Table {
-    fn open(&mut self, producer: Producer, trust: Trust, first_offset: Option<Offset>) {
+    fn open(&mut self, producer: Producer, trust: TransactionTrust, first_offset: Option<Offset>) {
         self.last_number = self.last_number.wrapping_add(1);
         let transaction = OpenTransaction {
             producer,
@@ -80,7 +80,11 @@ impl OpenTransactions {
             let first_offset = active.current_transaction_first_offset;
             if first_offset.is_some() {
                 let (id, epoch) = (active.producer_id, active.producer_epoch);
-                table.open(Producer { id, epoch }, Trust::Inherited, first_offset);
+                table.open(
+                    Producer { id, epoch },
+                    TransactionTrust::Inherited,
+                    first_offset,
+                );
             }
         }
     }
@@ -94,7 +98,7 @@ impl OpenTransactions {
         } else if let Some(open) = table.by_producer.get_mut(&id) {
             open.producer.epoch = epoch;
         } else {
-            table.open(Producer { id, epoch }, Trust::Trusted, None);
+            table.open(Producer { id, epoch }, TransactionTrust::Trusted, None);
         }
     }
 
@@ -113,20 +117,21 @@ impl OpenTransactions {
     pub fn untrusted(&self) -> Vec<OpenTransaction> {
         let table = self.0.lock();
         let open = table.by_producer.values().copied();
-        open.filter(|t| t.trust != Trust::Trusted).collect()
+        open.filter(|t| t.trust != TransactionTrust::Trusted)
+            .collect()
     }
 
     /// Ends the trust in all transactions: their coordinators may have lost them.
     pub fn watch_all(&self) {
         for open in self.0.lock().by_producer.values_mut() {
-            if open.trust == Trust::Trusted {
-                open.trust = Trust::Watched;
+            if open.trust == TransactionTrust::Trusted {
+                open.trust = TransactionTrust::Watched;
             }
         }
     }
 
     /// Returns `false`, and changes nothing, if the transaction has ended or has another epoch.
-    pub fn set_trust(&self, transaction: &OpenTransaction, trust: Trust) -> bool {
+    pub fn set_trust(&self, transaction: &OpenTransaction, trust: TransactionTrust) -> bool {
         let mut table = self.0.lock();
         let open = table.by_producer.get_mut(&transaction.producer.id);
         let open =
@@ -158,11 +163,11 @@ impl OpenTransactions {
         is_later_than: impl FnOnce(i16) -> bool,
     ) -> bool {
         self.get(producer_id).is_some_and(|open| match open.trust {
-            Trust::Trusted | Trust::Watched => false,
-            Trust::Inherited => {
+            TransactionTrust::Trusted | TransactionTrust::Watched => false,
+            TransactionTrust::Inherited => {
                 is_later_than(open.producer.epoch) || open.begins_below(remote_end())
             }
-            Trust::Hanging => true,
+            TransactionTrust::Hanging => true,
         })
     }
 
@@ -180,7 +185,7 @@ mod tests {
     const PRODUCER: Producer = Producer { id: 7, epoch: 4 };
 
     /// A transaction that begins at offset 10.
-    fn with(trust: Trust) -> OpenTransactions {
+    fn with(trust: TransactionTrust) -> OpenTransactions {
         let open = OpenTransactions::default();
         open.0.lock().open(PRODUCER, trust, Some(10));
         open
@@ -190,17 +195,17 @@ mod tests {
     fn only_batches_and_markers_that_may_belong_to_a_later_transaction_are_held_back() {
         // `None` is a batch.
         let table = [
-            (Trust::Inherited, 10, 4, None, false),
-            (Trust::Inherited, 10, 5, None, true),
-            (Trust::Inherited, 11, 4, None, true),
-            (Trust::Inherited, 10, 5, Some(Commit), false),
-            (Trust::Inherited, 10, 6, Some(Commit), true),
-            (Trust::Inherited, 10, 6, Some(Abort), false),
-            (Trust::Inherited, 11, 4, Some(Abort), true),
-            (Trust::Watched, 11, 6, None, false),
-            (Trust::Trusted, 11, 6, Some(Commit), false),
-            (Trust::Hanging, 0, 4, None, true),
-            (Trust::Hanging, 0, 4, Some(Abort), true),
+            (TransactionTrust::Inherited, 10, 4, None, false),
+            (TransactionTrust::Inherited, 10, 5, None, true),
+            (TransactionTrust::Inherited, 11, 4, None, true),
+            (TransactionTrust::Inherited, 10, 5, Some(Commit), false),
+            (TransactionTrust::Inherited, 10, 6, Some(Commit), true),
+            (TransactionTrust::Inherited, 10, 6, Some(Abort), false),
+            (TransactionTrust::Inherited, 11, 4, Some(Abort), true),
+            (TransactionTrust::Watched, 11, 6, None, false),
+            (TransactionTrust::Trusted, 11, 6, Some(Commit), false),
+            (TransactionTrust::Hanging, 0, 4, None, true),
+            (TransactionTrust::Hanging, 0, 4, Some(Abort), true),
         ];
         for case @ (trust, remote_end, epoch, result, expected) in table {
             let (open, producer) = (with(trust), Producer { epoch, ..PRODUCER });
@@ -220,10 +225,12 @@ mod tests {
 
     #[test]
     fn the_result_of_a_check_does_not_apply_to_the_next_transaction_of_the_producer() {
-        let open = with(Trust::Inherited);
+        let open = with(TransactionTrust::Inherited);
         let checked = open.untrusted()[0];
-        open.0.lock().open(PRODUCER, Trust::Trusted, None);
-        assert!(!open.set_trust(&checked, Trust::Hanging));
+        open.0
+            .lock()
+            .open(PRODUCER, TransactionTrust::Trusted, None);
+        assert!(!open.set_trust(&checked, TransactionTrust::Hanging));
         assert!(!open.holds_batch(PRODUCER, || 0));
     }
 }

@@ -1,4 +1,5 @@
-//! Opening logs: where a partition's log lies, from which offsets it opens, and the threads that open many.
+//! Opening logs: where a partition's log lies, from which offsets it opens, and the threads that
+//! open many.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -35,16 +36,16 @@ pub(super) struct ToOpen {
     /// No directory of the replica was found.
     pub is_new: bool,
     pub options: OpenOptions,
-    /// Up to where the log cleaner has come.
+    /// The first dirty offset of the log cleaner.
     pub cleaned_offset: Option<Offset>,
     /// See [`PartitionLog::open_cleaned`].
     cleaned_below: Offset,
-    /// The offset at which the log must still begin, because other replicas would follow a higher one. Protects a log
-    /// that has no marker of its first segment yet.
+    /// The offset at which the log must still begin, because other replicas would follow a higher
+    /// one. Protects a log that has no marker of its first segment yet.
     exact_log_start: Option<Offset>,
     remote: Option<Arc<RemoteLogImage>>,
-    /// Readers stop at a gap between two segments until it is compared with the other copies. The cleaner
-    /// of level 2 left gaps, so a compacted log without another copy is not held up.
+    /// Readers stop at a gap between two segments until it is compared with the other copies. The
+    /// cleaner of level 2 left gaps, so a compacted log without another copy is not held up.
     distrusts_gaps: bool,
     /// The high watermark that the last process has checkpointed, also where the directory is gone.
     pub committed_end: Offset,
@@ -61,8 +62,9 @@ impl ToOpen {
         }
     }
 
-    /// Fails if first segments were removed by hand, unless their records are uploaded or no other replica can have them.
-    /// A replica outside the ISR counts too: after a crash of all brokers, it may have the only copy.
+    /// Fails if first segments were removed by hand, unless their records are uploaded or no other
+    /// replica can have them. A replica outside the ISR counts too: after a crash of all brokers,
+    /// it may have the only copy.
     fn check_first_segments(&self) -> Result<(), LogError> {
         let Some(directory) = &self.path else {
             return Ok(());
@@ -124,7 +126,7 @@ impl PartitionManager {
             let missing = claimed.missing.remove(&topic_partition);
             (claimed.to_open.remove(&id), missing)
         };
-        // A later image can mark a replica that this broker has not heard of yet.
+        // A later image can mark a replica that this broker does not know yet.
         let is_missed = self.applied_index() == 0
             && state.offline_replicas.contains(&self.node_id)
             && !self.postponed.lock().contains(&id);
@@ -153,13 +155,14 @@ impl PartitionManager {
         let checkpoints = &self.checkpoints[log_dir];
         let known = path.is_some();
         let point = |map: &OffsetCheckpoint| map.get(&topic_partition).copied().filter(|_| known);
-        // A replica that has just moved has them in the checkpoints of the directory that it came from.
+        // A replica that has just moved has them in the checkpoints of the directory that it came
+        // from.
         let point_anywhere = |which: fn(&DirectoryCheckpoints) -> &OffsetCheckpoint| {
             let others = self.checkpoints.iter().map(which);
             point(which(checkpoints)).or_else(|| others.filter_map(point).max())
         };
-        // A lost checkpoint must not hide cold data: the log then begins where the first remote segment does. A
-        // follower without a log learns from its leader where to begin.
+        // A lost checkpoint must not hide remote records: the log then begins where the first
+        // remote segment does. A follower without a log learns from its leader where to begin.
         let is_leader = state.leader == Some(self.node_id);
         let remote = image.remote_log(id).filter(|_| known || is_leader);
         let first_remote = remote.and_then(|log| log.readable().next().map(|s| s.base_offset));
@@ -181,7 +184,8 @@ impl PartitionManager {
             clean: known && self.log_dirs.dirs[log_dir].clean,
         };
         let cleaned_offset = point_anywhere(|c| &c.cleaned);
-        // The cleaner of level 2 ran ahead of both checkpoints. At level 3, a known recovery point covers its work.
+        // The cleaner of level 2 ran ahead of both checkpoints. At level 3, a known recovery point
+        // covers its work.
         let is_covered =
             self.log_dirs.has_level_3() && recovery_point != OpenOptions::NOTHING_MAY_BE_CUT;
         let cleaned_below = if is_covered {
@@ -192,7 +196,8 @@ impl PartitionManager {
             0
         };
         let has_other_copy = state.isr.iter().any(|id| *id != self.node_id);
-        // After a crash, retention may be ahead of the checkpoint. A disabling of tiered storage moves the start too.
+        // After a crash, retention may be ahead of the checkpoint. A disabling of tiered storage
+        // moves the start too.
         let exact_log_start = point(&checkpoints.log_starts).filter(|_| {
             options.clean
                 && has_other_copy
@@ -220,8 +225,8 @@ impl PartitionManager {
         })
     }
 
-    /// Opens logs on `num.recovery.threads.per.data.dir` blocking threads for each directory, flushes once per directory, and
-    /// hands them to shards.
+    /// Opens logs on `num.recovery.threads.per.data.dir` blocking threads for each directory,
+    /// flushes once per directory, and hands them to shards.
     pub(super) async fn open_all(
         self: &Arc<Self>,
         to_open: Vec<ToOpen>,
@@ -407,11 +412,12 @@ impl PartitionManager {
         }
     }
 
-    /// Postpones a new replica where a later attempt may succeed: after a shortage, or in another log directory.
+    /// Postpones a new replica where a later attempt may succeed: after a shortage, or in another
+    /// log directory.
     fn fail_to_create(&self, wanted: &ToOpen, error: &std::io::Error) {
         // A missing path alone does not fail a log directory that was unmounted.
         if let Some(dir) = self.log_dirs.dirs.get(wanted.log_dir) {
-            self.log_dirs.health.look_at(wanted.log_dir, dir);
+            self.log_dirs.health.check_directory(wanted.log_dir, dir);
         }
         let is_gone = wanted.path.as_ref().is_none_or(|path| self.discard(path));
         // A directory that stays on a failed disk has no records, so the next start sets it aside.
@@ -427,7 +433,8 @@ impl PartitionManager {
         }
     }
 
-    /// Frees the name of a new replica's directory. A removal needs a file descriptor, and a rename may need space.
+    /// Frees the name of a new replica's directory. A removal needs a file descriptor, and a rename
+    /// may need space.
     fn discard(&self, path: &Path) -> bool {
         let retire = || LogDir::retire(path).map(|retired| self.removals.push(retired));
         std::fs::remove_dir_all(path).is_ok() || retire().is_ok()
@@ -446,8 +453,9 @@ impl PartitionManager {
         );
     }
 
-    /// Rejects a log whose first segments were removed with their indexes. If only the checkpoint shows the removal, an empty
-    /// index marks the place, so that recovery rejects the log at every start, as it does for a removed `.log` file.
+    /// Rejects a log whose first segments were removed with their indexes. If only the checkpoint
+    /// shows the removal, an empty index marks the place, so that recovery rejects the log at every
+    /// start, as it does for a removed `.log` file.
     fn open_whole(&self, wanted: &mut ToOpen) -> Result<PartitionLog, LogError> {
         wanted.check_first_segments()?;
         let log = self.try_open(wanted)?;

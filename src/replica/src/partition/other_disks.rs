@@ -1,7 +1,8 @@
-//! Partitions of a log directory that are linked or mounted from another disk, while that disk is full.
+//! Partitions of a log directory that are linked or mounted from another disk, while that disk is
+//! full.
 //!
-//! The log directory's free space says nothing about such a disk, and the disk has no reserve. A failed write stops the
-//! appends of its own partition, until a check finds free space there.
+//! The log directory's free space says nothing about such a disk, and the disk has no reserve. A
+//! failed write stops the appends of its own partition, until a check finds free space there.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,8 @@ use strandline_types::TopicPartition;
 
 #[derive(Debug, Default)]
 pub(super) struct OtherDisks {
-    /// By the name of the partition's directory: the directory, or its linked file, whose disk is full.
+    /// By the name of the partition's directory: the directory, or its linked file, whose disk is
+    /// full.
     full: Mutex<BTreeMap<String, PathBuf>>,
     /// Spares appends the lock.
     is_any_full: AtomicBool,
@@ -27,7 +29,8 @@ impl OtherDisks {
             && self.full.lock().contains_key(&partition.to_string())
     }
 
-    /// Notes that a write to `path` has found no space. Returns `false` if `path` is on the disk of `log_dir`.
+    /// Notes that a write to `path` has found no space. Returns `false` if `path` is on the disk of
+    /// `log_dir`.
     pub fn note_full(&self, log_dir: &Path, path: &Path) -> bool {
         let Some((name, place)) = place_on_other_disk(log_dir, path) else {
             return false;
@@ -45,7 +48,7 @@ impl OtherDisks {
     }
 
     /// Measures the full disks again. Returns whether a partition may append again. Blocks.
-    pub fn look(&self) -> bool {
+    pub fn check(&self) -> bool {
         let mut free = self.full.lock().clone();
         free.retain(|name, place| match DiskSpace::of(place) {
             Ok(space) if !space.has_room_again() => false,
@@ -63,14 +66,16 @@ impl OtherDisks {
     }
 }
 
-/// The name of the partition directory of `path`, and the directory or linked file that leads to another file system.
+/// The name of the partition directory of `path`, and the directory or linked file that leads to
+/// another file system.
 fn place_on_other_disk(log_dir: &Path, path: &Path) -> Option<(String, PathBuf)> {
     let name = path.strip_prefix(log_dir).ok()?.iter().next()?.to_str()?;
     let directory = log_dir.join(name);
     if !directory.is_dir() {
         return None;
     }
-    // On overlayfs, files and directories have different device numbers, so like is compared with like.
+    // On overlayfs, files and directories have different device numbers, so like is compared with
+    // like.
     let device = |path: &Path| Some(fs::metadata(path).ok()?.dev());
     let (place, home) = if path != directory && path.is_symlink() {
         let files = fs::read_dir(log_dir).ok()?.flatten();

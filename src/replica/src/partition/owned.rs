@@ -33,7 +33,8 @@ pub struct OwnedPartition {
     pub(super) min_insync_replicas: usize,
     /// When this broker began to lead.
     pub(super) led_since: Instant,
-    /// A leadership that begins when log and cold tier are one log: see [`OwnedPartition::take_over`].
+    /// A leadership that begins when the local and the remote log are reconciled: see
+    /// [`OwnedPartition::take_over`].
     pub(super) takeover: Option<Leadership>,
     pub(super) probation: Option<Probation>,
     /// Each partition has at most one AlterPartition request in flight.
@@ -91,7 +92,7 @@ impl OwnedPartition {
         self.log.begin_verification(header, adds)
     }
 
-    /// The log, for looking at it.
+    /// The log, for reading.
     pub fn log(&self) -> &PartitionLog {
         &self.log
     }
@@ -104,7 +105,7 @@ impl OwnedPartition {
         let end_offset = self.log.log_end_offset();
         let result = change(&mut self.log);
         if self.log.log_end_offset() > end_offset {
-            self.handle.refusals.drop_all();
+            self.handle.rejected_batches().drop_all();
         }
         result.inspect_err(|error| self.report(error))
     }
@@ -115,8 +116,8 @@ impl OwnedPartition {
         }
     }
 
-    /// Reports an error of the owner's own work; returns whether the replica is offline because of it. The owner holds the
-    /// current segments, so a file that it does not find is really missing.
+    /// Reports an error of the owner's own work; returns whether the replica is offline because of
+    /// it. The owner holds the current segments, so a file that it does not find is really missing.
     pub(super) fn is_fatal(&self, error: &LogError) -> bool {
         if error.is_not_found() {
             self.handle.fail_replica(error);
@@ -125,7 +126,8 @@ impl OwnedPartition {
         self.handle.report(error)
     }
 
-    /// Takes this replica alone offline until the next start. Its files stay as they are, and another replica leads.
+    /// Takes this replica alone offline until the next start. Its files stay as they are, and
+    /// another replica leads.
     pub(super) fn fail_replica(&mut self, reason: &dyn std::fmt::Display) {
         self.handle.fail_replica(reason);
         self.go_offline();
@@ -137,8 +139,9 @@ impl OwnedPartition {
         self.step(Event::RejectWaiters(Rejection::Offline));
     }
 
-    /// Ends a move to another directory. Gives the relocation back if it must begin again, else the old directory, which
-    /// has left its name: another partition may take that as soon as this one is removed.
+    /// Ends a move to another directory. Returns the relocation if the copy must begin again, and
+    /// otherwise the old directory. The old directory is renamed here, because another partition
+    /// may take its name as soon as this one is removed.
     pub(super) fn relocate(
         &mut self,
         relocation: Relocation,

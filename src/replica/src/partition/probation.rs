@@ -12,7 +12,7 @@ use strandline_replication::Leadership;
 use strandline_types::{BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
 use super::handle::Partition;
-use super::housekeeping::Look;
+use super::housekeeping::PeriodicCheck;
 use super::lost_records::LogEnd;
 use super::owned::OwnedPartition;
 
@@ -78,7 +78,8 @@ fn verdict(own: LogEnd, others: &[OtherReplica], unclean: Unclean) -> Verdict {
 }
 
 impl Partition {
-    /// Notes the position of a follower whose fetch is rejected because this broker does not lead yet.
+    /// Notes the position of a follower whose fetch is rejected because this broker does not lead
+    /// yet.
     #[doc(hidden)]
     pub fn note_rejected_fetch(
         &self,
@@ -149,14 +150,14 @@ impl OwnedPartition {
     }
 
     /// Returns whether the replica leads now, or has resigned.
-    pub(super) fn review_probation(&mut self, look: &Look) -> bool {
+    pub(super) fn review_probation(&mut self, check: &PeriodicCheck) -> bool {
         let Some(Probation { leadership, since }) = &self.probation else {
             return false;
         };
         let others = self.other_replicas(leadership);
         let unclean = if !self.handle.config().unclean_leader_election_enable {
             Unclean::Disabled
-        } else if monotonic().ms_since(*since) > look.max_lag_ms {
+        } else if monotonic().ms_since(*since) > check.max_lag_ms {
             Unclean::Overdue
         } else {
             Unclean::Waiting

@@ -9,11 +9,11 @@ use strandline_types::is_internal_topic;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, ValidatedBatch};
 
-use super::gathered::Gathered;
+use super::append_group::AppendGroup;
 use super::handle::PartitionError;
 use super::owned::OwnedPartition;
 use super::producer_pool::Claim;
-use super::refusals::{ConnectionId, NO_CONNECTION};
+use super::rejected_batches::{ConnectionId, NO_CONNECTION};
 
 pub(super) const GAP: &str = "the batch before it is still to come";
 
@@ -21,7 +21,7 @@ impl OwnedPartition {
     /// Removes the batches of rejected producers. Returns their positions and errors, in order.
     pub(super) fn admit_producers(
         &mut self,
-        Gathered { batches, requests }: &mut Gathered,
+        AppendGroup { batches, requests }: &mut AppendGroup,
     ) -> Vec<(usize, PartitionError)> {
         let mut rejected = Vec::new();
         let mut admitted = BTreeSet::new();
@@ -56,9 +56,9 @@ impl OwnedPartition {
         header: &BatchHeader,
         connection: ConnectionId,
     ) -> Result<(), PartitionError> {
-        let refusals = &self.handle.refusals;
+        let rejected_batches = self.handle.rejected_batches();
         // A log that has forgotten producers accepts any sequence, and would not notice the gap.
-        if let Some(code) = refusals.of_earlier_batch(header) {
+        if let Some(code) = rejected_batches.of_earlier_batch(header) {
             let message = GAP.into();
             return Err(PartitionError::Refused { code, message });
         }
@@ -73,8 +73,11 @@ impl OwnedPartition {
         // Such a log may have forgotten nobody, and the previous leader may have rejected a batch.
         let is_complete = self.log.producers().is_inherited() && self.log.log_start_offset() == 0;
         let may_be_ahead =
-            refusals.may_have_dropped_earlier_batch(header, connection, self.led_since)
-                || is_complete && refusals.explain(header, 0, self.led_since).is_some();
+            rejected_batches.may_have_dropped_earlier_batch(header, connection, self.led_since)
+                || is_complete
+                    && rejected_batches
+                        .explain(header, 0, self.led_since)
+                        .is_some();
         let message = if may_be_ahead {
             GAP
         } else if self.producer_account.admit(claim) {
@@ -83,7 +86,7 @@ impl OwnedPartition {
             "the topic has too many producer ids: reuse producers, or raise strandline.producer.memory.bytes"
         };
         let code = ErrorCode::NotEnoughReplicas;
-        refusals.note_unknown(header, code, connection);
+        rejected_batches.note_unknown(header, code, connection);
         let message = message.into();
         Err(PartitionError::Refused { code, message })
     }

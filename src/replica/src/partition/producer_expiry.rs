@@ -26,7 +26,7 @@ impl OwnedPartition {
     }
 
     /// Precedes each expiry. A producer that retries in vain writes nothing, but is not idle.
-    pub(crate) fn look_for_outage(&mut self, image: &ClusterImage, now: MonotonicMs) {
+    pub(crate) fn check_for_outage(&mut self, image: &ClusterImage, now: MonotonicMs) {
         let is_writable = image.partition(self.handle.id()).is_some_and(|state| {
             let needed = self.min_insync_replicas.min(state.replicas.len());
             self.handle.role().leader.is_some() && state.isr.len() >= needed

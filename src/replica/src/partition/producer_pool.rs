@@ -2,12 +2,13 @@
 //!
 //! The pool limits the producers that leaders *admit*. A follower or a recovery cannot reject a
 //! batch, and to forget its producer could duplicate a retry. Such producers are only *known*: they
-//! make idle ones expire early, but keep new ones out only at [`KNOWN_PER_ADMITTED`] times the limit,
-//! because most may have ended long ago.
+//! make idle ones expire early, but keep new ones out only at [`KNOWN_PER_ADMITTED`] times the
+//! limit, because most may have ended long ago.
 //!
 //! The pool's users are topics, because a follower and a recovered log know no principal. A topic
 //! gets a part of the memory that the other topics leave, so the largest topic stops first. An
-//! eighth of the pool is divided by the number of replicas, in case many large topics leave nothing.
+//! eighth of the pool is divided by the number of replicas, in case many large topics leave
+//! nothing.
 //!
 //! A replica locks the pool only when its number of producers changes, and at each expiry.
 //! `producer_admission.rs` has the leader's side, and `producer_expiry.rs` forgets producers.
@@ -27,8 +28,8 @@ use super::table::PartitionManager;
 
 /// One producer in one replica, with all its batches, in a hash table that has just grown.
 const PRODUCER_BYTES: usize = 512;
-/// Three replicas of a flood stay below this. A restart or an election begins a new count of admitted
-/// producers, so a series of them would otherwise add up without a bound.
+/// Three replicas of a flood stay below this. A restart or an election begins a new count of
+/// admitted producers, so a series of them would otherwise add up without a bound.
 const KNOWN_PER_ADMITTED: usize = 3;
 /// A follower with fewer producers is not worth a request to its leader.
 const MIN_SURPLUS: usize = 256;
@@ -103,7 +104,7 @@ impl Ledger {
     }
 
     /// Whether the topic may have one more producer.
-    fn has_room(&self, topic: &str, claim: Claim) -> bool {
+    fn has_space(&self, topic: &str, claim: Claim) -> bool {
         let topic = self.topics.get(topic).copied().unwrap_or_default();
         claim.counted(topic) < claim.allowance(self.limit, self.all, topic)
             && !self.knows_too_many(topic)
@@ -159,7 +160,7 @@ impl ProducerAccount {
     /// Takes the memory for one more producer, if the topic may.
     pub(super) fn admit(&mut self, claim: Claim) -> bool {
         let mut ledger = self.pool.0.lock();
-        if !ledger.has_room(&self.topic, claim) {
+        if !ledger.has_space(&self.topic, claim) {
             ledger.last_shortage = Some(Instant::now());
             return false;
         }
@@ -170,11 +171,11 @@ impl ProducerAccount {
 
     /// Whether the log should forget its idle producers.
     pub(super) fn is_crowded(&self) -> bool {
-        !self.pool.0.lock().has_room(&self.topic, Claim::Idle)
+        !self.pool.0.lock().has_space(&self.topic, Claim::Idle)
     }
 
-    /// Counts the log's producers after a change. Idle ones make room for a new deployment at once.
-    /// Returns whether they have doubled while memory is short.
+    /// Counts the log's producers after a change. Idle ones free memory for a new deployment at
+    /// once. Returns whether they have doubled while memory is short.
     pub(super) fn settle(&mut self, log: &mut PartitionLog) -> bool {
         self.count(log.producers().len());
         if self.active_base_offset != log.active_base_offset() {
@@ -199,8 +200,8 @@ impl ProducerAccount {
         has_surplus
     }
 
-    /// Whether the active segments have a quarter of a pool of forgotten producers, and this replica
-    /// has at least the average.
+    /// Whether the active segments have a quarter of a pool of forgotten producers, and this
+    /// replica has at least the average.
     pub(super) fn must_roll(&self) -> bool {
         let ledger = self.pool.0.lock();
         let all = ledger.all;

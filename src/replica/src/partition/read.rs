@@ -1,6 +1,7 @@
-//! Reads records from the local disk without blocking the reactor: bytes in the page cache are read at once, the rest
-//! on the blocking pool. Every batch is checked against its producer's CRC before it leaves the broker; bytes that were
-//! checked since the start and are still in the page cache are left to the kernel to send (ADR 44).
+//! Reads records from the local disk without blocking the reactor: bytes in the page cache are read
+//! at once, the rest on the blocking pool. Every batch is checked against its producer's CRC before
+//! it leaves the broker; bytes that were checked since the start and are still in the page cache
+//! are left to the kernel to send (ADR 44).
 
 use std::io;
 use std::sync::LazyLock;
@@ -12,7 +13,8 @@ use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchError, HeaderError, split_batches, verify_crc};
 use thiserror::Error;
 
-/// Answers of at most a mebibyte (`max.partition.fetch.bytes` of Kafka's clients) share these buffers.
+/// Responses of at most a mebibyte (`max.partition.fetch.bytes` of Kafka's clients) share these
+/// buffers.
 static BUFFERS: LazyLock<BufferPool> = LazyLock::new(|| BufferPool::new(16, 1 << 20));
 
 #[derive(Debug, Error)]
@@ -25,16 +27,18 @@ enum Corruption {
     Length,
 }
 
-/// The whole batches of a slice, at least one, as bytes. A damaged one is an error with its place.
+/// The whole batches of a slice, at least one, as bytes. A corrupt first batch is an error with its
+/// position.
 pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
     let bytes = read(&slice).await.map_err(|source| LogError::Io {
         path: slice.segment.log_path.clone(),
         source,
     })?;
     let mut end = 0;
-    let mut damage = None;
+    let mut corruption = None;
     let mut end_offset = None;
-    // No CRC covers a base offset, so a batch behind a gap is served only if the next one confirms it.
+    // No CRC covers a base offset, so a batch behind a gap is served only if the next one confirms
+    // it.
     let mut unconfirmed = None;
     for found in split_batches(&bytes) {
         let checked = match found {
@@ -51,17 +55,17 @@ pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
             Err(error) => Err(Corruption::Header(error)),
         };
         if let Err(reason) = checked {
-            damage = Some(reason);
+            corruption = Some(reason);
             break;
         }
     }
     let end = unconfirmed.unwrap_or(end);
     // A slice begins with a whole batch.
-    if end == 0 && damage.is_none() {
-        damage = Some(Corruption::Length);
+    if end == 0 && corruption.is_none() {
+        corruption = Some(Corruption::Length);
     }
-    // Batches before the damaged one are served; the next read begins with it.
-    match damage {
+    // Batches before the corrupt one are served; the next read begins with it.
+    match corruption {
         Some(reason) if end == 0 => Err(LogError::Corrupt {
             position: slice.position,
             offset: first_offset(&bytes),
@@ -101,8 +105,8 @@ async fn read(slice: &LogSlice) -> io::Result<Bytes> {
     Ok(buffer.freeze(length))
 }
 
-/// The error code of a failed read. A missing file has none, because retention, compaction or a reassignment may have
-/// deleted it after the reader took its view.
+/// The error code of a failed read. A missing file has none, because retention, compaction or a
+/// reassignment may have deleted it after the reader took its view.
 pub(super) fn error_code(error: &LogError) -> Option<ErrorCode> {
     match error {
         _ if error.is_not_found() => None,

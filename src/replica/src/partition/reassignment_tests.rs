@@ -1,4 +1,5 @@
-//! A replica that is removed and added again while its broker is down or skips images continues no old log.
+//! A replica that is removed and added again while its broker is down or skips images continues no
+//! old log.
 
 use std::path::Path;
 
@@ -169,7 +170,8 @@ async fn the_copy_of_an_interrupted_move_is_no_log_of_a_later_assignment() {
     node.manager.shutdown().await;
 }
 
-/// The removal of another replica begins a leader epoch, and must not end the transactions of the leader's producers.
+/// The removal of another replica begins a leader epoch, and must not end the transactions of the
+/// leader's producers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_was_verified_in_the_leader_epoch_before_is_retried() {
     let mut node = node_with("delete", state()).await;

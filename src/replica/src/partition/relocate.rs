@@ -1,5 +1,5 @@
-//! Moving replicas between this broker's log directories (`AlterReplicaLogDirs`, KIP-113). One at a time; a move that a
-//! stop interrupts begins again at the next start.
+//! Moving replicas between this broker's log directories (`AlterReplicaLogDirs`, KIP-113). One at a
+//! time; a move that a stop interrupts begins again at the next start.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::handle::Partition;
 use super::table::PartitionManager;
 
-/// Bytes to copy between two looks at the throttle.
+/// Bytes to copy between two checks of the throttle.
 const PIECE_BYTES: u64 = 4 << 20;
 /// If less than this is left, the owner copies the rest, and no append can happen meanwhile.
 const REST_BYTES: u64 = 256 << 10;
@@ -34,28 +34,30 @@ impl Move {
     }
 }
 
-/// Why a move ended before its end.
-enum Failure {
-    /// The move was called off, the partition was deleted, or the broker stops.
-    CalledOff,
+/// Why a move did not finish.
+enum MoveError {
+    /// The move was cancelled, the partition was deleted, or the broker stops.
+    Cancelled,
     Log(LogError),
 }
 
-impl From<LogError> for Failure {
+impl From<LogError> for MoveError {
     fn from(error: LogError) -> Self {
         Self::Log(error)
     }
 }
 
 impl PartitionManager {
-    /// Index of a directory of `log.dirs`, by its path as the properties or `DescribeLogDirs` give it.
+    /// Index of a directory of `log.dirs`, by its path as the properties or `DescribeLogDirs` give
+    /// it.
     pub fn log_dir_at(&self, path: &str) -> Option<usize> {
         let wanted = std::path::absolute(path).ok()?;
         let here = |dir: &LogDir| std::path::absolute(&dir.path).is_ok_and(|p| p == wanted);
         self.log_dirs.dirs.iter().position(here)
     }
 
-    /// Begins to move a replica to another directory; to the one where it is, calls a move off.
+    /// Begins to move a replica to another directory. A move to its current directory cancels the
+    /// move in flight.
     pub fn move_replica(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -81,14 +83,14 @@ impl PartitionManager {
         });
         *moving = Some(new.clone());
         #[expect(clippy::disallowed_methods, reason = "ends at `stop_moves`")]
-        tokio::spawn(carry_out(self.clone(), partition.clone(), new));
+        tokio::spawn(run_move(self.clone(), partition.clone(), new));
         Ok(())
     }
 }
 
 impl PartitionManager {
-    /// The checkpoints name the new directory, and the old one is gone for good, before the mark goes that says which of
-    /// the two is older. Blocks.
+    /// The checkpoints name the new directory, and the old one is durably renamed, before the
+    /// marker is removed that tells which of the two is older. Blocks.
     fn finish_move(
         &self,
         retired: io::Result<PathBuf>,
@@ -106,7 +108,7 @@ impl PartitionManager {
     }
 }
 
-async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, moving: Arc<Move>) {
+async fn run_move(manager: Arc<PartitionManager>, partition: Arc<Partition>, moving: Arc<Move>) {
     let Ok(_turn) = manager.moves.acquire().await else {
         return;
     };
@@ -125,7 +127,7 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
             tracing::info!(partition = %tp, to = %dir.path.display(), "a replica has moved to another log directory");
         }
         Err(failure) => {
-            if let Failure::Log(error) = failure {
+            if let MoveError::Log(error) = failure {
                 // The topic may have been deleted meanwhile.
                 if !error.is_not_found() {
                     manager.log_dirs.health.report(&error);
@@ -145,25 +147,26 @@ async fn carry_out(manager: Arc<PartitionManager>, partition: Arc<Partition>, mo
     }
 }
 
-/// Copies until little is left, then lets the owner switch to the new directory. Returns the old directory, renamed.
+/// Copies until little is left, then lets the owner switch to the new directory. Returns the old
+/// directory, renamed.
 async fn relocate(
     manager: &Arc<PartitionManager>,
     partition: &Arc<Partition>,
     moving: &Move,
-) -> Result<io::Result<PathBuf>, Failure> {
+) -> Result<io::Result<PathBuf>, MoveError> {
     let tp = &partition.topic_partition;
     let target = moving.target;
     let dir = &manager.log_dirs.dirs[target];
     let (future, to) = (dir.future_path(tp), dir.partition_path(tp));
-    let gone = |_| Failure::CalledOff;
+    let gone = |_| MoveError::Cancelled;
     loop {
-        let cuts = partition
+        let truncations = partition
             .run(|owned| owned.log().cuts())
             .await
             .map_err(gone)?;
         let source = manager.log_dirs.dirs[partition.log_dir()].partition_path(tp);
         let at = future.clone();
-        let mut relocation = blocking(move || Relocation::begin(&at, &source, cuts)).await?;
+        let mut relocation = blocking(move || Relocation::begin(&at, &source, truncations)).await?;
         moving.copied.store(0, Ordering::Release);
         loop {
             while let Some(wait) = manager.move_throttle.wait(Instant::now()) {
@@ -173,11 +176,11 @@ async fn relocate(
                     .await
                     .is_none()
                 {
-                    return Err(Failure::CalledOff);
+                    return Err(MoveError::Cancelled);
                 }
             }
             if moving.stop.is_cancelled() {
-                return Err(Failure::CalledOff);
+                return Err(MoveError::Cancelled);
             }
             let view = partition.view();
             let (back, copied) = blocking(move || {
@@ -194,7 +197,7 @@ async fn relocate(
         }
         let flusher = manager.log_dirs.flusher(target);
         let Some((flusher, shard)) = flusher.zip(manager.shards.of(target)) else {
-            return Err(Failure::CalledOff);
+            return Err(MoveError::Cancelled);
         };
         let to = to.clone();
         let moved = partition.run(move |owned| {
@@ -209,15 +212,16 @@ async fn relocate(
         if let Ok(retired) = moved.await.map_err(gone)?? {
             return Ok(retired);
         }
-        // The log was truncated meanwhile: the copy may have records that are not in the log any more.
+        // The log was truncated meanwhile: the copy may have records that are not in the log any
+        // more.
     }
 }
 
 async fn blocking<T: Send + 'static>(
     task: impl FnOnce() -> Result<T, LogError> + Send + 'static,
-) -> Result<T, Failure> {
+) -> Result<T, MoveError> {
     match tokio::task::spawn_blocking(task).await {
-        Ok(result) => result.map_err(Failure::Log),
-        Err(_) => Err(Failure::CalledOff),
+        Ok(result) => result.map_err(MoveError::Log),
+        Err(_) => Err(MoveError::Cancelled),
     }
 }

@@ -1,8 +1,8 @@
 //! Removing partitions that this broker has no replica of any more.
 //!
-//! A partition is closed first: its owner drops the log, and the directory is renamed, so that its name is free. Files are
-//! unlinked later, one directory after the other, by a thread of their own. Crash consistency: a renamed directory is found
-//! at the next start and put into the queue again.
+//! A partition is closed first: its owner drops the log, and the directory is renamed, so that its
+//! name is free. Files are unlinked later, one directory after the other, by a thread of their own.
+//! Crash consistency: a renamed directory is found at the next start and put into the queue again.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,8 @@ impl Removals {
         }
     }
 
-    /// Ends the thread after the file at which it is; the rest is removed at the next start. Blocks.
+    /// Ends the thread after the file at which it is; the rest is removed at the next start.
+    /// Blocks.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         drop(self.queue.lock().take());
@@ -102,8 +103,9 @@ fn unlink(directory: &Path, stopped: &AtomicBool) -> std::io::Result<()> {
 }
 
 impl PartitionManager {
-    /// Closes partitions and takes their directories out of use. When this returns, their names are free; where a rename
-    /// failed, the name stays taken, and no other directory is created under it.
+    /// Closes partitions and takes their directories out of use. When this returns, their names are
+    /// free; where a rename failed, the name stays taken, and no other directory is created under
+    /// it.
     pub(super) async fn close_all(self: &Arc<Self>, gone: Vec<(Arc<Partition>, Disposal)>) {
         let mut closed = Vec::new();
         for (partition, disposal) in gone {

@@ -5,16 +5,16 @@ use strandline_types::LeaderEpoch;
 use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
+use super::append_group::{AppendGroup, AppendRequest};
 use super::effects::error_of;
-use super::gathered::{AppendRequest, Gathered};
 use super::handle::{Acks, AppendReply, FetchedRecords, Partition, PartitionError};
 use super::message::{Message, Task};
 use super::owned::OwnedPartition;
-use super::refusals::{ConnectionId, NO_CONNECTION};
+use super::rejected_batches::{ConnectionId, NO_CONNECTION};
 
 impl Partition {
-    /// Hands over records that the leader sent. Returns when they are in the log, and on disk where the topic flushes
-    /// before it acknowledges.
+    /// Appends records that the leader sent. Returns when they are in the log, and on disk where
+    /// the topic flushes before it acknowledges.
     pub async fn append_fetched(&self, fetched: FetchedRecords) -> Result<(), PartitionError> {
         let (reply, receiver) = oneshot::channel();
         let bytes = fetched.records.len();
@@ -24,8 +24,8 @@ impl Partition {
         receiver.await.map_err(|_| PartitionError::Gone)?
     }
 
-    /// Hands batches to the owner. When this returns, their order behind earlier calls is settled; the receiver gets
-    /// the answer. Waits while the owner's mailbox is full.
+    /// Queues batches for the replica. When this returns, the batches are ordered behind those of
+    /// earlier calls, and the receiver gets the response. Waits while the mailbox is full.
     pub async fn append(
         &self,
         batches: Vec<ValidatedBatch>,
@@ -68,7 +68,7 @@ impl Partition {
             return Err(error_of(Rejection::Offline));
         }
         // The gate is shared, so an append must not wait inside it for this replica.
-        let place = self.mailbox.reserve().await?;
+        let permit = self.mailbox.reserve().await?;
         let _gate = self.enter_gate(&batches).await?;
         let (reply, receiver) = oneshot::channel();
         let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
@@ -80,14 +80,15 @@ impl Partition {
         }];
         let message = Message::Append {
             leader_epoch,
-            appends: Gathered { batches, requests },
+            appends: AppendGroup { batches, requests },
         };
-        place.forget();
+        permit.forget();
         self.mailbox.deliver_records(message, bytes);
         Ok(receiver)
     }
 
-    /// Runs `task` with the replica, on a thread that may flush. When this returns, the published view shows the effects of the task.
+    /// Runs `task` with the replica, on a thread that may flush. When this returns, the published
+    /// view shows the effects of the task.
     pub async fn run<T: Send + 'static>(
         &self,
         task: impl FnOnce(&mut OwnedPartition) -> T + Send + 'static,
@@ -96,7 +97,8 @@ impl Partition {
         result.await.map_err(|_| PartitionError::Gone)
     }
 
-    /// As [`Partition::run`], for a short task that touches no file. The task waits for no disk thread.
+    /// As [`Partition::run`], for a short task that touches no file. The task waits for no disk
+    /// thread.
     #[doc(hidden)]
     pub async fn run_in_memory<T: Send + 'static>(
         &self,

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::gate::AppendGate;
 use super::handle::Partition;
-use super::housekeeping::Look;
+use super::housekeeping::PeriodicCheck;
 use super::mailbox::{InlineWorkers, Mailbox, take_disk_turn, take_turn};
 use super::message::Message;
 use super::owned::OwnedPartition;
@@ -99,11 +99,11 @@ impl ShardPool {
     }
 
     /// Has every replica do its periodic work, and waits for none that is busy or needs the disk.
-    pub async fn look(&self, look: Look) {
+    pub(crate) async fn begin_check(&self, check: PeriodicCheck) {
         let partitions = self.partitions().unwrap_or_default();
         let delivery = tokio::task::spawn_blocking(move || {
             for partition in partitions {
-                partition.mailbox.deliver(Message::Look(look));
+                partition.mailbox.deliver(Message::PeriodicCheck(check));
             }
         });
         let _ = delivery.await;

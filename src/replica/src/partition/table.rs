@@ -1,7 +1,9 @@
-//! Which partitions live here: follows the cluster image, opens and removes logs, gives each replica its role.
+//! Which partitions live here: follows the cluster image, opens and removes logs, gives each
+//! replica its role.
 //!
-//! An image is applied in this order: partitions that are gone are closed and their names become free, the directories that
-//! were found at start are claimed, logs are opened or created, roles are given, and the new table is published.
+//! An image is applied in this order: partitions that are gone are closed and their names become
+//! free, the directories that were found at start are claimed, logs are opened or created, roles
+//! are given, and the new table is published.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use super::directory_jobs::LateJobs;
 use super::failed::FailedReplica;
 use super::flusher::Flusher;
 use super::handle::Partition;
-use super::housekeeping::Look;
+use super::housekeeping::PeriodicCheck;
 use super::idle::Activations;
 use super::leadership::{Assignment, IsrRequest, leadership_of};
 use super::log_dirs::LogDirs;
@@ -80,7 +82,8 @@ pub struct PartitionManager {
 }
 
 impl PartitionManager {
-    /// `isr_requests` takes the leaders' AlterPartition requests. Each log directory gets `shards` append threads.
+    /// `isr_requests` takes the leaders' AlterPartition requests. Each log directory gets `shards`
+    /// append threads.
     pub fn new(
         node_id: BrokerId,
         mut log_dirs: LogDirs,
@@ -207,11 +210,13 @@ impl PartitionManager {
         if !gone.is_empty() {
             for (partition, _) in &gone {
                 Arc::make_mut(&mut table).remove(&partition.topic_partition);
-                // A replica that was added again is created below, whatever `offline_replicas` said of its old log.
+                // A replica that was added again is created below, even if `offline_replicas` names
+                // it because of its old log.
                 self.postponed.lock().insert(partition.id());
             }
             self.table.store(table.clone());
-            // A topic of the same name may be opened below: nothing of the old one may have its name by then.
+            // A topic of the same name may be opened below: nothing of the old one may have its
+            // name by then.
             self.close_by_directory(gone).await;
         }
         self.free_names(&image, &broker, old.is_none()).await;
@@ -277,7 +282,7 @@ impl PartitionManager {
         }
         let ended = self.updates.wait(old.is_none()).await;
         if ended.any_was_late {
-            // A new table makes the fetchers look at the roles again.
+            // A new table makes the fetchers read the roles again.
             table = Arc::new(Table::clone(&table));
         }
         self.table.store(table);
@@ -319,7 +324,8 @@ impl PartitionManager {
             .collect()
     }
 
-    /// Renames directories that the image does not want: those found at start, and those of failed replicas.
+    /// Renames directories that the image does not want: those found at start, and those of failed
+    /// replicas.
     async fn free_names(
         self: &Arc<Self>,
         image: &Arc<ClusterImage>,
@@ -341,7 +347,8 @@ impl PartitionManager {
         self.release_failed(image).await;
     }
 
-    /// Partitions whose replica on this broker the metadata has removed, also where it has added the replica again.
+    /// Partitions whose replica on this broker the metadata has removed, also where it has added
+    /// the replica again.
     fn gone(
         &self,
         table: &Table,
@@ -353,7 +360,7 @@ impl PartitionManager {
         let with_disposal = |p: &Arc<Partition>| {
             if image.unsaved_topic(p.topic_id).is_some()
                 && takes_restore_points(broker)
-                && p.has_room()
+                && p.has_space()
                 && !p.is_offline()
             {
                 return Some((p.clone(), Disposal::KeepUnsaved));
@@ -385,8 +392,8 @@ impl PartitionManager {
         Assignment::Lead(leadership, image.remote_state(partition.id()).cloned())
     }
 
-    /// Takes the replicas of directories that have failed offline; returns whether there were any. Does not wait for the owner
-    /// of a log that hangs on its disk.
+    /// Takes the replicas of directories that have failed offline; returns whether there were any.
+    /// Does not wait for the owner of a log that hangs on its disk.
     pub async fn take_failed_offline(&self) -> bool {
         let mut any = false;
         if self.log_dirs.usable().count() == self.log_dirs.dirs.len() {
@@ -403,12 +410,13 @@ impl PartitionManager {
         any
     }
 
-    /// Begins the work of every second on all partitions.
-    pub(crate) async fn begin_housekeeping(&self, look: Look) {
-        self.shards.look(look).await;
+    /// Begins the periodic check of all replicas.
+    pub(crate) async fn begin_housekeeping(&self, check: PeriodicCheck) {
+        self.shards.begin_check(check).await;
     }
 
-    /// Makes renames of partition directories durable, in the chosen log directories that have not failed. Blocks.
+    /// Makes renames of partition directories durable, in the chosen log directories that have not
+    /// failed. Blocks.
     pub(super) fn sync_names(&self, is_chosen: impl Fn(usize) -> bool) -> std::io::Result<()> {
         for (_, dir) in self
             .log_dirs
@@ -422,14 +430,17 @@ impl PartitionManager {
         Ok(())
     }
 
-    /// Closes every log, flushes, writes checkpoints and the clean-shutdown markers. Nothing may append any more.
+    /// Closes every log, flushes, writes checkpoints and the clean-shutdown markers. Nothing may
+    /// append any more.
     pub async fn shutdown(self: &Arc<Self>) {
         self.stop_moves.cancel();
         self.late_jobs.join().await;
-        // There is one permit for moves: a running move has ended as soon as this call has the permit.
+        // There is one permit for moves: a running move has ended as soon as this call has the
+        // permit.
         let _turn = self.moves.acquire().await;
         let mut closed: HashSet<usize> = (0..self.log_dirs.dirs.len()).collect();
-        // A replica that failed to open has not been closed: its log is checked again at the next start.
+        // A replica that failed to open has not been closed: its log is checked again at the next
+        // start.
         for (index, _) in self.failed_directories() {
             closed.remove(&index);
         }

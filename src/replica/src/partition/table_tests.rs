@@ -1,4 +1,5 @@
-//! Images applied to real directories: topics deleted and made again, replicas that cannot open, checkpoints of both.
+//! Images applied to real directories: topics deleted and made again, replicas that cannot open,
+//! checkpoints of both.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::handle::Partition;
-use super::log_dirs::{LogDirs, SetApart};
+use super::log_dirs::{LogDirs, ReservedSpace};
 use super::table::PartitionManager;
 
 pub(super) const NODE: BrokerId = BrokerId(1);
@@ -52,7 +53,7 @@ fn start(parent: &Path) -> Arc<PartitionManager> {
         &paths(parent),
         NODE.0,
         Some("c"),
-        SetApart::default(),
+        ReservedSpace::default(),
         parent,
     )
     .unwrap();
@@ -187,7 +188,8 @@ async fn a_topic_deleted_and_made_again_in_one_image_has_a_directory_of_its_own(
     let mut node = Node::new();
     node.apply(create(1)).await;
     node.append("old").await;
-    // Several times, so that the new directory is in the log directory of the old one at least once.
+    // Several times, so that the new directory is in the log directory of the old one at least
+    // once.
     for number in 2..6 {
         node.apply(delete_and_create(number - 1, number)).await;
         let partition = node.get().unwrap();
@@ -246,8 +248,8 @@ async fn checkpoints_of_a_deleted_topic_say_nothing_of_its_successor() {
     node.manager.shutdown().await;
 }
 
-/// Damages the length of the first batch.
-fn damage(path: &Path) {
+/// Corrupts the length of the first batch.
+fn corrupt(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[8] = 0x7f;
     std::fs::write(path, bytes).unwrap();
@@ -267,7 +269,7 @@ async fn a_log_that_failed_to_open_stays_offline_and_unchanged_over_restarts() {
     let home = node.home();
     let home = home.strip_prefix(node.parent.path()).unwrap().to_owned();
     let log = home.join(format!("{:020}.log", 0));
-    node.kill_and_start(|parent| damage(&parent.join(&log)))
+    node.kill_and_start(|parent| corrupt(&parent.join(&log)))
         .await;
     let before = std::fs::read(node.parent.path().join(&log)).unwrap();
     for stop in 0..3 {
@@ -296,7 +298,7 @@ async fn a_log_that_failed_to_open_stays_offline_and_unchanged_over_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_recovery_points_nothing_is_cut_and_whole_logs_open() {
+async fn without_recovery_points_nothing_is_truncated_and_whole_logs_open() {
     let mut node = Node::new();
     node.apply(create(1)).await;
     for _ in 0..20 {
@@ -315,7 +317,7 @@ async fn without_recovery_points_nothing_is_cut_and_whole_logs_open() {
     assert_eq!(node.get().unwrap().view().log_end_offset, 20);
     node.kill_and_start(|parent| {
         lose(parent);
-        damage(&parent.join(&log));
+        corrupt(&parent.join(&log));
     })
     .await;
     let before = std::fs::read(node.parent.path().join(&log)).unwrap();
@@ -393,7 +395,8 @@ fn a_retired_directory_is_found_for_removal_at_the_next_start() {
     assert_eq!(found.deleted, [retired]);
 }
 
-/// Both wrote it by way of one temporary file. The one whose file was gone took the log directory offline.
+/// Both wrote it by way of one temporary file. The one whose file was gone took the log directory
+/// offline.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_and_a_log_that_begins_again_write_one_lineage() {
     const TIMES: i32 = 100;
@@ -445,7 +448,7 @@ async fn a_checkpoint_and_a_log_that_begins_again_write_one_lineage() {
 
 /// By the time the flush ends, other records may have the offsets that it made durable.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flush_that_was_under_way_at_a_truncation_vouches_for_no_later_record() {
+async fn a_flush_in_flight_at_a_truncation_marks_no_later_record_as_flushed() {
     let mut node = Node::new();
     node.apply(create(1)).await;
     for _ in 0..3 {

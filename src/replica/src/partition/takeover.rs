@@ -1,9 +1,10 @@
-//! The first step of a new leader: compare its log with its cold tier. The broker reads, writes, copies and deletes
-//! nothing until the two are one log.
+//! The first step of a new leader: compares its local log with its remote log. The broker reads,
+//! writes, uploads and deletes nothing until the two are reconciled.
 //!
-//! If they agree, which is the rule, or only the local leader epochs need a repair, the broker leads at once. If they
-//! conflict, the replica goes offline. Otherwise the owner does not lead yet, and `tier::takeover` repairs: the repair waits
-//! for a side object or a committed record, and an owner must not wait.
+//! If they agree, which is the rule, or only the local leader epochs need a repair, the broker
+//! leads at once. If they conflict, the replica goes offline. Otherwise the owner does not lead
+//! yet, and `tier::takeover` repairs: the repair waits for a side object or a committed record, and
+//! an owner must not wait.
 
 use std::sync::atomic::Ordering;
 
@@ -19,14 +20,15 @@ use super::handle::Partition;
 use super::owned::OwnedPartition;
 
 impl Partition {
-    /// Whether this broker should lead, but its log and the cold tier are not one log yet.
+    /// Whether this broker should lead, but its local and remote logs are not reconciled yet.
     pub fn is_taking_over(&self) -> bool {
         self.taking_over.load(Ordering::Acquire)
     }
 }
 
 impl OwnedPartition {
-    /// Leads, unless the cold tier says otherwise. `remote` is of the image that named this broker the leader.
+    /// Leads, unless the local and the remote log differ. `remote` is of the image that named this
+    /// broker the leader.
     pub(super) fn take_over(&mut self, leadership: Leadership, remote: Option<&RemoteLogImage>) {
         if !self.needs_probation(&leadership) {
             self.resign_if_records_are_lost(&leadership, remote);
@@ -49,7 +51,8 @@ impl OwnedPartition {
         self.handle.taking_over.store(true, Ordering::Release);
     }
 
-    /// Only an unclean election, or the lack of any other replica, accepts the loss of committed records.
+    /// Only an unclean election, or the lack of any other replica, accepts the loss of committed
+    /// records.
     fn resign_if_records_are_lost(
         &mut self,
         leadership: &Leadership,
@@ -81,8 +84,8 @@ impl OwnedPartition {
         self.takeover.as_ref().map(|l| l.leader_epoch)
     }
 
-    /// Leads if log and tier agree by now, and resigns if they conflict. Returns the leader epoch with the decision; `None`
-    /// where no takeover is in progress.
+    /// Leads if the local and the remote log agree by now, and resigns if they conflict. Returns
+    /// the leader epoch with the decision; `None` where no takeover is in progress.
     pub fn try_takeover(
         &mut self,
         remote: &RemoteLogImage,
@@ -110,8 +113,9 @@ impl OwnedPartition {
         Ok(Some((leader_epoch, decision)))
     }
 
-    /// Repairs the leader epochs of a follower, if the records of both tiers are the same. Until then its segments do not count
-    /// as copied. The leader's responses correct any other difference.
+    /// Repairs the leader epochs of a follower, if the records of both tiers are the same. Until
+    /// then its segments do not count as copied. The leader's responses correct any other
+    /// difference.
     pub fn reconcile_as_follower(
         &mut self,
         election: Election,
@@ -183,7 +187,8 @@ impl OwnedPartition {
         if log_start_offset <= self.log.log_start_offset() {
             return Ok(());
         }
-        // The records below were committed, or nobody has them. A log start never exceeds the high watermark.
+        // The records below were committed, or nobody has them. A log start never exceeds the high
+        // watermark.
         self.log.advance_high_watermark(log_start_offset);
         self.change_log(|log| log.advance_log_start(log_start_offset))
     }

@@ -1,6 +1,7 @@
 //! Keeps the logs of deleted topics until a restore point has their last records (ADR 77).
 //!
-//! Crash consistency: such a log is flushed and then set aside. The next start finds it by its topic id.
+//! Crash consistency: such a log is flushed and then set aside. The next start finds it by its
+//! topic id.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,8 @@ pub(super) fn takes_restore_points(broker: &BrokerConfig) -> bool {
 impl PartitionManager {
     /// Sets aside a log that is closed and flushed.
     pub(super) fn keep_unsaved(&self, partition: &Partition, path: &Path) -> std::io::Result<()> {
-        // Without the file, a log that a crash leaves behind expires like any other that is set aside.
+        // Without the file, a log that a crash leaves behind expires like any other that is set
+        // aside.
         let _ = std::fs::write(path.join(LogDir::TOPIC_DELETED), []);
         // Locked first, so that `may_be_unsaved` cannot miss a log that has its new name.
         let mut unsaved = self.unsaved.lock();
@@ -79,7 +81,8 @@ impl PartitionManager {
         }
     }
 
-    /// `None` if this broker has not kept the log. `saved` are the offsets that the bucket has. Blocks.
+    /// `None` if this broker has not kept the log. `saved` are the offsets that the bucket has.
+    /// Blocks.
     pub fn open_unsaved(
         &self,
         id: TopicIdPartition,

@@ -1,4 +1,5 @@
-//! Brings roles and configurations to replicas, without waiting for one that is held up by its disk.
+//! Brings roles and configurations to replicas, without waiting for one that is held up by its
+//! disk.
 //!
 //! Such a replica takes its update later, and has no role in the meantime.
 
@@ -20,7 +21,7 @@ use super::message::Message;
 use super::owned::OwnedPartition;
 
 /// The metadata move on when no replica has taken its update for this long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Update {
@@ -45,7 +46,7 @@ impl Update {
         }
     }
 
-    /// Takes over the parts of an earlier update that this one does not replace.
+    /// Keeps the parts of an earlier update that this one does not replace.
     pub fn absorb(&mut self, earlier: &mut Self) {
         self.config = self.config.take().or(earlier.config.take());
         self.assignment = self.assignment.take().or(earlier.assignment.take());
@@ -105,7 +106,7 @@ impl PendingUpdates {
             .map(|pending| pending.done.clone().cancelled_owned())
             .collect();
         while !awaited.is_empty() {
-            if tokio::time::timeout(PATIENCE, awaited.next())
+            if tokio::time::timeout(PROGRESS_TIMEOUT, awaited.next())
                 .await
                 .is_err()
                 && !is_first
@@ -143,7 +144,8 @@ impl OwnedPartition {
 
     pub(super) fn update(&mut self, update: Update) {
         if let Some((config, jitter_ms)) = update.config {
-            // Appends that wait for their flush are acknowledged now, and must survive a crash of the process.
+            // Appends that wait for their flush are acknowledged now, and must survive a crash of
+            // the process.
             if !config.flushes_every_append() && self.change_log(|log| log.write_buffer()).is_err()
             {
                 self.step(Event::RejectWaiters(Rejection::NotLeader));

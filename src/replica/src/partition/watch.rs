@@ -1,4 +1,5 @@
-//! Waiting for news of many partitions at once, and learning which of them have any.
+//! Lets a fetch wait for changes of many partitions at once, and find out which of them have
+//! changed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -12,7 +13,8 @@ use tokio::sync::Notify;
 pub enum Interest {
     /// A new high watermark or log start, which consumers see.
     Committed,
-    /// More records in the log, which followers see. A new high watermark or log start is noted, but wakes nobody.
+    /// More records in the log, which followers see. A new high watermark or log start is noted,
+    /// but wakes nobody.
     Appended,
 }
 
@@ -20,19 +22,19 @@ pub enum Interest {
 #[derive(Debug)]
 pub struct Watch {
     interest: Interest,
-    news: Mutex<BTreeSet<u32>>,
-    /// Partitions that may have more to say, or gave an error.
+    changed: Mutex<BTreeSet<u32>>,
+    /// Partitions that may have more records to return, or whose last read has failed.
     busy: Mutex<BTreeSet<u32>>,
     woken: Notify,
     follower: Mutex<Option<WaitingFollower>>,
 }
 
-/// A follower whose fetches have nothing new to say of a partition.
+/// A follower whose fetch session has left its fetch offset of a partition unchanged.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingFollower {
     pub id: BrokerId,
     pub broker_epoch: BrokerEpoch,
-    /// When it fetched last.
+    /// The time of its last fetch.
     pub at: MonotonicMs,
 }
 
@@ -40,23 +42,23 @@ impl Watch {
     pub fn new(interest: Interest) -> Arc<Self> {
         Arc::new(Self {
             interest,
-            news: Mutex::default(),
+            changed: Mutex::default(),
             busy: Mutex::default(),
             follower: Mutex::default(),
             woken: Notify::new(),
         })
     }
 
-    /// The partitions that are busy, or have news since this was called last.
+    /// The partitions that are busy, or have changed since the last call.
     pub fn take(&self) -> Vec<u32> {
-        let news = std::mem::take(&mut *self.news.lock());
+        let changed = std::mem::take(&mut *self.changed.lock());
         // Busy until they are settled: a request may end half-way.
         let mut busy = self.busy.lock();
-        busy.extend(news);
+        busy.extend(changed);
         busy.iter().copied().collect()
     }
 
-    /// Whether the partition may have more to say without telling of news.
+    /// Records whether the partition must be read again even if it does not change.
     pub fn settle(&self, number: u32, is_busy: bool) {
         let mut busy = self.busy.lock();
         if is_busy {
@@ -66,9 +68,9 @@ impl Watch {
         }
     }
 
-    /// Forgets a partition that announces nothing any more.
+    /// Forgets a partition that is no longer watched.
     pub fn forget(&self, number: u32) {
-        self.news.lock().remove(&number);
+        self.changed.lock().remove(&number);
         self.busy.lock().remove(&number);
     }
 
@@ -77,27 +79,27 @@ impl Watch {
         *self.follower.lock() = Some(follower);
     }
 
-    /// The follower, if it fetches the partition and waits for news.
+    /// The follower, if it fetches the partition and waits for new records.
     fn waiting(&self, number: u32) -> Option<WaitingFollower> {
         let is_busy = self.busy.lock().contains(&number);
         self.follower.lock().filter(|_| !is_busy)
     }
 
-    /// Returns when there is something that wakes, or was since this returned last.
+    /// Returns when a change of interest has happened since the last return.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }
 
-    fn tell(&self, number: u32, wake: bool) {
-        self.news.lock().insert(number);
+    fn notify(&self, number: u32, wake: bool) {
+        self.changed.lock().insert(number);
         if wake {
             self.woken.notify_one();
         }
     }
 }
 
-/// The watchers of one partition. Watchers that have gone away are dropped when the list is full, so
-/// that a fetch without a session does not visit the watchers of all other consumers.
+/// The watchers of one partition. Watchers that have gone away are dropped when the list is full,
+/// so that a fetch without a session does not visit the watchers of all other consumers.
 #[derive(Default)]
 pub(super) struct Watchers(Mutex<Vec<(Weak<Watch>, u32)>>);
 
@@ -114,13 +116,13 @@ impl Watchers {
     }
 
     pub fn remove(&self, watch: &Arc<Watch>, number: u32) {
-        let is_it = |(other, of): &(Weak<Watch>, u32)| {
+        let is_this_watch = |(other, of): &(Weak<Watch>, u32)| {
             *of == number && std::ptr::eq(other.as_ptr(), Arc::as_ptr(watch))
         };
-        self.0.lock().retain(|watcher| !is_it(watcher));
+        self.0.lock().retain(|watcher| !is_this_watch(watcher));
     }
 
-    /// The followers that wait for news.
+    /// The followers that wait for new records.
     pub fn waiting(&self) -> Vec<WaitingFollower> {
         let watchers = self.0.lock();
         let waiting = watchers
@@ -129,15 +131,15 @@ impl Watchers {
         waiting.collect()
     }
 
-    /// Says that `committed` or `appended` records have changed.
-    pub fn tell(&self, committed: bool, appended: bool) {
+    /// Notifies the watchers that the `committed` or the `appended` records have changed.
+    pub fn notify(&self, committed: bool, appended: bool) {
         for (watch, number) in self.0.lock().iter() {
             let Some(watch) = watch.upgrade() else {
                 continue;
             };
             match watch.interest {
-                Interest::Committed if committed => watch.tell(*number, true),
-                Interest::Appended => watch.tell(*number, appended),
+                Interest::Committed if committed => watch.notify(*number, true),
+                Interest::Appended => watch.notify(*number, appended),
                 Interest::Committed => {}
             }
         }
@@ -165,7 +167,7 @@ mod tests {
         assert_eq!(waits(), 0);
         watch.settle(7, false);
         assert_eq!(waits(), 1);
-        partition.tell(false, true);
+        partition.notify(false, true);
         partition.remove(&watch, 7);
         watch.forget(7);
         assert_eq!((waits(), watch.take()), (0, Vec::new()));

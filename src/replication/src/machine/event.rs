@@ -1,8 +1,9 @@
-//! The inputs and outputs of a [`super::ReplicaMachine`]. `W` is the caller's handle of a waiting request.
+//! The inputs and outputs of a [`super::ReplicaMachine`]. `W` is the caller's handle of a waiting
+//! request.
 
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
-use crate::{IsrWish, Leadership, durable_end};
+use crate::{AlterPartitionRequest, Leadership, durable_end};
 
 /// The log and its configuration at the time of an event.
 #[derive(Clone, Copy, Debug)]
@@ -82,8 +83,9 @@ pub enum Event<W> {
     Lead(Leadership),
     /// Another replica leads, or none, or this one is not ready to.
     Follow(LeaderEpoch),
-    /// Whether the leader is cut off, so that another may lead without its knowledge.
-    CutOff(bool),
+    /// Whether the leader has lost contact with the controller and its followers, so that another
+    /// replica may lead without its knowledge.
+    Isolated(bool),
     /// The leader has appended a producer's batches, or found their first copies.
     Appended {
         end_offset: Offset,
@@ -133,5 +135,5 @@ pub enum Effect<W> {
     Publish,
     /// A success has the offset that the request has waited for, or a later one.
     Complete(W, Result<Offset, Rejection>),
-    AlterPartition(IsrWish),
+    AlterPartition(AlterPartitionRequest),
 }

@@ -37,7 +37,7 @@ pub struct ReplicaMachine<W> {
     is_internal: bool,
     leader_epoch: LeaderEpoch,
     role: Role,
-    is_cut_off: bool,
+    is_isolated: bool,
     /// The next flush begins when this one has ended.
     flush: Option<Flush>,
     flushes: u64,
@@ -53,7 +53,7 @@ impl<W> ReplicaMachine<W> {
             is_internal,
             leader_epoch: LeaderEpoch(-1),
             role: Role::Follower(LeaderOffsets::default()),
-            is_cut_off: false,
+            is_isolated: false,
             flush: None,
             flushes: 0,
             last_flush: now,
@@ -66,7 +66,7 @@ impl<W> ReplicaMachine<W> {
         self.leader_epoch
     }
 
-    /// Also of a leader that is cut off.
+    /// The leader's state, also while the leader is isolated.
     pub fn leader(&self) -> Option<&LeaderState> {
         match &self.role {
             Role::Leader(state) => Some(state),
@@ -75,7 +75,7 @@ impl<W> ReplicaMachine<W> {
     }
 
     pub fn serving_leader(&self) -> Option<&LeaderState> {
-        self.leader().filter(|_| !self.is_cut_off)
+        self.leader().filter(|_| !self.is_isolated)
     }
 
     pub fn leads_in(&self, epoch: LeaderEpoch) -> bool {
@@ -105,7 +105,8 @@ impl<W> ReplicaMachine<W> {
         }
     }
 
-    /// `acks=1` waits if the leader is alone in the ISR, so that a client can read its own write (ADR 36).
+    /// `acks=1` waits if the leader is alone in the ISR, so that a client can read its own write
+    /// (ADR 36).
     pub fn awaits_commit(&self, acks: RequiredAcks) -> bool {
         match acks {
             RequiredAcks::None => false,
@@ -139,9 +140,9 @@ impl<W> ReplicaMachine<W> {
         match (event, &mut self.role) {
             (Event::Lead(leadership), _) => self.lead(leadership, log, now),
             (Event::Follow(epoch), _) => self.follow(epoch, log),
-            (Event::CutOff(is_cut_off), _) => {
-                self.is_cut_off = is_cut_off;
-                if is_cut_off {
+            (Event::Isolated(is_isolated), _) => {
+                self.is_isolated = is_isolated;
+                if is_isolated {
                     self.reject(Rejection::NotLeader);
                 }
             }
@@ -168,11 +169,11 @@ impl<W> ReplicaMachine<W> {
             }
             (Event::CheckIsr { max_lag_ms }, _) => self.check_isr(max_lag_ms, now),
             (Event::AlterPartitionRejected(epoch), Role::Leader(state)) => {
-                state.wish_refused(epoch);
+                state.alter_partition_rejected(epoch);
                 self.changed(log, now);
             }
             (Event::AlterPartitionLost(epoch), Role::Leader(state)) => {
-                state.wish_unanswered(epoch);
+                state.alter_partition_lost(epoch);
                 self.check_isr(ANY_LAG, now);
             }
             (Event::LeaderResponded(offsets), Role::Follower(known)) => *known = offsets,
@@ -205,14 +206,15 @@ impl<W> ReplicaMachine<W> {
             Role::Leader(state) if self.leader_epoch == epoch => {
                 return state.update(leadership, now);
             }
-            // A reassignment begins an epoch under the same leader. Waiting requests stay, as in Kafka,
-            // because an error would make a producer without idempotence write its batch twice.
+            // A reassignment begins an epoch under the same leader. Waiting requests stay, as in
+            // Kafka, because an error would make a producer without idempotence write its batch
+            // twice.
             Role::Leader(_)
                 if self.leader_epoch.0.checked_add(1) == Some(epoch.0) && !self.is_internal => {}
             _ => self.reject(Rejection::NotLeader),
         }
         // A new epoch comes from a live controller.
-        self.is_cut_off = false;
+        self.is_isolated = false;
         self.leader_epoch = epoch;
         self.role = Role::Leader(LeaderState::new(
             self.id,
@@ -226,7 +228,7 @@ impl<W> ReplicaMachine<W> {
 
     fn follow(&mut self, epoch: LeaderEpoch, log: &LogState) {
         self.reject(Rejection::NotLeader);
-        self.is_cut_off = false;
+        self.is_isolated = false;
         let is_new = std::mem::replace(&mut self.leader_epoch, epoch) != epoch;
         match &mut self.role {
             Role::Leader(_) => self.role = Role::Follower(LeaderOffsets::default()),
@@ -266,8 +268,11 @@ impl<W> ReplicaMachine<W> {
 
     fn check_isr(&mut self, max_lag_ms: i64, now: MonotonicMs) {
         if let Role::Leader(state) = &mut self.role {
-            self.effects
-                .extend(state.wish(now, max_lag_ms).map(Effect::AlterPartition));
+            self.effects.extend(
+                state
+                    .next_alter_partition(now, max_lag_ms)
+                    .map(Effect::AlterPartition),
+            );
         }
     }
 

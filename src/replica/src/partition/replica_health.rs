@@ -1,41 +1,46 @@
-//! The statement of a broker to the controller about a replica whose log directory has failed or is full. Pure.
+//! Decides what a broker reports to the controller about a replica whose log directory has failed,
+//! is full or hangs. Pure.
 //!
-//! A full replica steps aside only where another one can lead: alone, it still serves reads. Nothing is lost by stepping
-//! aside, because only a member of the ISR takes over.
+//! A full replica resigns only if another one can lead, because it can still serve reads. A
+//! resignation loses no record, because only a member of the ISR is elected.
 
 use strandline_metadata::PartitionImage;
 use strandline_replication::DiskState;
 use strandline_types::BrokerId;
 
-/// A replica as this broker finds it.
+/// The state of a replica's storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    Well,
-    /// Nothing can be appended until there is room.
+pub(crate) enum ReplicaHealth {
+    Healthy,
+    /// Nothing can be appended until the disk has space.
     Full,
     /// The replica cannot be read or written: its log has failed, or is not created yet.
     Offline,
 }
 
-/// A statement to the controller about a replica.
+/// A report to the controller about a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Statement {
+pub enum ReplicaReport {
     Failed,
     Full,
     /// The replica can be used again.
     Usable,
 }
 
-/// The statement about the replica of `own`; `None` where the metadata agrees with `standing`.
-pub fn statement(own: BrokerId, state: &PartitionImage, standing: Standing) -> Option<Statement> {
+/// The report about the replica of `own`; `None` where the metadata agrees with `health`.
+pub(crate) fn report_for(
+    own: BrokerId,
+    state: &PartitionImage,
+    health: ReplicaHealth,
+) -> Option<ReplicaReport> {
     let is_marked = state.offline_replicas.contains(&own);
     let is_alone = state.leader.is_none_or(|leader| leader == own)
         && state.isr.iter().all(|replica| *replica == own);
-    match standing {
-        Standing::Offline => (!is_marked).then_some(Statement::Failed),
-        Standing::Full if is_marked => state.leader.is_none().then_some(Statement::Usable),
-        Standing::Full => (!is_alone).then_some(Statement::Full),
-        Standing::Well => is_marked.then_some(Statement::Usable),
+    match health {
+        ReplicaHealth::Offline => (!is_marked).then_some(ReplicaReport::Failed),
+        ReplicaHealth::Full if is_marked => state.leader.is_none().then_some(ReplicaReport::Usable),
+        ReplicaHealth::Full => (!is_alone).then_some(ReplicaReport::Full),
+        ReplicaHealth::Healthy => is_marked.then_some(ReplicaReport::Usable),
     }
 }
 
@@ -88,37 +93,57 @@ mod tests {
     }
 
     #[test]
-    fn a_full_replica_steps_aside_for_others_and_comes_back_when_there_is_room_or_nobody_leads() {
-        use Standing::{Full, Offline, Well};
+    fn a_full_replica_resigns_for_others_and_returns_when_it_has_space_or_nobody_leads() {
+        use ReplicaHealth::{Full, Healthy, Offline};
         let cases = [
             // A leader.
-            (state(Some(1), &[1, 2, 3], &[]), Well, None),
-            (state(Some(1), &[1, 2, 3], &[]), Full, Some(Statement::Full)),
+            (state(Some(1), &[1, 2, 3], &[]), Healthy, None),
+            (
+                state(Some(1), &[1, 2, 3], &[]),
+                Full,
+                Some(ReplicaReport::Full),
+            ),
             (
                 state(Some(1), &[1, 2, 3], &[]),
                 Offline,
-                Some(Statement::Failed),
+                Some(ReplicaReport::Failed),
             ),
             // The only one in sync.
             (state(Some(1), &[1], &[]), Full, None),
             (state(Some(1), &[1], &[2, 3]), Full, None),
-            (state(Some(1), &[1], &[]), Offline, Some(Statement::Failed)),
+            (
+                state(Some(1), &[1], &[]),
+                Offline,
+                Some(ReplicaReport::Failed),
+            ),
             // A follower, in sync and behind.
-            (state(Some(2), &[1, 2, 3], &[]), Full, Some(Statement::Full)),
-            (state(Some(2), &[2, 3], &[]), Full, Some(Statement::Full)),
+            (
+                state(Some(2), &[1, 2, 3], &[]),
+                Full,
+                Some(ReplicaReport::Full),
+            ),
+            (
+                state(Some(2), &[2, 3], &[]),
+                Full,
+                Some(ReplicaReport::Full),
+            ),
             (state(Some(2), &[2, 3], &[1]), Full, None),
-            (state(Some(2), &[2, 3], &[1]), Well, Some(Statement::Usable)),
+            (
+                state(Some(2), &[2, 3], &[1]),
+                Healthy,
+                Some(ReplicaReport::Usable),
+            ),
             (state(Some(2), &[2, 3], &[1]), Offline, None),
             // Nobody leads: whoever has the records serves them.
-            (state(None, &[], &[1]), Full, Some(Statement::Usable)),
+            (state(None, &[], &[1]), Full, Some(ReplicaReport::Usable)),
             (state(None, &[], &[]), Full, None),
             (state(None, &[], &[1]), Offline, None),
         ];
-        for (state, standing, told) in cases {
+        for (state, health, expected) in cases {
             assert_eq!(
-                statement(BrokerId(1), &state, standing),
-                told,
-                "{standing:?} {state:?}"
+                report_for(BrokerId(1), &state, health),
+                expected,
+                "{health:?} {state:?}"
             );
         }
     }

@@ -4,10 +4,10 @@ use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
 use super::handle::{Acks, AppendReply, PartitionError};
-use super::refusals::ConnectionId;
+use super::rejected_batches::ConnectionId;
 
 #[derive(Default)]
-pub(super) struct Gathered {
+pub(super) struct AppendGroup {
     pub batches: Vec<ValidatedBatch>,
     pub requests: Vec<AppendRequest>,
 }
@@ -20,7 +20,7 @@ pub(super) struct AppendRequest {
     pub reply: oneshot::Sender<AppendReply>,
 }
 
-impl Gathered {
+impl AppendGroup {
     pub fn with_connections(&self) -> impl Iterator<Item = (&ValidatedBatch, ConnectionId)> {
         let connections = self
             .requests
@@ -45,7 +45,7 @@ impl Gathered {
         (all, others)
     }
 
-    /// Answers every request with `error`.
+    /// Fails every request with `error`.
     pub fn fail(self, error: &PartitionError) {
         for AppendRequest { count, reply, .. } in self.requests {
             let results = (0..count).map(|_| Err(error.clone())).collect();

@@ -1,0 +1,210 @@
+//! Handles a fetch response: each partition appends, truncates, restarts its log, or backs off.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use strandline_client::Connection;
+use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use strandline_wire::ErrorCode;
+
+use super::append::{MAX_DISK_WAIT, MAX_FLUSH_WAIT, PendingAppend};
+use super::error::FollowError;
+use super::missing_marker::transaction_without_marker;
+use super::positions::{pauses_for_hang, throttle_of};
+use super::resync::Mismatch;
+use super::round::{BACKOFF, Fetcher};
+use super::tasks::Outcome;
+use crate::partition::{Partition, has_gaps};
+
+/// A partition of a fetch request, with the leader epoch that the request named.
+#[derive(Clone)]
+pub(super) struct RequestedPartition {
+    pub partition: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl Fetcher {
+    pub(super) async fn handle_response(
+        &mut self,
+        response: m::FetchResponse,
+        connection: &mut Connection,
+    ) {
+        let mut partitions = Vec::new();
+        for topic in response.responses {
+            for data in topic.partitions {
+                let id = TopicIdPartition {
+                    topic_id: TopicId(topic.topic_id),
+                    partition: data.partition_index,
+                };
+                let (Some(partition), Some(position)) =
+                    (self.followed.get(&id), self.session.sent.get(&id))
+                else {
+                    continue;
+                };
+                if self.tasks.has(id) {
+                    continue;
+                }
+                self.session.changed.insert(id);
+                let requested = RequestedPartition {
+                    partition: partition.clone(),
+                    leader_epoch: position.leader_epoch,
+                };
+                partitions.push((requested, data));
+            }
+        }
+        let mut appends = Vec::new();
+        let mut response_bytes = 0;
+        let checks_end = tokio::time::Instant::now() + MAX_FLUSH_WAIT;
+        for (requested, mut data) in partitions {
+            let bytes = data.records.as_ref().map_or(0, Bytes::len);
+            data.records = data
+                .records
+                .map(|records| self.relayed.resolve(self.leader, records));
+            response_bytes += bytes.max(data.records.as_ref().map_or(0, Bytes::len));
+            let log_start = data.log_start_offset;
+            let code =
+                ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let diverging = Some(&data.diverging_epoch).filter(|d| d.epoch >= 0);
+            match code {
+                ErrorCode::None
+                | ErrorCode::OffsetMovedToTieredStorage
+                | ErrorCode::OffsetOutOfRange
+                    if requested.partition.is_offline() =>
+                {
+                    requested.partition.note_serving_leader();
+                }
+                ErrorCode::None
+                    if pauses_for_hang(&self.parts, &self.tasks, &requested.partition) =>
+                {
+                    self.back_off(&requested, "the replica's disk hangs");
+                }
+                ErrorCode::None => {
+                    if let Some(diverging) = diverging {
+                        let epoch = LeaderEpoch(diverging.epoch);
+                        self.resync(
+                            requested,
+                            Mismatch::Diverging(epoch, diverging.end_offset),
+                            log_start,
+                        );
+                        continue;
+                    }
+                    let deadline = checks_end.max(tokio::time::Instant::now() + MAX_DISK_WAIT);
+                    let check = transaction_without_marker(&requested.partition, &data);
+                    let Ok(unfinished) = tokio::time::timeout_at(deadline, check).await else {
+                        self.back_off(&requested, "the replica waits for its disk");
+                        continue;
+                    };
+                    if let Some(first_offset) = unfinished {
+                        self.copy_again(requested, first_offset, log_start);
+                    } else {
+                        let counter = &self.parts.node.metrics.replication_bytes_in;
+                        counter.fetch_add(bytes as u64, Ordering::Relaxed);
+                        if bytes > 0
+                            && let Some(throttle) = throttle_of(&self.parts, &requested.partition)
+                        {
+                            throttle.spend(bytes);
+                        }
+                        let records = data.records.as_deref().unwrap_or_default();
+                        match self
+                            .leader_epochs_for(&requested, records, connection)
+                            .await
+                        {
+                            Ok(leader_epochs) => {
+                                let has_new_gaps = note_gaps(&requested.partition, &data);
+                                let mut append = PendingAppend::of(requested, data, leader_epochs);
+                                if let Some(append) = append.as_mut().filter(|_| has_new_gaps) {
+                                    // After a kill, the gaps must still be known.
+                                    append.after_checkpoint(self.parts.partitions.clone());
+                                }
+                                appends.extend(append);
+                            }
+                            Err(error) => self.report_follow_error(&requested, &error),
+                        }
+                    }
+                }
+                ErrorCode::OffsetOutOfRange
+                    if requested.partition.view().log_end_offset >= log_start =>
+                {
+                    self.resync(requested, Mismatch::Ahead, log_start);
+                }
+                ErrorCode::OffsetMovedToTieredStorage | ErrorCode::OffsetOutOfRange => {
+                    self.resync(requested, Mismatch::Behind, log_start);
+                }
+                // The leader epoch changed since the request was sent; ignore the error.
+                _ if requested.partition.role().leader_epoch != requested.leader_epoch => {}
+                code => self.back_off(&requested, &code.to_string()),
+            }
+        }
+        self.append_all(appends, response_bytes).await;
+    }
+
+    fn resync(&mut self, requested: RequestedPartition, mismatch: Mismatch, log_start: Offset) {
+        let resynchroniser = self.resynchroniser.clone();
+        self.tasks
+            .spawn(requested.partition.id(), |obsolete| async move {
+                let result = resynchroniser
+                    .run(&requested, mismatch, log_start, &obsolete)
+                    .await;
+                (requested, result)
+            });
+    }
+
+    /// Drops a log that lacks the marker of the transaction at `first_offset`. The replica is not
+    /// in sync.
+    fn copy_again(
+        &mut self,
+        requested: RequestedPartition,
+        first_offset: Offset,
+        log_start: Offset,
+    ) {
+        tracing::warn!(partition = %requested.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open on this replica; the log is copied again");
+        self.resync(requested, Mismatch::Behind, log_start);
+    }
+
+    pub(super) fn note_outcome(&mut self, (requested, result): Outcome) {
+        match result {
+            Ok(()) => {}
+            // A change of the leader is not a failure, so it is not logged.
+            Err(FollowError::Partition(error))
+                if error.code() == ErrorCode::NotLeaderOrFollower =>
+            {
+                self.back_off(&requested, &error.to_string());
+            }
+            Err(error) => self.report_follow_error(&requested, &error),
+        }
+    }
+
+    /// A replica that cannot append its leader's records never joins the ISR, so the error is
+    /// logged.
+    fn report_follow_error(&mut self, requested: &RequestedPartition, reason: &FollowError) {
+        if let Some(suppressed) = self
+            .error_log
+            .note(requested.partition.id(), Instant::now())
+        {
+            tracing::warn!(partition = %requested.partition.topic_partition, leader = %self.leader, %reason, suppressed, "a replica cannot follow its leader");
+        }
+        self.back_off(requested, &reason.to_string());
+    }
+
+    fn back_off(&mut self, requested: &RequestedPartition, reason: &str) {
+        tracing::debug!(partition = %requested.partition.topic_partition, %reason, "the partition is fetched again after a back-off");
+        self.backoff
+            .insert(requested.partition.id(), Instant::now() + BACKOFF);
+    }
+}
+
+/// Notes what the leader's log cleaner had removed; returns whether these are the first gaps of the
+/// replica.
+fn note_gaps(partition: &Partition, data: &PartitionData) -> bool {
+    if !partition.config().cleanup_policy.compact {
+        return false;
+    }
+    let records = data.records.as_deref().unwrap_or_default();
+    let is_new = has_gaps(records, partition.view().log_end_offset) && partition.gaps.open();
+    partition.gaps.leader_has(data.high_watermark);
+    is_new
+}
