@@ -2,6 +2,7 @@
 //! The network loses, delays and reorders messages. Disks flush late, hang, and lose unflushed
 //! records. Brokers crash, or are fenced although they are healthy. Everything follows from the seed.
 
+mod fetches;
 mod hangs;
 mod log;
 
@@ -15,21 +16,24 @@ use strandline_metadata::controller::{
 };
 use strandline_metadata::{ClusterImage, PartitionImage};
 use strandline_replica::partition::leadership_of;
+use strandline_replication::AlterPartitionRequest;
 use strandline_replication::machine::{
-    Effect, Event, FlushResult, FollowerFetch, LeaderOffsets, ReplicaMachine, RequiredAcks,
+    Effect, Event, FlushResult, ReplicaMachine, RequiredAcks, Timeouts,
 };
-use strandline_replication::{AlterPartitionRequest, diverges, truncation_offset};
-use strandline_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, TopicId, TopicIdPartition,
-};
+use strandline_types::{BrokerEpoch, BrokerId, MonotonicMs, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
+use self::fetches::{FetchRequest, FetchResponse};
 use self::hangs::Disk;
 use self::log::{Log, Record};
 use crate::replica::{SimulatedLog, alter_partition, step};
 
 pub const REPLICAS: i32 = 3;
 const LAG_MS: i64 = 100;
+const TIMEOUTS: Timeouts = Timeouts {
+    max_lag_ms: LAG_MS,
+    max_silence_ms: None,
+};
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 const PARTITION: TopicIdPartition = TopicIdPartition {
     topic_id: TOPIC,
@@ -52,31 +56,14 @@ pub struct Node {
     waiting: usize,
     /// The fetch whose answer the node still accepts.
     outstanding: Option<u64>,
-}
-
-enum Fetched {
-    Records(Vec<Record>, i64),
-    Diverging(LeaderEpoch, i64),
+    /// The machine's deadline, if its last event was a timer.
+    idle_until: Option<MonotonicMs>,
 }
 
 enum Message {
     Image(usize, Arc<ClusterImage>),
-    Fetch {
-        from: usize,
-        to: usize,
-        number: u64,
-        leader_epoch: LeaderEpoch,
-        offset: i64,
-        last_epoch: Option<LeaderEpoch>,
-        broker_epoch: BrokerEpoch,
-    },
-    Fetched {
-        to: usize,
-        number: u64,
-        leader_epoch: LeaderEpoch,
-        offset: i64,
-        result: Fetched,
-    },
+    Fetch(FetchRequest),
+    Fetched(FetchResponse),
     AlterIsr(usize, BrokerEpoch, AlterPartitionRequest),
     /// Refused for good, or the answer was lost.
     IsrRefused(usize, i32),
@@ -137,6 +124,7 @@ impl World {
                 image: Arc::default(),
                 waiting: 0,
                 outstanding: None,
+                idle_until: None,
             });
             world.register(id as usize - 1);
             world.unfence(id as usize - 1);
@@ -213,7 +201,7 @@ impl World {
             45..60 => self.produce(node),
             60..75 => self.end_flush(node, FlushResult::Durable),
             75..90 => self.fetch(node),
-            90..93 => self.review(node),
+            90..93 => self.run_timer(node),
             93..95 => self.crash(node),
             95..97 => self.restart(node),
             97 => self.fence(node),
@@ -222,7 +210,13 @@ impl World {
                     self.unfence(node);
                 }
             }
-            101 => self.handle(node, Event::Isolated(true)),
+            101 => {
+                let timeouts = Timeouts {
+                    max_silence_ms: Some(LAG_MS / 4),
+                    ..TIMEOUTS
+                };
+                self.handle(node, Event::Timer(timeouts));
+            }
             99 => self.end_flush(node, FlushResult::Postponed),
             100 => {
                 self.nodes[node].disk.hang =
@@ -251,7 +245,7 @@ impl World {
             return self.deliver(message);
         }
         match message {
-            Message::Fetch { .. } | Message::Fetched { .. } => self.count("lost messages"),
+            Message::Fetch(_) | Message::Fetched(_) => self.count("lost messages"),
             // The wish, or only its answer: the leader cannot tell.
             Message::AlterIsr(node, _, ref request) => {
                 let epoch = request.partition_epoch;
@@ -271,34 +265,8 @@ impl World {
     fn deliver(&mut self, message: Message) {
         match message {
             Message::Image(node, image) => self.apply_image(node, image),
-            Message::Fetch {
-                from,
-                to,
-                number,
-                leader_epoch,
-                offset,
-                last_epoch,
-                broker_epoch,
-            } => {
-                let answer =
-                    self.answer_fetch(from, to, leader_epoch, offset, last_epoch, broker_epoch);
-                if let Some(result) = answer {
-                    self.messages.push(Message::Fetched {
-                        to: from,
-                        number,
-                        leader_epoch,
-                        offset,
-                        result,
-                    });
-                }
-            }
-            Message::Fetched {
-                to,
-                number,
-                leader_epoch,
-                offset,
-                result,
-            } => self.take_fetched(to, number, leader_epoch, offset, result),
+            Message::Fetch(request) => self.serve_fetch(request),
+            Message::Fetched(response) => self.receive_fetched(response),
             Message::AlterIsr(node, broker_epoch, request) => {
                 let epoch = request.partition_epoch;
                 let command =
@@ -324,6 +292,7 @@ impl World {
 
     fn handle(&mut self, at: usize, event: Event<Produced>) {
         let node = &mut self.nodes[at];
+        node.idle_until = None;
         for effect in step(&mut node.machine, &mut node.log, event, self.now) {
             match effect {
                 Effect::Complete(produced, result) => {
@@ -399,108 +368,19 @@ impl World {
         }
     }
 
-    fn fetch(&mut self, at: usize) {
+    /// The broker runs no timer before the machine's deadline, so such a timer must have no effect.
+    fn run_timer(&mut self, at: usize) {
+        let now = self.now;
         let node = &mut self.nodes[at];
-        let leader = node
-            .image
-            .partition(PARTITION)
-            .and_then(|state| state.leader);
-        let Some(leader) = leader.filter(|leader| node.up && *leader != node.id) else {
-            return;
-        };
-        let end = node.log.end();
-        if node.log.state().durable_end() < end {
-            return;
+        let timer = Event::Timer(TIMEOUTS);
+        if node.idle_until.is_some_and(|deadline| now < deadline) {
+            let effects = node.machine.handle(timer, &node.log.state(), now);
+            return assert_eq!(effects, [], "a deadline is too late");
         }
-        self.next_fetch += 1;
-        node.outstanding = Some(self.next_fetch);
-        self.messages.push(Message::Fetch {
-            from: at,
-            to: leader.0 as usize - 1,
-            number: self.next_fetch,
-            leader_epoch: node.machine.leader_epoch(),
-            offset: end,
-            last_epoch: node.log.epochs.epoch_of(end - 1),
-            broker_epoch: node.broker_epoch,
-        });
-    }
-
-    fn answer_fetch(
-        &mut self,
-        from: usize,
-        to: usize,
-        leader_epoch: LeaderEpoch,
-        offset: i64,
-        last_epoch: Option<LeaderEpoch>,
-        broker_epoch: BrokerEpoch,
-    ) -> Option<Fetched> {
-        let Node { machine, log, .. } = &self.nodes[to];
-        if !machine.leads_in(leader_epoch) {
-            return None;
-        }
-        if let Some(last) = last_epoch
-            && let Some((epoch, end)) = log.epochs.end_offset_for(last, log.end())
-            && diverges(last, offset, (epoch, end))
-        {
-            return Some(Fetched::Diverging(epoch, end));
-        }
-        let records = log.records.get(offset as usize..)?.iter().copied();
-        let records = records.take(self.random.random_range(1..4)).collect();
-        let fetch = FollowerFetch {
-            follower: self.nodes[from].id,
-            broker_epoch,
-            leader_epoch,
-            fetch_offset: offset,
-            log_start_offset: 0,
-        };
-        self.handle(to, Event::FollowerFetched(fetch));
-        Some(Fetched::Records(records, self.nodes[to].log.high_watermark))
-    }
-
-    fn take_fetched(
-        &mut self,
-        at: usize,
-        number: u64,
-        leader_epoch: LeaderEpoch,
-        offset: i64,
-        result: Fetched,
-    ) {
-        let Node {
-            machine,
-            log,
-            outstanding,
-            ..
-        } = &mut self.nodes[at];
-        if outstanding.take_if(|own| *own == number).is_none()
-            || machine.admit_fetched(leader_epoch, &log.state()).is_err()
-        {
-            return;
-        }
-        assert_eq!(offset, log.end(), "nothing else appends to a follower");
-        match result {
-            Fetched::Records(records, high_watermark) => {
-                records.into_iter().for_each(|record| log.push(record));
-                self.handle(
-                    at,
-                    Event::LeaderResponded(LeaderOffsets {
-                        high_watermark,
-                        log_start_offset: 0,
-                    }),
-                );
-            }
-            Fetched::Diverging(epoch, end) => {
-                log.truncate(truncation_offset((epoch, end), offset, |e| {
-                    log.epochs.end_offset_for(e, offset)
-                }));
-                self.handle(at, Event::Changed);
-                self.count("truncations");
-            }
-        }
-    }
-
-    fn review(&mut self, at: usize) {
-        self.handle(at, Event::Isolated(false));
-        self.handle(at, Event::CheckIsr { max_lag_ms: LAG_MS });
+        self.handle(at, timer);
+        let node = &mut self.nodes[at];
+        let deadline = node.machine.deadline(TIMEOUTS, &node.log.state(), now);
+        node.idle_until = Some(deadline.unwrap_or(MonotonicMs::new(i64::MAX)));
     }
 
     /// The machine loses its power: unflushed records are gone.
@@ -516,6 +396,7 @@ impl World {
         node.machine = ReplicaMachine::new(node.id, false, self.now);
         node.image = Arc::default();
         node.outstanding = None;
+        node.idle_until = None;
         self.count("crashes");
         if self.random.random() {
             self.fence(at);
@@ -545,7 +426,7 @@ impl World {
                 self.monitor_disk(at);
                 self.end_flush(at, FlushResult::Durable);
                 self.fetch(at);
-                self.review(at);
+                self.run_timer(at);
             }
             while !self.messages.is_empty() {
                 for message in std::mem::take(&mut self.messages) {

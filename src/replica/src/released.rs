@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use strandline_metadata::PartitionImage;
 use strandline_node::Node;
+use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::{Task, repeat};
 use strandline_replication::machine::Event;
 use strandline_types::BrokerId;
@@ -80,7 +81,16 @@ impl OwnedPartition {
 
     /// Stops or resumes serving as the leader, without waiting for the metadata.
     pub fn step_aside(&mut self, aside: bool) {
-        self.set_isolated(aside);
+        self.step(Event::Isolated(aside));
+        self.step(Event::Changed);
+    }
+
+    /// Whether every in-sync follower has fetched within `max_silence_ms`; then no other broker can
+    /// be leading.
+    pub fn hears_from_followers(&self, max_silence_ms: i64) -> bool {
+        self.machine
+            .leader()
+            .is_none_or(|state| state.hears_from_followers(monotonic(), max_silence_ms))
     }
 }
 
@@ -93,7 +103,7 @@ impl PartitionManager {
         }
     }
 
-    /// Does the work of every second on all partitions, and waits for it.
+    /// Checks the replicas that are due, and waits for them.
     pub async fn look(&self, look: PeriodicCheck) {
         self.begin_housekeeping(look).await;
         for partition in self.all() {
@@ -162,7 +172,7 @@ impl LogDirs {
 }
 
 impl ShardPool {
-    /// Has every replica do its periodic work, and waits for none that is busy or needs the disk.
+    /// Checks the replicas that are due, and waits for none that is busy or needs the disk.
     pub async fn look(&self, look: Look) {
         self.begin_check(look).await;
     }

@@ -14,7 +14,7 @@ use strandline_node::tasks::{Incomplete, Task};
 use thiserror::Error;
 
 use super::partition::PartitionManager;
-use crate::partition::{Partition, PartitionError};
+use crate::partition::{LastVisit, Partition, PartitionError};
 
 #[allow(deprecated)]
 pub use crate::released::retention;
@@ -30,6 +30,42 @@ enum RetentionError {
     Log(#[from] LogError),
 }
 
+/// The shortest `retention.ms` of this broker's replicas. Several tasks need it every second.
+#[derive(Default)]
+pub(crate) struct ShortestRetention {
+    visit: LastVisit,
+    local_ms: Option<u64>,
+    tiered_ms: Option<u64>,
+}
+
+impl ShortestRetention {
+    fn of(&mut self, partitions: &PartitionManager, tiered: bool) -> Option<u64> {
+        let changes = partitions.changes();
+        if !self.visit.is_current(changes) {
+            *self = Self::default();
+            for partition in partitions.table().values() {
+                let config = partition.config();
+                if config.cleanup_policy.delete
+                    && let Ok(retention_ms) = u64::try_from(config.retention_ms)
+                {
+                    let shortest = self.entry(config.remote_storage_enable);
+                    *shortest = Some(shortest.map_or(retention_ms, |ms| ms.min(retention_ms)));
+                }
+            }
+            self.visit.note(changes);
+        }
+        *self.entry(tiered)
+    }
+
+    fn entry(&mut self, tiered: bool) -> &mut Option<u64> {
+        if tiered {
+            &mut self.tiered_ms
+        } else {
+            &mut self.local_ms
+        }
+    }
+}
+
 /// How often retention is applied: as configured, or, where a topic keeps its records for less, as
 /// often as they expire. So a change of a topic's retention (Kafka's recipe to empty a topic) takes
 /// effect within seconds.
@@ -43,13 +79,8 @@ fn retention_interval(node: &Node, partitions: &PartitionManager, tiered: bool) 
     if configured <= RETENTION_TICK {
         return configured;
     }
-    let partitions = partitions.all();
-    let kept = partitions.iter().filter_map(|partition| {
-        let config = partition.config();
-        let meant = config.cleanup_policy.delete && config.remote_storage_enable == tiered;
-        (meant && config.retention_ms >= 0).then_some(config.retention_ms as u64)
-    });
-    let shortest = kept.min().map_or(configured, Duration::from_millis);
+    let shortest_ms = partitions.shortest_retention.lock().of(partitions, tiered);
+    let shortest = shortest_ms.map_or(configured, Duration::from_millis);
     configured.min(shortest.max(RETENTION_TICK))
 }
 

@@ -57,6 +57,10 @@ impl Task for Checkpoints {
 
     async fn run(&mut self, _: &Node) -> Result<(), Incomplete> {
         let partitions = &self.0;
+        let changes = partitions.changes();
+        if partitions.last_checkpoints.lock().is_current(changes) {
+            return Ok(());
+        }
         let writes = (0..partitions.log_dirs.dirs.len()).map(|log_dir| async move {
             let disks = &partitions.log_dirs.health.disks;
             disks
@@ -64,9 +68,9 @@ impl Task for Checkpoints {
                 .await
                 .unwrap_or(1)
         });
-        Incomplete::check(
-            join_all(writes).await.iter().sum(),
-            "checkpoint(s) were not written",
-        )
+        let failures = join_all(writes).await.iter().sum();
+        Incomplete::check(failures, "checkpoint(s) were not written")?;
+        partitions.last_checkpoints.lock().note(changes);
+        Ok(())
     }
 }

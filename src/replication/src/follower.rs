@@ -15,8 +15,7 @@ pub fn durable_end(flush_messages: i64, flushed_offset: Offset, log_end_offset: 
 
 /// Whether a fetcher's log diverges. `leaders_end` is the leader's last epoch up to
 /// `last_fetched_epoch`, with its end offset.
-#[doc(hidden)]
-pub fn diverges(
+pub(crate) fn diverges(
     last_fetched_epoch: LeaderEpoch,
     fetch_offset: Offset,
     leaders_end: (LeaderEpoch, Offset),

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
+use crate::machine::FollowerPoll;
+
 /// A replica as the metadata describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
@@ -51,6 +53,8 @@ struct Follower {
     leader_end_at_fetch: Offset,
     /// Never `None` for a member of the ISR.
     last_caught_up: Option<MonotonicMs>,
+    /// The follower's fetch session had this partition when the leader last looked.
+    is_polling: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +170,7 @@ impl LeaderState {
                 last_fetch: None,
                 leader_end_at_fetch: Offset::MAX,
                 last_caught_up: None,
+                is_polling: false,
             });
             if in_sync {
                 // A member of the ISR has the full time from the moment it became one.
@@ -217,6 +222,7 @@ impl LeaderState {
         follower.broker_epoch = broker_epoch;
         follower.last_fetch = Some(now);
         follower.leader_end_at_fetch = log_end_offset;
+        follower.is_polling = true;
         self.advance();
         self.high_watermark
     }
@@ -237,6 +243,44 @@ impl LeaderState {
                 follower.last_caught_up = follower.last_caught_up.max(Some(at));
             }
         }
+    }
+
+    /// Takes the last fetch of each session that waits for this partition.
+    ///
+    /// An idle leader does not learn when a session drops the partition. So such a follower counts
+    /// as caught up until `now`, and is never removed before `replica.lag.time.max.ms` has passed.
+    pub(crate) fn followers_polled(
+        &mut self,
+        polls: &[FollowerPoll],
+        log_end_offset: Offset,
+        now: MonotonicMs,
+    ) {
+        for poll in polls {
+            self.follower_waits(poll.follower, poll.broker_epoch, log_end_offset, poll.at);
+        }
+        for (id, follower) in &mut self.followers {
+            let is_polling = polls
+                .iter()
+                .any(|poll| poll.follower == *id && poll.broker_epoch == follower.broker_epoch);
+            if follower.is_polling && !is_polling && follower.end_offset >= log_end_offset {
+                follower.last_caught_up = Some(now);
+            }
+            follower.is_polling = is_polling;
+        }
+    }
+
+    /// When the leader must look at its in-sync followers again: after half of `max_lag_ms`, as in
+    /// Kafka, and then when the first one would lag.
+    pub(crate) fn lag_deadline(&self, max_lag_ms: i64, now: MonotonicMs) -> Option<MonotonicMs> {
+        let in_sync = self.leadership.isr.iter();
+        let followers = in_sync.filter_map(|id| self.followers.get(id));
+        let caught_up = followers.filter_map(|f| f.last_caught_up).min()?;
+        let halfway = caught_up.plus_ms(max_lag_ms / 2);
+        Some(if halfway > now {
+            halfway
+        } else {
+            caught_up.plus_ms(max_lag_ms).plus_ms(1)
+        })
     }
 
     /// Records the log start offset that a follower has reported.

@@ -1,6 +1,7 @@
 //! A replica's log on its disk.
 
 use strandline_log::LeaderEpochs;
+use strandline_replication::fetch::LogRange;
 use strandline_replication::machine::{Effect, LogState};
 use strandline_tiering::lineage::LocalLog;
 use strandline_tiering::machine::Sealed;
@@ -8,7 +9,7 @@ use strandline_tiering::planner::LocalSegment;
 use strandline_types::LeaderEpoch;
 
 use super::{Kind, Record};
-use crate::replica::{EMPTY_LOG, SimulatedLog};
+use crate::replica::{EMPTY_LOG, ReplicatedLog, SimulatedLog};
 
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
@@ -231,5 +232,19 @@ impl SimulatedLog for Disk {
             other => return Some(other),
         }
         None
+    }
+}
+
+impl ReplicatedLog for Disk {
+    fn range(&self) -> LogRange {
+        LogRange {
+            log_start_offset: self.log_start,
+            local_log_start_offset: self.local_start(),
+            log_end_offset: self.end(),
+        }
+    }
+
+    fn epochs(&self) -> &LeaderEpochs {
+        &self.epochs
     }
 }

@@ -4,14 +4,14 @@ use rand::RngExt;
 use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::Answer;
 use strandline_replica::partition::leadership_of;
+use strandline_replication::fetch::Truncation;
 use strandline_replication::machine::{Effect, Event, FollowerFetch, LeaderOffsets};
-use strandline_replication::{diverges, must_truncate_fully, truncation_offset};
-use strandline_types::MonotonicMs;
+use strandline_types::{LeaderEpoch, MonotonicMs};
 
 use super::bucket::Found;
 use super::cluster::{Cluster, broker_id};
 use super::{Kind, Record};
-use crate::replica::{alter_partition, step};
+use crate::replica::{ReplicatedLog, alter_partition, step};
 
 impl Cluster {
     pub fn produce(&mut self, at: usize) {
@@ -108,72 +108,50 @@ impl Cluster {
         }
         let leader_epoch = epoch.unwrap();
         self.handle(at, Event::Follow(leader_epoch));
-        let (mine, theirs) = (&self.replicas[at].disk, &self.replicas[leader].disk);
-        let end = mine.end();
-        let diverging = mine.epochs.epoch_of(end - 1).and_then(|last| {
-            let found = theirs.epochs.end_offset_for(last, theirs.end())?;
-            diverges(last, end, found).then_some(found)
-        });
-        if let Some(diverging) = diverging {
-            let own = |epoch| mine.epochs.end_offset_for(epoch, end);
-            let to = truncation_offset(diverging, end, own);
-            self.cut(at, leader, to);
-        } else if end > theirs.end() {
-            // No epoch shows where the two diverge: the leader has fewer records than the others.
-            let to = theirs.end();
-            self.cut(at, leader, to);
-        } else if end < theirs.local_start() {
-            self.begin_behind(at, leader);
-        } else {
-            let count = self.random.random_range(1..12);
-            let records: Vec<_> = (end..end + count).map_while(|o| theirs.get(o)).collect();
-            let (high_watermark, log_start) = (theirs.high_watermark, theirs.log_start);
-            let disk = &mut self.replicas[at].disk;
-            records
-                .into_iter()
-                .for_each(|record| disk.append(record, self.now));
-            if self.random.random_range(0..2) == 0 {
-                disk.roll();
-            }
-            if self.flushes {
-                disk.flush();
-            }
-            self.handle(
-                at,
-                Event::LeaderResponded(LeaderOffsets {
-                    high_watermark,
-                    log_start_offset: log_start,
-                }),
-            );
-            let disk = &self.replicas[at].disk;
-            let fetch = FollowerFetch {
-                follower: broker_id(at),
-                broker_epoch: self.epoch_of(broker_id(at)),
-                leader_epoch,
-                fetch_offset: disk.end(),
-                log_start_offset: disk.log_start,
-            };
-            self.tell_leader(at, Event::FollowerFetched(fetch));
+        let mine = &self.replicas[at].disk;
+        let theirs = &self.replicas[leader].disk;
+        let Some(position) = mine.position(leader_epoch) else {
+            return;
+        };
+        let state = self.brokers[at % 3].image.partition(self.id(at)).unwrap();
+        let target = theirs.target_of(position);
+        match mine.truncation_for(broker_id(at), state, target, theirs.range()) {
+            None => self.copy_records(at, leader, leader_epoch),
+            Some(Truncation::To(offset)) => self.replicas[at].disk.truncate(offset),
+            Some(Truncation::Fully) => self.begin_behind(at, leader),
         }
     }
 
-    fn cut(&mut self, at: usize, leader: usize, to: i64) {
-        let theirs = self.replicas[leader].disk.log_start;
-        let state = self.brokers[at % 3].image.partition(self.id(at)).unwrap();
-        let id = broker_id(at);
-        let is_electable = state.isr.contains(&id) || state.eligible_leader_replicas.contains(&id);
+    /// The follower appends a response, and its next fetch reaches the leader.
+    fn copy_records(&mut self, at: usize, leader: usize, leader_epoch: LeaderEpoch) {
+        let theirs = &self.replicas[leader].disk;
+        let end = self.replicas[at].disk.end();
+        let count = self.random.random_range(1..12);
+        let records: Vec<_> = (end..end + count).map_while(|o| theirs.get(o)).collect();
+        let offsets = LeaderOffsets {
+            high_watermark: theirs.high_watermark,
+            log_start_offset: theirs.log_start,
+        };
         let disk = &mut self.replicas[at].disk;
-        if must_truncate_fully(
-            to,
-            disk.local_start()..disk.end(),
-            disk.log_start,
-            theirs,
-            is_electable,
-        ) {
-            self.begin_behind(at, leader);
-        } else {
-            disk.truncate(to);
+        for record in records {
+            disk.append(record, self.now);
         }
+        if self.random.random_range(0..2) == 0 {
+            disk.roll();
+        }
+        if self.flushes {
+            disk.flush();
+        }
+        self.handle(at, Event::LeaderResponded(offsets));
+        let disk = &self.replicas[at].disk;
+        let fetch = FollowerFetch {
+            follower: broker_id(at),
+            broker_epoch: self.epoch_of(broker_id(at)),
+            leader_epoch,
+            fetch_offset: disk.end(),
+            log_start_offset: disk.log_start,
+        };
+        self.tell_leader(at, Event::FollowerFetched(fetch));
     }
 
     fn begin_behind(&mut self, at: usize, leader: usize) {

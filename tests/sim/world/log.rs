@@ -1,10 +1,11 @@
 //! A log in memory, on a disk that flushes late and loses the rest with the power.
 
 use strandline_log::LeaderEpochs;
+use strandline_replication::fetch::LogRange;
 use strandline_replication::machine::{Effect, Flush, LogState};
 use strandline_types::LeaderEpoch;
 
-use crate::replica::{EMPTY_LOG, SimulatedLog};
+use crate::replica::{EMPTY_LOG, ReplicatedLog, SimulatedLog};
 
 /// A record: the epoch that wrote it, and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,5 +108,19 @@ impl SimulatedLog for Log {
             other => return Some(other),
         }
         None
+    }
+}
+
+impl ReplicatedLog for Log {
+    fn range(&self) -> LogRange {
+        LogRange {
+            log_start_offset: 0,
+            local_log_start_offset: 0,
+            log_end_offset: self.end(),
+        }
+    }
+
+    fn epochs(&self) -> &LeaderEpochs {
+        &self.epochs
     }
 }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use strandline_log::LogView;
-use strandline_replica::partition::{Partition, Role};
+use strandline_replica::partition::{Partition, Role, log_range};
 use strandline_replica::{Freshness, LeaderClaim};
-use strandline_replication::diverges;
+use strandline_replication::fetch::{FetchTarget, check_fetch};
 use strandline_types::acl::AclOperation;
 use strandline_types::{BrokerId, LeaderEpoch};
 use strandline_wire::ErrorCode;
-use strandline_wire::fetch::{FetchPartition, FetchPartitionResponse};
+use strandline_wire::fetch::FetchPartitionResponse;
 
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
@@ -72,25 +71,29 @@ pub(super) fn start(
         return reading;
     }
     let is_follower = matches!(reader, Reader::Follower { .. });
-    let history = history(&view, &wanted);
-    if !role.is_leader && (history == History::Unknown || wanted.fetch_offset > view.log_end_offset)
-    {
+    let last_epoch = Some(LeaderEpoch(wanted.last_fetched_epoch)).filter(|epoch| epoch.0 >= 0);
+    let epoch_end = last_epoch.and_then(|e| view.epochs.end_offset_for(e, view.log_end_offset));
+    // The reader's last epoch is newer than any of this log (KIP-320).
+    let has_unknown_epoch = last_epoch.is_some() && epoch_end.is_none();
+    if !role.is_leader && (has_unknown_epoch || wanted.fetch_offset > view.log_end_offset) {
         // The leader may have it.
         answer.error = ErrorCode::OffsetNotAvailable;
-    } else if history == History::Unknown && !is_follower {
+    } else if has_unknown_epoch && !is_follower {
         answer.error = ErrorCode::OffsetOutOfRange;
-    } else if let History::Diverges(epoch, end) = history {
-        // Checked first: a log that has diverged from this one may be longer.
-        answer.diverging_epoch = Some((epoch, end));
-    } else if wanted.fetch_offset < view.log_start_offset
-        || wanted.fetch_offset > view.log_end_offset
-    {
-        answer.error = ErrorCode::OffsetOutOfRange;
-    } else if is_follower && wanted.fetch_offset < view.local_log_start_offset {
-        // The follower takes epochs and producer state from the cold tier, and begins where this log begins.
-        answer.error = ErrorCode::OffsetMovedToTieredStorage;
     } else {
-        reading.remote = wanted.fetch_offset < view.local_log_start_offset;
+        match check_fetch(log_range(&view), wanted.fetch_offset, last_epoch, |_| {
+            epoch_end
+        }) {
+            FetchTarget::Local => {}
+            // The follower reads epochs and producer state from remote segments, and begins where
+            // this log begins.
+            FetchTarget::Remote if is_follower => {
+                answer.error = ErrorCode::OffsetMovedToTieredStorage;
+            }
+            FetchTarget::Remote => reading.remote = true,
+            FetchTarget::OutOfRange => answer.error = ErrorCode::OffsetOutOfRange,
+            FetchTarget::Diverging(epoch, end) => answer.diverging_epoch = Some((epoch.0, end)),
+        }
     }
     if answer.error == ErrorCode::OffsetOutOfRange && !is_follower {
         // As in Kafka, this error alone tells a consumer nothing of the log.
@@ -197,30 +200,5 @@ pub(crate) fn check_epoch(claimed: i32, current: i32) -> Result<(), ErrorCode> {
         n if n < current => Err(ErrorCode::FencedLeaderEpoch),
         n if n > current => Err(ErrorCode::UnknownLeaderEpoch),
         _ => Ok(()),
-    }
-}
-
-/// A reader's log beside this one, by the epoch of the reader's last record (KIP-320, KIP-595).
-#[derive(PartialEq, Eq)]
-enum History {
-    /// One continues the other, or the reader names no epoch.
-    Shared,
-    /// This log's last epoch that both know, and where it ends here.
-    Diverges(i32, i64),
-    /// The reader's last epoch is newer than any of this log.
-    Unknown,
-}
-
-fn history(view: &LogView, wanted: &FetchPartition) -> History {
-    if wanted.last_fetched_epoch < 0 {
-        return History::Shared;
-    }
-    let last = LeaderEpoch(wanted.last_fetched_epoch);
-    match view.epochs.end_offset_for(last, view.log_end_offset) {
-        None => History::Unknown,
-        Some((epoch, end)) if diverges(last, wanted.fetch_offset, (epoch, end)) => {
-            History::Diverges(epoch.0, end)
-        }
-        Some(_) => History::Shared,
     }
 }

@@ -32,8 +32,15 @@ impl PartitionLog {
     /// Whether [`PartitionLog::roll_if_overdue`] would roll.
     #[doc(hidden)]
     pub fn is_roll_overdue(&mut self, now: Now) -> bool {
-        self.active().bytes() > 0
-            && now.monotonic.ms_since(self.active_since(now)) > self.roll_after_ms()
+        self.roll_deadline(now)
+            .is_some_and(|deadline| deadline <= now.monotonic)
+    }
+
+    /// When the active segment becomes overdue. `None` for an empty one.
+    #[doc(hidden)]
+    pub fn roll_deadline(&mut self, now: Now) -> Option<MonotonicMs> {
+        let since = (self.active().bytes() > 0).then(|| self.active_since(now))?;
+        Some(since.plus_ms(self.roll_after_ms()).plus_ms(1))
     }
 
     /// Whether [`PartitionLog::checkpoint_transaction_indexes`] may write its file.
@@ -126,7 +133,7 @@ impl PartitionLog {
     }
 
     /// Rolls an active segment that is not empty and older than `segment.ms` by the broker's clock, even without
-    /// appends. Called every second. Returns whether it rolled the segment.
+    /// appends. Returns whether it rolled the segment.
     pub fn roll_if_overdue(&mut self, now: Now) -> Result<bool, LogError> {
         let due = self.is_roll_overdue(now);
         if due {

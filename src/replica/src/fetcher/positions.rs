@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use strandline_node::limits::throttle::Throttle;
 use strandline_replication::durable_end;
+use strandline_replication::fetch::FetchPosition;
 use strandline_types::{BrokerId, TopicIdPartition};
 
 use super::FetcherParts;
 use super::round::{BACKOFF, Fetcher};
-use super::session::{Position, SessionUpdate};
+use super::session::SessionUpdate;
 use super::tasks::PartitionTasks;
-use crate::partition::{Partition, Wait};
+use crate::partition::{Partition, Wait, log_range};
 
 /// The back-off of a partition whose disk is full or hangs.
 const FULL_BACKOFF: Duration = Duration::from_millis(250);
@@ -154,16 +155,12 @@ pub(super) fn throttle_of<'a>(
 }
 
 /// The replica's position. `None` while its end is not yet on disk, or another broker leads.
-fn position(partition: &Partition, leader: BrokerId) -> Option<Position> {
+fn position(partition: &Partition, leader: BrokerId) -> Option<FetchPosition> {
     let role = partition.role();
     let view = partition.view();
     let flush_messages = partition.config().flush_messages;
-    let durable = durable_end(flush_messages, view.flushed_offset, view.log_end_offset)
-        >= view.log_end_offset;
-    (role.leader == Some(leader) && durable).then(|| Position {
-        leader_epoch: role.leader_epoch,
-        offset: view.log_end_offset,
-        last_epoch: view.epochs.epoch_of(view.log_end_offset - 1),
-        log_start: view.log_start_offset,
-    })
+    let durable_end = durable_end(flush_messages, view.flushed_offset, view.log_end_offset);
+    let epoch_of = |offset| view.epochs.epoch_of(offset);
+    FetchPosition::of(role.leader_epoch, log_range(&view), durable_end, epoch_of)
+        .filter(|_| role.leader == Some(leader))
 }

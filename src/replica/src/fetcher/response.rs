@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::Connection;
+use strandline_replication::fetch::{FetchTarget, Mismatch};
 use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
@@ -15,7 +16,6 @@ use super::append::{MAX_DISK_WAIT, MAX_FLUSH_WAIT, PendingAppend};
 use super::error::FollowError;
 use super::missing_marker::transaction_without_marker;
 use super::positions::{pauses_for_hang, throttle_of};
-use super::resync::Mismatch;
 use super::round::{BACKOFF, Fetcher};
 use super::tasks::Outcome;
 use crate::partition::{Partition, has_gaps};
@@ -68,75 +68,58 @@ impl Fetcher {
             let log_start = data.log_start_offset;
             let code =
                 ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            let diverging = Some(&data.diverging_epoch).filter(|d| d.epoch >= 0);
-            match code {
-                ErrorCode::None
-                | ErrorCode::OffsetMovedToTieredStorage
-                | ErrorCode::OffsetOutOfRange
-                    if requested.partition.is_offline() =>
-                {
-                    requested.partition.note_serving_leader();
+            let Some(target) = target_of(code, &data) else {
+                // If the leader epoch changed since the request was sent, the error is obsolete.
+                if requested.partition.role().leader_epoch == requested.leader_epoch {
+                    self.back_off(&requested, &code.to_string());
                 }
-                ErrorCode::None
-                    if pauses_for_hang(&self.parts, &self.tasks, &requested.partition) =>
-                {
-                    self.back_off(&requested, "the replica's disk hangs");
-                }
-                ErrorCode::None => {
-                    if let Some(diverging) = diverging {
-                        let epoch = LeaderEpoch(diverging.epoch);
-                        self.resync(
-                            requested,
-                            Mismatch::Diverging(epoch, diverging.end_offset),
-                            log_start,
-                        );
-                        continue;
+                continue;
+            };
+            if requested.partition.is_offline() {
+                requested.partition.note_serving_leader();
+                continue;
+            }
+            if code == ErrorCode::None
+                && pauses_for_hang(&self.parts, &self.tasks, &requested.partition)
+            {
+                self.back_off(&requested, "the replica's disk hangs");
+                continue;
+            }
+            let log_end_offset = requested.partition.view().log_end_offset;
+            if let Some(mismatch) = Mismatch::of(target, log_end_offset, log_start) {
+                self.resync(requested, mismatch, log_start);
+                continue;
+            }
+            let deadline = checks_end.max(tokio::time::Instant::now() + MAX_DISK_WAIT);
+            let check = transaction_without_marker(&requested.partition, &data);
+            let Ok(unfinished) = tokio::time::timeout_at(deadline, check).await else {
+                self.back_off(&requested, "the replica waits for its disk");
+                continue;
+            };
+            if let Some(first_offset) = unfinished {
+                self.copy_again(requested, first_offset, log_start);
+                continue;
+            }
+            let counter = &self.parts.node.metrics.replication_bytes_in;
+            counter.fetch_add(bytes as u64, Ordering::Relaxed);
+            if bytes > 0
+                && let Some(throttle) = throttle_of(&self.parts, &requested.partition)
+            {
+                throttle.spend(bytes);
+            }
+            let records = data.records.as_deref().unwrap_or_default();
+            let epochs = self.leader_epochs_for(&requested, records, connection);
+            match epochs.await {
+                Ok(leader_epochs) => {
+                    let has_new_gaps = note_gaps(&requested.partition, &data);
+                    let mut append = PendingAppend::of(requested, data, leader_epochs);
+                    if let Some(append) = append.as_mut().filter(|_| has_new_gaps) {
+                        // After a kill, the gaps must still be known.
+                        append.after_checkpoint(self.parts.partitions.clone());
                     }
-                    let deadline = checks_end.max(tokio::time::Instant::now() + MAX_DISK_WAIT);
-                    let check = transaction_without_marker(&requested.partition, &data);
-                    let Ok(unfinished) = tokio::time::timeout_at(deadline, check).await else {
-                        self.back_off(&requested, "the replica waits for its disk");
-                        continue;
-                    };
-                    if let Some(first_offset) = unfinished {
-                        self.copy_again(requested, first_offset, log_start);
-                    } else {
-                        let counter = &self.parts.node.metrics.replication_bytes_in;
-                        counter.fetch_add(bytes as u64, Ordering::Relaxed);
-                        if bytes > 0
-                            && let Some(throttle) = throttle_of(&self.parts, &requested.partition)
-                        {
-                            throttle.spend(bytes);
-                        }
-                        let records = data.records.as_deref().unwrap_or_default();
-                        match self
-                            .leader_epochs_for(&requested, records, connection)
-                            .await
-                        {
-                            Ok(leader_epochs) => {
-                                let has_new_gaps = note_gaps(&requested.partition, &data);
-                                let mut append = PendingAppend::of(requested, data, leader_epochs);
-                                if let Some(append) = append.as_mut().filter(|_| has_new_gaps) {
-                                    // After a kill, the gaps must still be known.
-                                    append.after_checkpoint(self.parts.partitions.clone());
-                                }
-                                appends.extend(append);
-                            }
-                            Err(error) => self.report_follow_error(&requested, &error),
-                        }
-                    }
+                    appends.extend(append);
                 }
-                ErrorCode::OffsetOutOfRange
-                    if requested.partition.view().log_end_offset >= log_start =>
-                {
-                    self.resync(requested, Mismatch::Ahead, log_start);
-                }
-                ErrorCode::OffsetMovedToTieredStorage | ErrorCode::OffsetOutOfRange => {
-                    self.resync(requested, Mismatch::Behind, log_start);
-                }
-                // The leader epoch changed since the request was sent; ignore the error.
-                _ if requested.partition.role().leader_epoch != requested.leader_epoch => {}
-                code => self.back_off(&requested, &code.to_string()),
+                Err(error) => self.report_follow_error(&requested, &error),
             }
         }
         self.append_all(appends, response_bytes).await;
@@ -207,4 +190,19 @@ fn note_gaps(partition: &Partition, data: &PartitionData) -> bool {
     let is_new = has_gaps(records, partition.view().log_end_offset) && partition.gaps.open();
     partition.gaps.leader_has(data.high_watermark);
     is_new
+}
+
+/// `None` for an error that says nothing about the fetch offset.
+fn target_of(code: ErrorCode, data: &PartitionData) -> Option<FetchTarget> {
+    let diverging = &data.diverging_epoch;
+    match code {
+        ErrorCode::None if diverging.epoch >= 0 => Some(FetchTarget::Diverging(
+            LeaderEpoch(diverging.epoch),
+            diverging.end_offset,
+        )),
+        ErrorCode::None => Some(FetchTarget::Local),
+        ErrorCode::OffsetMovedToTieredStorage => Some(FetchTarget::Remote),
+        ErrorCode::OffsetOutOfRange => Some(FetchTarget::OutOfRange),
+        _ => None,
+    }
 }

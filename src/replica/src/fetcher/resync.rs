@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::{Decodable, Encodable};
 use parking_lot::Mutex;
-use strandline_types::{BrokerId, LeaderEpoch, Offset};
+use strandline_replication::fetch::{Mismatch, TruncationPoint};
+use strandline_types::{BrokerId, Offset};
 use strandline_wire::ApiKey;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,7 @@ use super::FetcherParts;
 use super::error::FollowError;
 use super::leader_epochs::{EPOCH_END_API, epoch_end_in, epoch_end_request};
 use super::response::RequestedPartition;
-use super::truncation::{Truncated, TruncationPoint};
+use super::truncation::Truncated;
 use crate::partition::Partition;
 
 /// Requests in flight to the leader, each on its own connection.
@@ -26,18 +27,6 @@ const MAX_REQUESTS: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Replicas of one leader that read their state from one store at the same time.
 const MAX_REMOTE_READS: usize = 16;
-
-/// The way in which a fetch response does not fit the log.
-#[derive(Clone, Copy)]
-pub(super) enum Mismatch {
-    /// The logs diverge in this epoch, which ends at this offset in the leader's log.
-    Diverging(LeaderEpoch, Offset),
-    /// The leader was elected uncleanly on an empty disk, so no epoch shows the divergence. Kafka
-    /// truncates to the leader's log end offset too.
-    Ahead,
-    /// The records that this log needs next are deleted, compacted away or remote.
-    Behind,
-}
 
 /// Shared by the tasks of one fetcher.
 pub(super) struct Resynchroniser {

@@ -2,7 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use strandline_types::{LeaderEpoch, Offset, TopicIdPartition};
+use strandline_replication::fetch::FetchPosition;
+use strandline_types::TopicIdPartition;
 
 /// The state of this fetch session, as the leader knows it.
 #[derive(Default)]
@@ -10,26 +11,17 @@ pub(super) struct Session {
     pub id: i32,
     /// 0 begins a session.
     pub epoch: i32,
-    pub sent: HashMap<TopicIdPartition, Position>,
+    pub sent: HashMap<TopicIdPartition, FetchPosition>,
     /// Partitions whose positions may have changed since.
     pub changed: HashSet<TopicIdPartition>,
     /// All positions may have changed.
     pub all_changed: bool,
 }
 
-/// A replica's fetch offset, with the other fields of its partition in a fetch request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub leader_epoch: LeaderEpoch,
-    pub offset: Offset,
-    pub last_epoch: Option<LeaderEpoch>,
-    pub log_start: Offset,
-}
-
 /// The changes that one request sends to the leader.
 #[derive(Default)]
 pub(super) struct SessionUpdate {
-    pub positions: Vec<(TopicIdPartition, Position)>,
+    pub positions: Vec<(TopicIdPartition, FetchPosition)>,
     pub forgotten: Vec<TopicIdPartition>,
 }
 

@@ -11,14 +11,14 @@ use tokio::sync::Notify;
 
 use super::{LogDirMonitor, SlowReplicas};
 use crate::partition::{
-    Partition, ReplicaHealth, ReplicaReport, hung_replica_resigns, may_return, metadata_disk,
-    report_for,
+    LastVisit, Partition, ReplicaHealth, ReplicaReport, hung_replica_resigns, may_return,
+    metadata_disk, report_for,
 };
 
 const REPLICAS_PER_COMMAND: usize = 10_000;
 /// The pause after a report that the controller has not committed.
 const RETRY: Duration = Duration::from_millis(100);
-/// Between two comparisons with the metadata, if no change is known.
+/// Between two comparisons with the metadata, unless a disk has changed its state.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The same while a disk is slow, because the report then depends on other replicas.
 const SLOW_DISK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,16 +26,27 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl LogDirMonitor {
     pub(super) async fn report_replicas(&self, changed: &Notify) {
+        let mut last_report = LastVisit::default();
         loop {
-            let interval = match self.partitions.log_dirs.health.disks.worst() {
-                DiskState::Healthy => INTERVAL,
-                DiskState::Slow | DiskState::Hung => SLOW_DISK_INTERVAL,
+            let is_healthy = self.partitions.log_dirs.health.disks.worst() == DiskState::Healthy
+                && metadata_disk(&self.node) == DiskState::Healthy;
+            let interval = if is_healthy {
+                INTERVAL
+            } else {
+                SLOW_DISK_INTERVAL
             };
-            let _ = tokio::time::timeout(interval, changed.notified()).await;
+            let has_changed = tokio::time::timeout(interval, changed.notified())
+                .await
+                .is_ok();
+            let changes = self.partitions.changes();
+            if is_healthy && !has_changed && last_report.is_current(changes) {
+                continue;
+            }
             // The controller acts for a broker whose metadata log hangs.
             while metadata_disk(&self.node) != DiskState::Hung && !self.report().await {
                 tokio::time::sleep(RETRY).await;
             }
+            last_report.note(changes);
         }
     }
 

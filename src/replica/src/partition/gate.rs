@@ -1,7 +1,5 @@
-//! The gate that every append of a leader passes on its way to a mailbox, markers and the records
-//! of coordinators included. A restore point closes it for an instant; a restore closes it
-//! permanently, in the old cluster and for the old cluster's producers (ADR 67). A mirror admits
-//! only its link.
+//! The gate that every append of a leader passes (`admission.rs`). A restore point closes it for an
+//! instant, and reads the logs of all leaders meanwhile (ADR 67).
 
 use std::sync::Arc;
 
@@ -13,11 +11,9 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::link::LinkImage;
 use strandline_metadata::recovery::{RecoveryState, RestoreState};
 use strandline_types::LeaderEpoch;
-use strandline_wire::ErrorCode;
-use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, oneshot};
 
-use super::handle::{Partition, PartitionError};
+use super::handle::Partition;
 use super::message::Message;
 use super::owned::OwnedPartition;
 use super::table::PartitionManager;
@@ -46,60 +42,18 @@ pub struct LeaderLog {
 }
 
 impl AppendGate {
-    fn check(&self, batches: &[ValidatedBatch]) -> Result<(), PartitionError> {
-        let recovery = self.recovery.load();
-        if let Some(cluster) = &recovery.superseded_by {
-            // Clients retry this error, so their records can still reach the restored cluster.
-            return Err(PartitionError::Refused {
-                code: ErrorCode::NotEnoughReplicas,
-                message: format!(
-                    "this cluster is fenced: cluster {cluster} has its bucket prefix; `strandline tier restore CONFIG --undo` reverses a mistaken restore"
-                ),
-            });
-        }
-        let lost = lost_producers(recovery.restore);
-        if batches.iter().any(|batch| lost.wrote(&batch.header)) {
-            return Err(PartitionError::Refused {
-                code: ErrorCode::InvalidProducerEpoch,
-                message: "the producer is fenced: the cluster was restored".into(),
-            });
-        }
-        Ok(())
+    pub async fn enter(&self) -> RwLockReadGuard<'_, ()> {
+        self.lock.read().await
     }
 }
 
-fn lost_producers(restore: Option<RestoreState>) -> LostProducers {
+pub(super) fn lost_producers(restore: Option<RestoreState>) -> LostProducers {
     LostProducers {
         first_own_id: restore.map_or(0, |restore| restore.first_producer_id),
     }
 }
 
 impl Partition {
-    /// Each change that a restore point must see happens while the result is held.
-    pub async fn enter_gate(
-        &self,
-        batches: &[ValidatedBatch],
-    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
-        self.reject_if_mirror()?;
-        self.pass_gate(batches).await
-    }
-
-    pub(super) async fn pass_gate(
-        &self,
-        batches: &[ValidatedBatch],
-    ) -> Result<RwLockReadGuard<'_, ()>, PartitionError> {
-        let gate = &self.gate;
-        gate.check(batches)?;
-        loop {
-            let entered = gate.lock.read().await;
-            if self.idleness.admit() {
-                return Ok(entered);
-            }
-            drop(entered);
-            Box::pin(self.activate()).await?;
-        }
-    }
-
     /// The restore from which the cluster came.
     pub fn restore(&self) -> Option<RestoreState> {
         self.gate.recovery.load().restore

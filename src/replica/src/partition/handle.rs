@@ -10,6 +10,7 @@ use strandline_coordinator::Producer;
 use strandline_log::{AppendError, AppendInfo, EpochCheckpoint, LogError, LogView};
 use strandline_metadata::config::TopicConfig;
 use strandline_replication::end_is_known;
+use strandline_replication::fetch::LogRange;
 use strandline_types::{
     BrokerEpoch, BrokerId, EpochStart, LeaderEpoch, MonotonicMs, Offset, TopicId, TopicIdPartition,
     TopicPartition,
@@ -19,6 +20,7 @@ use strandline_wire::batch::BatchHeader;
 use thiserror::Error;
 
 use super::cleaned::{CleanedOffsets, CleaningScope};
+use super::deadlines::Deadlines;
 use super::gaps::Gaps;
 use super::gate::AppendGate;
 use super::health::Health;
@@ -151,6 +153,7 @@ pub struct Partition {
     pub(super) taking_over: AtomicBool,
     pub(super) mailbox: Mailbox,
     pub(super) gate: Arc<AppendGate>,
+    pub(super) deadlines: Arc<Deadlines>,
     /// Of all log directories.
     pub(super) health: Arc<Health>,
     /// Fetches that wait for new records or a new high watermark.
@@ -213,6 +216,7 @@ impl Partition {
             taking_over: AtomicBool::new(false),
             mailbox: shards.new_mailbox(),
             gate: shards.gate_of(key),
+            deadlines: shards.deadlines.clone(),
             health,
             watchers: Watchers::default(),
             refusals: RejectedBatches::default(),
@@ -349,8 +353,10 @@ impl Partition {
     /// A reader's view may be older than a move or a removal of the directory, so only the owner
     /// can tell that a file is missing.
     pub fn report(&self, error: &LogError) -> bool {
-        self.misses_file
-            .fetch_or(error.is_not_found(), Ordering::AcqRel);
+        if error.is_not_found() {
+            self.misses_file.store(true, Ordering::Release);
+            self.deadlines.schedule_now(self.key);
+        }
         match error {
             LogError::Corrupt { path, .. } => self.report_corrupt(path),
             LogError::Io { path, source } if source.kind() == std::io::ErrorKind::UnexpectedEof => {
@@ -514,5 +520,14 @@ impl Partition {
         }
         self.mailbox
             .deliver_records(Message::ReplicaFetched(fetch), 0);
+    }
+}
+
+#[doc(hidden)]
+pub fn log_range(view: &LogView) -> LogRange {
+    LogRange {
+        log_start_offset: view.log_start_offset,
+        local_log_start_offset: view.local_log_start_offset,
+        log_end_offset: view.log_end_offset,
     }
 }

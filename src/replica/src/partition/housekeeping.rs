@@ -1,16 +1,17 @@
-//! The periodic check of a replica, once a second: shrinks the ISR, detects an isolated leader, and
-//! rolls overdue segments.
+//! The check of a replica: runs the timer of its state machine, and rolls an overdue segment. A
+//! replica is checked within a second of a message, and else at its next deadline (`deadlines.rs`).
 
 use std::sync::atomic::Ordering;
 
 use strandline_log::PartitionLog;
+use strandline_node::runtime::clock::monotonic;
 use strandline_replication::LeaderState;
-use strandline_replication::machine::Event;
-use strandline_types::Now;
+use strandline_replication::machine::{Event, FollowerPoll, Timeouts};
+use strandline_types::{MonotonicMs, Now};
 
 use super::owned::OwnedPartition;
 
-/// The inputs of one periodic check of all replicas.
+/// The inputs of a check.
 #[derive(Clone, Copy, Debug)]
 pub struct PeriodicCheck {
     pub now: Now,
@@ -23,7 +24,60 @@ pub struct PeriodicCheck {
     pub has_level_3: bool,
 }
 
+/// The deadlines of all replicas hold only while these inputs of a check stay the same.
+pub(super) type CheckInputs = (i64, Option<i64>, bool);
+
+impl PeriodicCheck {
+    pub(super) fn inputs(&self) -> CheckInputs {
+        (self.max_lag_ms, self.cut_off_ms, self.has_level_3)
+    }
+
+    fn timeouts(&self) -> Timeouts {
+        Timeouts {
+            max_lag_ms: self.max_lag_ms,
+            max_silence_ms: self.cut_off_ms,
+        }
+    }
+}
+
 impl OwnedPartition {
+    /// Precedes each message that may change the replica.
+    pub(super) fn wake(&mut self) {
+        if std::mem::take(&mut self.is_idle) {
+            // After an append, these followers would no longer count as caught up.
+            self.note_polls();
+            self.handle.deadlines.schedule_now(self.handle.key());
+        }
+    }
+
+    /// Does the work that is due, and leaves the replica idle until its next deadline.
+    pub(super) fn check(&mut self, check: &PeriodicCheck) {
+        let has_changed = self.run_check(check);
+        if has_changed {
+            self.after_change();
+        }
+        if has_changed || !self.is_idle {
+            self.handle.deadlines.note_change();
+        }
+        self.is_idle = true;
+        if self.handle.is_offline() {
+            return;
+        }
+        // A change can make more work due, as a roll does for the checksums.
+        if has_changed || self.probation.is_some() {
+            self.handle.deadlines.schedule_now(self.handle.key());
+        } else if let Some(deadline) = self.next_deadline(check) {
+            self.handle.deadlines.schedule(self.handle.key(), deadline);
+        }
+    }
+
+    fn next_deadline(&mut self, check: &PeriodicCheck) -> Option<MonotonicMs> {
+        let log = self.log_state();
+        let timer = self.machine.deadline(check.timeouts(), &log, monotonic());
+        let roll = self.log.roll_deadline(check.now);
+        timer.into_iter().chain(roll).min()
+    }
+
     pub(super) fn check_may_flush(&mut self, check: &PeriodicCheck) -> bool {
         !self.handle.is_offline()
             && (self.handle.misses_file.load(Ordering::Acquire)
@@ -31,8 +85,8 @@ impl OwnedPartition {
                 || self.log.is_roll_overdue(check.now))
     }
 
-    /// Does the work that is due. Returns whether [`OwnedPartition::after_change`] must follow.
-    pub(super) fn run_check(&mut self, check: &PeriodicCheck) -> bool {
+    /// Returns whether [`OwnedPartition::after_change`] must follow.
+    fn run_check(&mut self, check: &PeriodicCheck) -> bool {
         if self.handle.is_offline() {
             return false;
         }
@@ -43,10 +97,9 @@ impl OwnedPartition {
             self.checkpoint_transaction_indexes();
         }
         let changed = self.review_probation(check);
-        self.check_followers(check);
-        let may_flush = self.log.flushed_offset() < self.log.log_end_offset()
-            && self.log.config.flush_ms < i64::MAX;
-        changed | may_flush | self.roll_if_overdue(check.now)
+        self.note_polls();
+        self.step(Event::Timer(check.timeouts()));
+        changed | self.roll_if_overdue(check.now)
     }
 
     pub(super) fn checkpoint_transaction_indexes(&mut self) {
@@ -56,7 +109,7 @@ impl OwnedPartition {
         }
     }
 
-    fn check_followers(&mut self, check: &PeriodicCheck) {
+    fn note_polls(&mut self) {
         if !self
             .machine
             .leader()
@@ -64,22 +117,13 @@ impl OwnedPartition {
         {
             return;
         }
-        for follower in self.handle.waiting_followers() {
-            self.step(Event::FollowerPolled(
-                follower.id,
-                follower.broker_epoch,
-                follower.at,
-            ));
-        }
-        self.step(Event::CheckIsr {
-            max_lag_ms: check.max_lag_ms,
+        let waiting = self.handle.waiting_followers().into_iter();
+        let polls = waiting.map(|follower| FollowerPoll {
+            follower: follower.id,
+            broker_epoch: follower.broker_epoch,
+            at: follower.at,
         });
-        let is_isolated = check
-            .cut_off_ms
-            .is_some_and(|silence_ms| !self.hears_from_followers(silence_ms));
-        if is_isolated != self.machine.serving_leader().is_none() {
-            self.set_isolated(is_isolated);
-        }
+        self.step(Event::FollowersPolled(polls.collect()));
     }
 
     fn roll_if_overdue(&mut self, now: Now) -> bool {

@@ -179,19 +179,4 @@ impl OwnedPartition {
     pub fn configuration_changed(&mut self) {
         self.min_insync_replicas = self.handle.min_insync_replicas();
     }
-
-    /// Whether every in-sync follower has fetched within `max_silence_ms`; then no other broker can
-    /// be leading.
-    pub fn hears_from_followers(&self, max_silence_ms: i64) -> bool {
-        self.machine
-            .leader()
-            .is_none_or(|state| state.hears_from_followers(monotonic(), max_silence_ms))
-    }
-
-    /// Stops or resumes serving without waiting for the metadata, because another broker may lead
-    /// by now.
-    pub(crate) fn set_isolated(&mut self, is_isolated: bool) {
-        self.step(Event::Isolated(is_isolated));
-        self.after_change();
-    }
 }

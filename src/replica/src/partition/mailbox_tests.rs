@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::leadership::{Assignment, leadership_of};
 use super::mailbox::CAPACITY;
+use super::message::Message;
 use super::table_tests::{Node, create};
 use super::updates::Update;
 use super::{Acks, Partition, PeriodicCheck, ReplicaFetch};
@@ -147,5 +148,45 @@ async fn a_late_epoch_of_the_same_leader_keeps_the_order_of_appends() {
         );
     }
     assert!(partition.is_leader());
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_replica_is_checked_only_at_its_deadline() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    node.append("first").await;
+    let shards = &node.manager.shards;
+    let check_after = |ms| {
+        let mut now = now();
+        now.monotonic = now.monotonic.plus_ms(ms);
+        PeriodicCheck {
+            now,
+            max_lag_ms: 30_000,
+            cut_off_ms: None,
+            has_level_3: true,
+        }
+    };
+    let settle = async || {
+        // This message does not wake the replica.
+        let (reply, log) = oneshot::channel();
+        partition.mailbox.deliver(Message::LeaderLog(reply));
+        log.await.unwrap().unwrap().view
+    };
+    shards.begin_check(check_after(0)).await;
+    settle().await;
+    let changes = node.manager.changes();
+    let segment_ms = partition.config().segment_ms;
+    assert!(shards.take_due(&check_after(segment_ms / 2)).is_empty());
+    assert_eq!(node.manager.changes(), changes);
+
+    node.append("second").await;
+    shards.begin_check(check_after(0)).await;
+    assert_eq!(settle().await.segments.len(), 1);
+    assert!(node.manager.changes() > changes);
+
+    shards.begin_check(check_after(segment_ms + 1)).await;
+    assert_eq!(settle().await.segments.len(), 2);
     node.manager.shutdown().await;
 }

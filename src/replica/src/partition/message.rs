@@ -137,6 +137,9 @@ impl OwnedPartition {
     /// Handles a message. Returns the replica, unless the message has closed it.
     pub(super) fn receive(mut self: Box<Self>, message: Message) -> Option<Box<Self>> {
         let _span = self.span.clone().entered();
+        if !matches!(message, Message::PeriodicCheck(_) | Message::LeaderLog(_)) {
+            self.wake();
+        }
         match message {
             Message::Append {
                 leader_epoch: Some(epoch),
@@ -159,11 +162,7 @@ impl OwnedPartition {
                 self.step(Event::AlterPartitionRejected(epoch));
             }
             Message::AlterPartitionLost(epoch) => self.step(Event::AlterPartitionLost(epoch)),
-            Message::PeriodicCheck(check) => {
-                if self.run_check(&check) {
-                    self.after_change();
-                }
-            }
+            Message::PeriodicCheck(check) => self.check(&check),
             Message::LeaderLog(reply) => drop(reply.send(self.leader_log())),
             Message::Offline => self.go_offline(),
             Message::Remove(reply) => {

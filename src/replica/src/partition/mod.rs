@@ -1,6 +1,7 @@
 //! Partitions at run time: the owners of logs, the flushers, and the views that the rest of the
 //! broker reads.
 
+mod admission;
 mod append;
 mod append_group;
 mod by_name;
@@ -9,6 +10,7 @@ mod cleaned;
 mod closing;
 mod commit_queue;
 mod corrupt;
+mod deadlines;
 mod directories;
 mod directory_jobs;
 mod disk_states;
@@ -61,9 +63,12 @@ mod reassignment_tests;
 mod table_tests;
 
 pub use cleaned::CleaningScope;
+pub(crate) use deadlines::LastVisit;
 pub(crate) use disk_states::metadata_disk;
 pub use gaps::{Wait, has_gaps};
 pub use gate::{AppendPause, LeaderLog};
+#[doc(hidden)]
+pub use handle::log_range;
 pub use handle::{
     Acks, AppendReply, FetchedRecords, Partition, PartitionError, ReplicaFetch, Role,
 };

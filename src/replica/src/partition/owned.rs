@@ -29,7 +29,7 @@ pub struct OwnedPartition {
     pub(super) end_at_expiry: Offset,
     pub handle: Arc<Partition>,
     pub(super) node_id: BrokerId,
-    pub(super) machine: ReplicaMachine<Waiter>,
+    pub(crate) machine: ReplicaMachine<Waiter>,
     pub(super) min_insync_replicas: usize,
     /// When this broker began to lead.
     pub(super) led_since: Instant,
@@ -37,6 +37,8 @@ pub struct OwnedPartition {
     /// [`OwnedPartition::take_over`].
     pub(super) takeover: Option<Leadership>,
     pub(super) probation: Option<Probation>,
+    /// The replica has had no message since its last check.
+    pub(super) is_idle: bool,
     /// Each partition has at most one AlterPartition request in flight.
     pub(super) isr_requests: mpsc::UnboundedSender<IsrRequest>,
     pub(super) flusher: FlushQueue,
@@ -75,6 +77,7 @@ impl OwnedPartition {
             led_since: Instant::now(),
             takeover: None,
             probation: None,
+            is_idle: true,
             isr_requests,
             flusher,
             shard,

@@ -1,12 +1,10 @@
 //! The requests that the rest of the broker sends to a replica's mailbox: appends and tasks.
 
-use strandline_replication::machine::Rejection;
 use strandline_types::LeaderEpoch;
 use strandline_wire::batch::ValidatedBatch;
 use tokio::sync::oneshot;
 
 use super::append_group::{AppendGroup, AppendRequest};
-use super::effects::error_of;
 use super::handle::{Acks, AppendReply, FetchedRecords, Partition, PartitionError};
 use super::message::{Message, Task};
 use super::owned::OwnedPartition;
@@ -64,12 +62,7 @@ impl Partition {
         batches: Vec<ValidatedBatch>,
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
-        if self.is_offline() {
-            return Err(error_of(Rejection::Offline));
-        }
-        // The gate is shared, so an append must not wait inside it for this replica.
-        let permit = self.mailbox.reserve().await?;
-        let _gate = self.enter_gate(&batches).await?;
+        let admission = self.admit(&batches).await?;
         let (reply, receiver) = oneshot::channel();
         let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
         let requests = vec![AppendRequest {
@@ -82,8 +75,9 @@ impl Partition {
             leader_epoch,
             appends: AppendGroup { batches, requests },
         };
-        permit.forget();
+        admission.mailbox_place.forget();
         self.mailbox.deliver_records(message, bytes);
+        drop(admission.gate);
         Ok(receiver)
     }
 

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::deadlines::Deadlines;
 use super::gate::AppendGate;
 use super::handle::Partition;
-use super::housekeeping::PeriodicCheck;
+use super::housekeeping::{CheckInputs, PeriodicCheck};
 use super::mailbox::{InlineWorkers, Mailbox, take_disk_turn, take_turn};
 use super::message::Message;
 use super::owned::OwnedPartition;
@@ -36,6 +37,9 @@ pub struct ShardPool {
     /// There are several, so that not all appends contend for one lock.
     pub(super) gates: Vec<Arc<AppendGate>>,
     inline_workers: Arc<InlineWorkers>,
+    pub(super) deadlines: Arc<Deadlines>,
+    /// The inputs of the last check.
+    checked_with: Mutex<Option<CheckInputs>>,
     /// By [`Partition::key`]. `None` after the stop.
     open: Mutex<Option<BTreeMap<u64, Arc<Partition>>>>,
 }
@@ -54,6 +58,8 @@ impl ShardPool {
             shards,
             gates: (0..size.max).map(|_| Arc::default()).collect(),
             inline_workers: Arc::default(),
+            deadlines: Arc::default(),
+            checked_with: Mutex::default(),
             open: Mutex::new(Some(BTreeMap::new())),
         })
     }
@@ -86,6 +92,7 @@ impl ShardPool {
         let (reply, directory) = oneshot::channel();
         partition.mailbox.deliver(Message::Remove(reply));
         let directory = directory.await.ok()?;
+        self.deadlines.remove(partition.key());
         self.open.lock().as_mut()?.remove(&partition.key());
         Some(directory)
     }
@@ -98,9 +105,24 @@ impl ShardPool {
         Some(self.open.lock().as_ref()?.values().cloned().collect())
     }
 
-    /// Has every replica do its periodic work, and waits for none that is busy or needs the disk.
+    /// The replicas whose check is due. They leave the queue of deadlines.
+    pub(super) fn take_due(&self, check: &PeriodicCheck) -> Vec<Arc<Partition>> {
+        let due = self.deadlines.take_due(check.now.monotonic);
+        let inputs = Some(check.inputs());
+        if std::mem::replace(&mut *self.checked_with.lock(), inputs) != inputs {
+            return self.partitions().unwrap_or_default();
+        }
+        let open = self.open.lock();
+        let replica = |key| open.as_ref()?.get(key).cloned();
+        due.iter().filter_map(replica).collect()
+    }
+
+    /// Checks the replicas that are due, and waits for none that is busy or needs the disk.
     pub(crate) async fn begin_check(&self, check: PeriodicCheck) {
-        let partitions = self.partitions().unwrap_or_default();
+        let partitions = self.take_due(&check);
+        if partitions.is_empty() {
+            return;
+        }
         let delivery = tokio::task::spawn_blocking(move || {
             for partition in partitions {
                 partition.mailbox.deliver(Message::PeriodicCheck(check));

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::by_name::ByName;
 use super::checkpoints::{CheckpointWriter, DirectoryCheckpoints};
+use super::deadlines::LastVisit;
 use super::directories::{Claimed, Located, Unclaimed};
 use super::directory_jobs::LateJobs;
 use super::failed::FailedReplica;
@@ -38,6 +39,7 @@ use super::removal::{Disposal, Removals};
 use super::shard::ShardPool;
 use super::unsaved::{UnsavedLog, takes_restore_points};
 use super::updates::{PendingUpdates, Update};
+use crate::retention::ShortestRetention;
 
 /// The partitions that live here.
 pub type Table = ByName<Arc<Partition>>;
@@ -79,6 +81,9 @@ pub struct PartitionManager {
     pub(super) checkpoint_writers: Vec<CheckpointWriter>,
     pub(super) updates: PendingUpdates,
     pub(super) late_jobs: LateJobs,
+    /// The last periodic write of all checkpoints that has succeeded.
+    pub(crate) last_checkpoints: Mutex<LastVisit>,
+    pub(crate) shortest_retention: Mutex<ShortestRetention>,
 }
 
 impl PartitionManager {
@@ -143,6 +148,8 @@ impl PartitionManager {
                 .map(CheckpointWriter::new)
                 .collect(),
             updates: PendingUpdates::default(),
+            last_checkpoints: Mutex::default(),
+            shortest_retention: Mutex::default(),
             late_jobs: LateJobs::default(),
             checkpoints,
         })
@@ -171,6 +178,11 @@ impl PartitionManager {
 
     pub fn table(&self) -> Arc<Table> {
         self.table.load_full()
+    }
+
+    /// A counter that stays the same while the metadata and all replicas do.
+    pub(crate) fn changes(&self) -> u64 {
+        self.shards.deadlines.changes()
     }
 
     /// Index of the quorum's log up to which partitions reflect the metadata.
@@ -295,6 +307,7 @@ impl PartitionManager {
             self.takeovers.lock().insert(partition.key(), partition);
             self.takeover_began.notify_one();
         }
+        self.shards.deadlines.note_change();
         self.applied.send_replace(image.applied_index);
     }
 
@@ -410,7 +423,7 @@ impl PartitionManager {
         any
     }
 
-    /// Begins the periodic check of all replicas.
+    /// Begins the checks of the replicas that are due.
     pub(crate) async fn begin_housekeeping(&self, check: PeriodicCheck) {
         self.shards.begin_check(check).await;
     }

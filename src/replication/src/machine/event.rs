@@ -60,6 +60,23 @@ pub struct FollowerFetch {
     pub log_start_offset: Offset,
 }
 
+/// The last fetch of a follower whose fetch session has left its fetch offset unchanged.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerPoll {
+    pub follower: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub at: MonotonicMs,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// `replica.lag.time.max.ms`
+    pub max_lag_ms: i64,
+    /// `Some` while the controller is silent. A leader is then isolated if an in-sync follower has
+    /// not fetched for this long.
+    pub max_silence_ms: Option<i64>,
+}
+
 /// The offsets in a leader's fetch response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeaderOffsets {
@@ -98,9 +115,11 @@ pub enum Event<W> {
         waiter: W,
     },
     FollowerFetched(FollowerFetch),
-    /// A follower's fetch at this time has left its fetch offset unchanged.
-    FollowerPolled(BrokerId, BrokerEpoch, MonotonicMs),
-    /// The time has come to remove lagging followers from the ISR.
+    /// All followers that wait for records. Precedes a timer, and the first event after one.
+    FollowersPolled(Vec<FollowerPoll>),
+    /// Due at the machine's deadline, after a change of the timeouts, and soon after any other event.
+    Timer(Timeouts),
+    /// The part of a timer that changes the ISR.
     CheckIsr {
         max_lag_ms: i64,
     },

@@ -1,9 +1,9 @@
 //! The state machine of one replica. Pure: it takes an event, the log's offsets and the time, and
 //! returns effects.
 //!
-//! The machine has the role, the flush in flight and the waiting requests, and decides when the
-//! flushed offset and the high watermark rise. The log keeps both, because recovery and truncation
-//! lower them. The broker executes the effects on files, and the simulation in memory.
+//! The machine has the role, the flush in flight, the waiting requests and the deadlines, and
+//! decides when the flushed offset and the high watermark rise. The log keeps both, because recovery
+//! and truncation lower them. The broker executes the effects on files, and the simulation in memory.
 
 mod event;
 mod purgatory;
@@ -15,8 +15,8 @@ use strandline_types::{
 };
 
 pub use self::event::{
-    Effect, Event, Flush, FlushResult, FollowerFetch, LeaderOffsets, LogState, Rejection,
-    RequiredAcks,
+    Effect, Event, Flush, FlushResult, FollowerFetch, FollowerPoll, LeaderOffsets, LogState,
+    Rejection, RequiredAcks, Timeouts,
 };
 use self::purgatory::{Purgatory, complete_up_to};
 use crate::{LeaderState, Leadership};
@@ -131,6 +131,25 @@ impl<W> ReplicaMachine<W> {
             .retain(|(_, waiter)| still_waits(waiter));
     }
 
+    /// After a timer: the time before which another one would have no effect, unless another event
+    /// comes first. `None` if the machine only waits for events.
+    pub fn deadline(
+        &self,
+        timeouts: Timeouts,
+        log: &LogState,
+        now: MonotonicMs,
+    ) -> Option<MonotonicMs> {
+        let followers = self.replicated_leader().and_then(|state| {
+            // Polls are no events of their own, so a leader in doubt keeps looking at them.
+            if timeouts.max_silence_ms.is_some() {
+                Some(now)
+            } else {
+                state.lag_deadline(timeouts.max_lag_ms, now)
+            }
+        });
+        followers.into_iter().chain(self.flush_deadline(log)).min()
+    }
+
     #[must_use]
     pub fn handle(&mut self, event: Event<W>, log: &LogState, now: MonotonicMs) -> Vec<Effect<W>> {
         if let Role::Leader(state) = &mut self.role {
@@ -140,12 +159,7 @@ impl<W> ReplicaMachine<W> {
         match (event, &mut self.role) {
             (Event::Lead(leadership), _) => self.lead(leadership, log, now),
             (Event::Follow(epoch), _) => self.follow(epoch, log),
-            (Event::Isolated(is_isolated), _) => {
-                self.is_isolated = is_isolated;
-                if is_isolated {
-                    self.reject(Rejection::NotLeader);
-                }
-            }
+            (Event::Isolated(is_isolated), _) => self.set_isolated(is_isolated),
             (
                 Event::Appended {
                     end_offset,
@@ -164,9 +178,10 @@ impl<W> ReplicaMachine<W> {
             }
             (Event::Deleted { offset, waiter }, _) => self.purgatory.deleted.push((offset, waiter)),
             (Event::FollowerFetched(fetch), _) => self.follower_fetched(fetch, log, now),
-            (Event::FollowerPolled(id, epoch, at), Role::Leader(state)) => {
-                state.follower_waits(id, epoch, log.end_offset, at);
+            (Event::FollowersPolled(polls), Role::Leader(state)) => {
+                state.followers_polled(&polls, log.end_offset, now);
             }
+            (Event::Timer(timeouts), _) => self.timer(timeouts, log, now),
             (Event::CheckIsr { max_lag_ms }, _) => self.check_isr(max_lag_ms, now),
             (Event::AlterPartitionRejected(epoch), Role::Leader(state)) => {
                 state.alter_partition_rejected(epoch);
@@ -186,7 +201,7 @@ impl<W> ReplicaMachine<W> {
             (Event::RejectWaiters(rejection), _) => self.reject(rejection),
             // The role has changed since.
             (
-                Event::FollowerPolled(..)
+                Event::FollowersPolled(_)
                 | Event::AlterPartitionRejected(_)
                 | Event::AlterPartitionLost(_)
                 | Event::LeaderResponded(_),
@@ -198,6 +213,40 @@ impl<W> ReplicaMachine<W> {
 
     fn reject(&mut self, rejection: Rejection) {
         self.purgatory.reject(rejection, &mut self.effects);
+    }
+
+    fn replicated_leader(&self) -> Option<&LeaderState> {
+        self.leader().filter(|state| state.has_followers())
+    }
+
+    /// When `flush.ms` ends for records that no flush covers.
+    fn flush_deadline(&self, log: &LogState) -> Option<MonotonicMs> {
+        let waits = log.flushed_offset < log.end_offset && self.flush.is_none();
+        (waits && log.flush_ms < i64::MAX).then(|| self.last_flush.plus_ms(log.flush_ms))
+    }
+
+    fn timer(&mut self, timeouts: Timeouts, log: &LogState, now: MonotonicMs) {
+        let mut has_changed = self.flush_deadline(log).is_some_and(|due| due <= now);
+        if let Some(state) = self.replicated_leader() {
+            let is_isolated = timeouts
+                .max_silence_ms
+                .is_some_and(|silence_ms| !state.hears_from_followers(now, silence_ms));
+            self.check_isr(timeouts.max_lag_ms, now);
+            if is_isolated != self.is_isolated {
+                self.set_isolated(is_isolated);
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.changed(log, now);
+        }
+    }
+
+    fn set_isolated(&mut self, is_isolated: bool) {
+        self.is_isolated = is_isolated;
+        if is_isolated {
+            self.reject(Rejection::NotLeader);
+        }
     }
 
     fn lead(&mut self, leadership: Leadership, log: &LogState, now: MonotonicMs) {

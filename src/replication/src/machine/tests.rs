@@ -128,3 +128,84 @@ fn a_flush_from_before_a_truncation_is_repeated() {
         "{effects:?}"
     );
 }
+
+const FLUSHED: LogState = LogState {
+    flushed_offset: 20,
+    ..LOG
+};
+const TIMEOUTS: Timeouts = Timeouts {
+    max_lag_ms: 30_000,
+    max_silence_ms: None,
+};
+
+/// Runs an idle leader from deadline to deadline, until 10 minutes have passed. `last_poll` gives
+/// the follower's last fetch at a time, or `None` if its session lacks the partition. Returns the
+/// number of timers, and the time at which the leader shrinks the ISR.
+fn idle_leader(last_poll: impl Fn(i64) -> Option<i64>) -> (usize, Option<i64>) {
+    let machine = &mut leader(false);
+    let start = MonotonicMs::new(0);
+    let fetch = FollowerFetch {
+        follower: BrokerId(2),
+        broker_epoch: BrokerEpoch(1),
+        leader_epoch: LeaderEpoch(1),
+        fetch_offset: 20,
+        log_start_offset: 9,
+    };
+    let _ = machine.handle(Event::FollowerFetched(fetch), &FLUSHED, start);
+    let mut now = start;
+    let mut timers = 0;
+    while now.ms_since(start) < 600_000 {
+        timers += 1;
+        let poll = last_poll(now.ms_since(start)).map(|at| FollowerPoll {
+            follower: BrokerId(2),
+            broker_epoch: BrokerEpoch(1),
+            at: MonotonicMs::new(at),
+        });
+        let polls = Event::FollowersPolled(poll.into_iter().collect());
+        assert_eq!(machine.handle(polls, &FLUSHED, now), []);
+        match &machine.handle(Event::Timer(TIMEOUTS), &FLUSHED, now)[..] {
+            [] => now = machine.deadline(TIMEOUTS, &FLUSHED, now).unwrap(),
+            [Effect::AlterPartition(_)] => return (timers, Some(now.ms_since(start))),
+            other => panic!("{other:?}"),
+        }
+    }
+    (timers, None)
+}
+
+#[test]
+fn an_idle_leader_has_two_timers_in_each_lag_time() {
+    assert_eq!(idle_leader(Some), (40, None));
+}
+
+#[test]
+fn a_silent_follower_leaves_the_isr_of_an_idle_leader_after_the_lag_time() {
+    assert_eq!(idle_leader(|now| Some(now.min(100_000))).1, Some(130_001));
+}
+
+#[test]
+fn a_follower_that_drops_the_partition_has_at_least_the_lag_time() {
+    for dropped in [90_001, 100_000, 105_000] {
+        let (_, shrunk) = idle_leader(|now| (now < dropped).then_some(now));
+        let waited = shrunk.unwrap() - dropped;
+        assert!((30_000..=45_001).contains(&waited), "{waited}");
+    }
+    let reconnects = |now| (now != 105_000).then_some(now);
+    assert_eq!(idle_leader(reconnects).1, None);
+}
+
+#[test]
+fn a_follower_has_a_deadline_only_for_flush_ms() {
+    let start = MonotonicMs::new(0);
+    let machine = &mut Machine::new(BrokerId(1), false, start);
+    assert_eq!(machine.deadline(TIMEOUTS, &FLUSHED, start), None);
+    let log = LogState {
+        flush_messages: i64::MAX,
+        flush_ms: 500,
+        ..LOG
+    };
+    let due = machine.deadline(TIMEOUTS, &log, start).unwrap();
+    assert_eq!(due, MonotonicMs::new(500));
+    let mut timer = |now| machine.handle(Event::Timer(TIMEOUTS), &log, now);
+    assert_eq!(timer(due.plus_ms(-1)), []);
+    assert!(matches!(timer(due)[0], Effect::Flush(_)));
+}
