@@ -14,7 +14,8 @@
 //! * [`limits`]: each bound of `limits.tsv` names a test that exists.
 //! * [`links`]: the links of the documents lead somewhere.
 //! * [`prose`]: a sentence of a comment or a document names its subject.
-//! * [`vocabulary`]: messages use Kafka's terms.
+//! * [`vocabulary`]: messages, identifiers and comments use Kafka's terms.
+//! * [`string_errors`]: no crate gains an error without a type.
 //!
 //! Rules about single functions, such as the wall clock, spawns and unbounded queues, are Clippy's: see `.clippy.toml`.
 //!
@@ -51,6 +52,8 @@ mod prose;
 mod sizes;
 #[cfg(test)]
 mod source;
+#[cfg(test)]
+mod string_errors;
 #[cfg(test)]
 mod text;
 #[cfg(test)]

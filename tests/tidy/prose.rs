@@ -12,7 +12,7 @@ const WORDS: [&str; 8] = [
 ];
 
 /// The text of the comment in a line of Rust, if there is one.
-fn comment(line: &str) -> Option<&str> {
+pub fn comment(line: &str) -> Option<&str> {
     let trimmed = line.trim_start();
     if let Some(text) = trimmed.strip_prefix("//") {
         return Some(text.trim_start_matches(['/', '!']));

@@ -171,7 +171,7 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
     let Some(journal) = segment.durability.journal().map(FlushJournal) else {
         return Ok(());
     };
-    let (mut journal, id) = (journal.lock(), segment.file_id());
+    let (mut journal, id) = (journal.0.lock(), segment.file_id());
     if !journal.has_ranges(id) {
         return Ok(());
     }
@@ -191,7 +191,7 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
 /// Whether a journal has ranges of `segment` that its own file may lack.
 pub(crate) fn is_journaled(segment: &Segment) -> bool {
     let journal = segment.durability.journal().map(FlushJournal);
-    journal.is_some_and(|journal| journal.lock().has_ranges(segment.file_id()))
+    journal.is_some_and(|journal| journal.0.lock().has_ranges(segment.file_id()))
 }
 
 /// The state of a [`FlushJournal`]. The flusher shares it with owners that truncate a segment.

@@ -51,9 +51,7 @@ impl Throttle {
     }
 
     pub fn has_rate(&self) -> bool {
-        self.state
-            .lock()
-            .is_ok_and(|state| state.bytes_per_second.is_some())
+        self.state.lock().bytes_per_second.is_some()
     }
 
     /// How long to wait before anything may pass; `None`: nothing holds it up.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use strandline_metadata::{ClusterImage, PartitionImage, RemoteLogImage};
-use strandline_node::runtime::clock::monotonic;
 use strandline_replication::machine::{Event, FollowerFetch};
 use strandline_replication::{AlterPartitionRequest, Leadership, Replica};
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
