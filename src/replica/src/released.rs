@@ -17,7 +17,7 @@ pub use crate::partition::{
 };
 use crate::partition::{
     Health, LogDirs, OwnedPartition, Partition, PartitionManager, PeriodicCheck, ReplicaHealth,
-    ShardPool, report_for,
+    report_for,
 };
 use crate::retention::LocalRetention;
 use crate::timers::{Checkpoints, Housekeeping};
@@ -168,12 +168,5 @@ impl LogDirs {
         for (index, dir) in self.dirs.iter().enumerate() {
             self.health.check_directory(index, dir);
         }
-    }
-}
-
-impl ShardPool {
-    /// Checks the replicas that are due, and waits for none that is busy or needs the disk.
-    pub async fn look(&self, look: Look) {
-        self.begin_check(look).await;
     }
 }

@@ -104,7 +104,7 @@ impl DiskProbes {
             }
             let health = log_dirs.health.clone();
             let check_space = on_directory(partitions, index, move |dir| {
-                health.check_directory(index, dir)
+                health.check_directory(index, dir);
             });
             probes.space.start_after(Duration::ZERO, check_space);
             if !self.timeout.is_zero() {

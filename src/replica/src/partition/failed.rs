@@ -5,7 +5,6 @@
 //! A new replica has no log to lose. If it found no space or no file descriptor, or its log
 //! directory failed, its creation is postponed, and tried again with each image.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

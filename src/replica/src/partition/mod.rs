@@ -86,7 +86,6 @@ pub use replica_health::ReplicaReport;
 pub(crate) use replica_health::{ReplicaHealth, report_for};
 #[doc(hidden)]
 pub use replica_health::{hung_replica_resigns, may_return};
-pub(crate) use shard::ShardPool;
 pub use table::PartitionManager;
 pub use unsaved::UnsavedLogRemoval;
 pub use watch::{Interest, WaitingFollower, Watch};

@@ -3,7 +3,6 @@
 //! Crash consistency: such a log is flushed and then set aside. The next start finds it by its
 //! topic id.
 
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
