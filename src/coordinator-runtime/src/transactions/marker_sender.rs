@@ -29,7 +29,7 @@ use super::TransactionService;
 use super::coordinator::Origin;
 use super::marker_queue::{MarkerQueue, PendingMarker, Shipment};
 use super::{Destination, write_markers};
-use crate::coordinators::serving::sleep_until;
+use crate::runtime::sleep_until;
 
 /// The version in which brokers send markers to each other; the transaction's version is a tagged field.
 const VERSION: i16 = 1;

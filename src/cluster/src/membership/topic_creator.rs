@@ -15,7 +15,7 @@ use strandline_types::{OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, To
 use strandline_wire::ErrorCode;
 use uuid::Uuid;
 
-use crate::cluster::error_codes::submit_error;
+use crate::membership::error_codes::submit_error;
 
 const ONLY_CLEAN_ELECTIONS: (&str, &str) = ("unclean.leader.election.enable", "false");
 

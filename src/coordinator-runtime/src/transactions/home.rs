@@ -4,7 +4,7 @@ use strandline_node::Node;
 use strandline_types::{BrokerId, TRANSACTIONS_TOPIC};
 use strandline_wire::ErrorCode;
 
-use crate::coordinators::partition_for;
+use crate::runtime::partition_for;
 
 /// The partition of `__transaction_state` that keeps an id, and the broker that leads it.
 pub fn home(node: &Node, id: &str) -> Result<(i32, Option<BrokerId>), ErrorCode> {

@@ -14,7 +14,7 @@ use strandline_types::BrokerId;
 
 use super::voters::is_reachable;
 use super::{Balancer, BalancingError};
-use crate::cluster::min_isr_of;
+use crate::membership::min_isr_of;
 
 /// A voter that lacks more committed entries could not acknowledge the next one at once.
 const MOST_VOTER_LAG: i64 = 100;

@@ -14,7 +14,7 @@ use strandline_types::{BrokerId, MonotonicMs, OFFSETS_TOPIC, TopicIdPartition};
 
 use super::peer::{ShareRequest, ShareResponse};
 use super::{ShareService, lock};
-use crate::coordinators::partition_for;
+use crate::runtime::partition_for;
 
 /// For a claim, with the wait for its turn.
 const DEADLINE: Duration = Duration::from_secs(1);

@@ -20,8 +20,9 @@ use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite};
 use tokio::sync::mpsc;
 
-use crate::cluster::producer_ids::ProducerIds;
-use crate::coordinators::{Coordinators, Groups, LoadError, Machine, Token, Turn};
+use crate::groups::Groups;
+use crate::runtime::{Coordinators, LoadError, Machine, Token, Turn};
+use strandline_cluster::membership::producer_ids::ProducerIds;
 use strandline_remote::Tier;
 
 /// The partition of a coordinator, as long as that coordinator lives. One that loads the log anew may have the same epoch.

@@ -1,5 +1,9 @@
 //! The coordinators of groups, on partitions of `__consumer_offsets`.
 
+mod end_offsets;
+mod full;
+mod group_cluster;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +20,13 @@ use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 
-use super::GroupCluster;
-use super::machine::{LoadError, Machine, Token, Turn};
-use super::table::Coordinators;
+use crate::runtime::{Coordinators, LoadError, Machine, Token, Turn};
+
+pub use end_offsets::{end_offsets, start_offsets};
+pub use full::GroupMemoryWarning;
+#[doc(hidden)]
+pub use full::memory_pools;
+pub use group_cluster::{GroupCluster, ShareFetchConfig};
 
 /// All group coordinators of this broker.
 #[derive(Default)]
@@ -27,15 +35,7 @@ pub struct Groups {
     cluster: Arc<ArcSwap<GroupCluster>>,
 }
 
-/// Kafka's choice of the partition that keeps a group: the absolute value of Java's string hash, modulo.
-pub fn partition_for(group: &str, partitions: i32) -> i32 {
-    let hash = group
-        .encode_utf16()
-        .fold(0i32, |h, c| h.wrapping_mul(31).wrapping_add(i32::from(c)));
-    hash.checked_abs().unwrap_or(0) % partitions.max(1)
-}
-
-pub fn group_config(broker: &BrokerConfig) -> GroupConfig {
+fn group_config(broker: &BrokerConfig) -> GroupConfig {
     GroupConfig {
         min_session_timeout_ms: broker.number_of(keys::GROUP_MIN_SESSION_TIMEOUT_MS) as i32,
         max_session_timeout_ms: broker.number_of(keys::GROUP_MAX_SESSION_TIMEOUT_MS) as i32,
@@ -202,14 +202,6 @@ impl Machine for GroupCoordinator {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn groups_are_spread_as_kafka_spreads_them() {
-        // "g".hashCode() is 103; "zzzzzz".hashCode() is -685785664.
-        assert_eq!(partition_for("g", 50), 3);
-        assert_eq!(partition_for("", 50), 0);
-        assert_eq!(partition_for("zzzzzz", 1000), 664);
-    }
 
     #[test]
     fn the_longest_retention_of_offsets_does_not_overflow() {

@@ -5,7 +5,7 @@ use strandline_types::{MonotonicMs, Now};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite};
 
-use crate::coordinators::{LoadError, Machine, Turn};
+use crate::runtime::{LoadError, Machine, Turn};
 
 impl From<ShareOutcome> for Turn<ShareCoordinator> {
     fn from(ShareOutcome { replies, appends }: ShareOutcome) -> Self {

@@ -144,10 +144,10 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::coordinators::machine::Turn;
-    use crate::coordinators::pipeline::Pipeline;
-    use crate::coordinators::serving::Message;
-    use crate::coordinators::serving::tests::{Counter, write};
+    use crate::runtime::machine::Turn;
+    use crate::runtime::pipeline::Pipeline;
+    use crate::runtime::serving::Message;
+    use crate::runtime::serving::tests::{Counter, write};
 
     const OWN: BrokerId = BrokerId(1);
 

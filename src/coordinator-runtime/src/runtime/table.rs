@@ -220,7 +220,7 @@ impl<M: Machine> Coordinators<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinators::transactions::TransactionMachine;
+    use crate::transactions::TransactionMachine;
 
     #[tokio::test(start_paused = true)]
     async fn a_request_gives_up_at_a_full_mailbox_and_news_waits_while_the_coordinator_runs() {

@@ -11,7 +11,7 @@ use strandline_quorum::QuorumDescription;
 
 use super::report::{DOES_NOT_SERVE, Reports};
 use super::{Balancer, ClusterPools, Operations, voters};
-use crate::cluster::min_isr_of;
+use crate::membership::min_isr_of;
 use strandline_remote::recovery_warning;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.

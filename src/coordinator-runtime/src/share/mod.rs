@@ -44,7 +44,7 @@ pub use leader::LedShare;
 pub use peer::{ShareRequest, ShareResponse};
 pub use states::ShareStates;
 
-use super::Groups;
+use crate::groups::Groups;
 
 /// The memory of a share partition and its task, without the states of its records.
 const LED_BYTES: usize = 4 << 10;

@@ -19,8 +19,8 @@ use strandline_types::{BrokerId, SHARE_GROUPS_TOPIC, SharedLogWindow};
 use strandline_wire::ErrorCode;
 
 use super::remote::RemoteCoordinators;
-use crate::cluster::TopicCreator;
-use crate::coordinators::{Coordinators, partition_for};
+use crate::runtime::{Coordinators, partition_for};
+use strandline_cluster::membership::TopicCreator;
 
 const FIRST_BACK_OFF: Duration = Duration::from_millis(10);
 const LAST_BACK_OFF: Duration = Duration::from_millis(500);

@@ -178,7 +178,7 @@ impl<M: Machine> Serving<M> {
     }
 }
 
-pub(super) async fn sleep_until(wake: Option<Instant>) {
+pub(crate) async fn sleep_until(wake: Option<Instant>) {
     match wake {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
@@ -206,7 +206,7 @@ pub(super) mod tests {
             _: &Record,
             _: Option<i64>,
             _: Now,
-        ) -> Result<(), crate::coordinators::machine::LoadError> {
+        ) -> Result<(), crate::runtime::machine::LoadError> {
             Ok(())
         }
         fn finish_load(&mut self, _: Now) -> Turn<Self> {
@@ -248,7 +248,7 @@ pub(super) mod tests {
 
     type Answer = oneshot::Receiver<Result<usize, ErrorCode>>;
 
-    pub(in crate::coordinators) fn write(
+    pub(in crate::runtime) fn write(
         mailbox: &mpsc::Sender<Message<Counter>>,
         record: u8,
     ) -> Answer {
