@@ -13,3 +13,4 @@
 
 pub mod balancing;
 pub mod membership;
+mod released;

@@ -10,16 +10,16 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use crate::guard::{CurrentImage, LinkAccess, LinkPeer};
+use crate::connection::{Connection, Handler};
+use crate::guard::{AuthenticatedPeer, CurrentImage, PeerAccess};
 use crate::identity::{ANY_NODE, Mismatch};
-use crate::link::{Handler, Link};
 use crate::node::Node;
+use crate::pending_connections::{PendingConnection, PendingConnections};
 use crate::rpc::{Hello, Request, Response};
 use crate::runtime::spawn;
-use crate::strangers::{Arrival, Strangers};
 
 /// For TLS, SASL and the preface together.
-pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Between checks of an open connection.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection is closed after this many checks without a frame from an admitted peer. Peers send
@@ -30,33 +30,33 @@ const MAX_UNIDENTIFIED_CHECKS: u32 = 3;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The other side of a connection.
-pub(crate) struct Remote {
-    peer: Arc<dyn LinkPeer>,
+pub(crate) struct RemotePeer {
+    peer: Arc<dyn AuthenticatedPeer>,
     /// The first introduction that was admitted.
     hello: OnceLock<Hello>,
     /// `None` if this node has dialled.
-    arrival: Option<Arc<Arrival>>,
+    pending: Option<Arc<PendingConnection>>,
 }
 
-impl Remote {
-    fn accepted(peer: Arc<dyn LinkPeer>, arrival: Arc<Arrival>) -> Arc<Self> {
+impl RemotePeer {
+    fn inbound(peer: Arc<dyn AuthenticatedPeer>, pending: Arc<PendingConnection>) -> Arc<Self> {
         Arc::new(Self {
             peer,
             hello: OnceLock::new(),
-            arrival: Some(arrival),
+            pending: Some(pending),
         })
     }
 
-    pub fn dialled(peer: Arc<dyn LinkPeer>, hello: Hello) -> Self {
+    pub fn outbound(peer: Arc<dyn AuthenticatedPeer>, hello: Hello) -> Self {
         Self {
             peer,
             hello: hello.into(),
-            arrival: None,
+            pending: None,
         }
     }
 
-    fn is_dialled(&self) -> bool {
-        self.arrival.is_none()
+    fn is_outbound(&self) -> bool {
+        self.pending.is_none()
     }
 }
 
@@ -64,14 +64,14 @@ impl Node {
     /// Takes connections of other members until the process stops. `index` is below `listeners`.
     pub async fn accept(self: Arc<Self>, listener: TcpListener, index: usize, listeners: usize) {
         let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-        let mut strangers = Strangers::new(descriptors.current, listeners);
+        let mut pending_connections = PendingConnections::new(descriptors.current, listeners);
         while let Some(accepted) = self.stop.run_until_cancelled(listener.accept()).await {
             match accepted {
                 Ok((stream, address)) => {
                     self.peers.connection_accepted();
-                    let arrival = strangers.add(address.ip());
+                    let pending = pending_connections.add(address.ip());
                     self.listening
-                        .spawn(self.clone().take(stream, address, index, arrival));
+                        .spawn(self.clone().serve_inbound(stream, address, index, pending));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a quorum connection was not accepted");
@@ -81,64 +81,68 @@ impl Node {
         }
     }
 
-    async fn take(
+    async fn serve_inbound(
         self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
         index: usize,
-        arrival: Arc<Arrival>,
+        pending: Arc<PendingConnection>,
     ) {
         let _ = stream.set_nodelay(true);
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let securing = self.guard.accept(stream, index, self.current_image());
-        let securing = timeout(GREETING_TIMEOUT, securing);
-        let securing = arrival.displaced.run_until_cancelled(securing);
+        let securing = timeout(SETUP_TIMEOUT, securing);
+        let securing = pending.evicted.run_until_cancelled(securing);
         let secured = self.stop.run_until_cancelled(securing).await;
         match secured.flatten() {
             Some(Ok(Ok(secured))) => {
-                let remote = Remote::accepted(secured.peer, arrival.clone());
+                let remote = RemotePeer::inbound(secured.peer, pending.clone());
                 let (handler, refused) = (
-                    self.accepted_handler(remote.clone()),
-                    self.refused_links.clone(),
+                    self.inbound_handler(remote.clone()),
+                    self.closed_connection_log.clone(),
                 );
-                let link =
-                    Link::start_after_preface(secured.stream, Some(address), handler, refused);
+                let connection = Connection::start_after_preface(
+                    secured.stream,
+                    Some(address),
+                    handler,
+                    refused,
+                );
                 spawn(async move {
-                    let watching = self.watch(&link, &remote);
-                    if arrival
-                        .displaced
+                    let watching = self.watch(&connection, &remote);
+                    if pending
+                        .evicted
                         .run_until_cancelled(watching)
                         .await
                         .is_none()
                     {
-                        link.close();
+                        connection.close();
                     }
                     if let Some(hello) = remote.hello.get() {
-                        self.peers.ended(hello);
+                        self.peers.connection_closed(hello);
                     }
                 });
             }
             Some(Ok(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
-                self.refused_links.note(Some(address), &error);
+                self.closed_connection_log.note(Some(address), &error);
             }
             _ => {}
         }
     }
 
     /// Returns when the connection has ended; closes it if its peer falls silent or loses its access.
-    pub async fn watch(&self, link: &Link, remote: &Remote) {
+    pub async fn watch(&self, connection: &Connection, remote: &RemotePeer) {
         let (mut frames, mut silent_checks, mut unidentified_checks) = (0, 0, 0);
-        while timeout(CHECK_INTERVAL, link.closed()).await.is_err() {
+        while timeout(CHECK_INTERVAL, connection.closed()).await.is_err() {
             let hello = remote.hello.get();
-            let before = std::mem::replace(&mut frames, link.frames_received());
-            let is_heard = hello.is_some() && frames != before;
-            silent_checks = if is_heard { 0 } else { silent_checks + 1 };
+            let before = std::mem::replace(&mut frames, connection.frames_received());
+            let has_received = hello.is_some() && frames != before;
+            silent_checks = if has_received { 0 } else { silent_checks + 1 };
             let access = remote.peer.access(&self.current_image());
-            if access == LinkAccess::Expired || silent_checks >= MAX_SILENT_CHECKS {
-                return link.close();
+            if access == PeerAccess::Expired || silent_checks >= MAX_SILENT_CHECKS {
+                return connection.close();
             }
             let is_unidentified =
-                !remote.is_dialled() && hello.is_some_and(|h| self.is_unidentified(h));
+                !remote.is_outbound() && hello.is_some_and(|h| self.is_unidentified(h));
             unidentified_checks = if is_unidentified {
                 unidentified_checks + 1
             } else {
@@ -150,32 +154,37 @@ impl Node {
                 Some(hello) => self.check_cluster(hello),
                 None => Ok(()),
             };
-            let authorized = self.authorize(access, hello.filter(|_| !remote.is_dialled()));
+            let authorized = self.authorize(access, hello.filter(|_| !remote.is_outbound()));
             if let Err(reason) = same_cluster.map_err(|e| e.to_string()).and(authorized) {
-                self.refused_links.note(link.peer(), &reason);
-                return link.close();
+                self.closed_connection_log.note(connection.peer(), &reason);
+                return connection.close();
             }
         }
     }
 
-    fn accepted_handler(self: &Arc<Self>, remote: Arc<Remote>) -> Handler {
+    fn inbound_handler(self: &Arc<Self>, remote: Arc<RemotePeer>) -> Handler {
         let node = self.clone();
-        Arc::new(move |link: &Link, request: Request| {
-            let (node, link, remote) = (node.clone(), link.clone(), remote.clone());
+        Arc::new(move |connection: &Connection, request: Request| {
+            let (node, connection, remote) = (node.clone(), connection.clone(), remote.clone());
             Box::pin(async move {
                 match request {
-                    Request::Hello(hello) => node.introduce(&link, &remote, &hello),
-                    other if remote.hello.get().is_some() => node.answer(other).await,
+                    Request::Hello(hello) => node.handle_hello(&connection, &remote, &hello),
+                    other if remote.hello.get().is_some() => node.handle_request(other).await,
                     _ => Response::Refused("the peer has not introduced itself".into()),
                 }
             })
         })
     }
 
-    fn introduce(&self, link: &Link, remote: &Remote, hello: &Hello) -> Response {
+    fn handle_hello(
+        &self,
+        connection: &Connection,
+        remote: &RemotePeer,
+        hello: &Hello,
+    ) -> Response {
         let access = remote.peer.access(&self.current_image());
         if let Err(reason) = self.authorize(access, Some(hello)) {
-            self.refused_links.note(link.peer(), &reason);
+            self.closed_connection_log.note(connection.peer(), &reason);
             return Response::Unauthorized(reason);
         }
         let wanted = hello.destination.as_ref().map_or(ANY_NODE, |(id, _)| *id);
@@ -183,31 +192,32 @@ impl Node {
             self.peers.connection_misdirected();
             self.note_older_cluster(hello, &mismatch);
             if mismatch != Mismatch::Loop {
-                self.refused_links.note(link.peer(), &mismatch);
+                self.closed_connection_log
+                    .note(connection.peer(), &mismatch);
             }
             return Response::Rejected(self.hello(), mismatch.to_string());
         }
-        if let Some(reason) = self.refuses(hello) {
+        if let Some(reason) = self.rejection_reason(hello) {
             return match hello.destination {
                 Some(_) => Response::Rejected(self.hello(), reason),
                 None => Response::Refused(reason),
             };
         }
-        if let Some(arrival) = &remote.arrival {
-            arrival.note_introduced();
+        if let Some(pending) = &remote.pending {
+            pending.note_handshake();
         }
         if remote.hello.set(hello.clone()).is_ok() {
-            self.peers.accepted(hello.id, link.clone());
+            self.peers.add_inbound(hello.id, connection.clone());
         }
-        self.peers.came(hello, link);
-        // `take` may have missed the introduction of a connection that has just ended.
-        if link.is_closed() {
-            self.peers.ended(hello);
+        self.peers.record_hello(hello, connection);
+        // `serve_inbound` may have missed the introduction of a connection that has just ended.
+        if connection.is_closed() {
+            self.peers.connection_closed(hello);
         }
         Response::Hello(self.hello())
     }
 
-    fn authorize(&self, access: LinkAccess, hello: Option<&Hello>) -> Result<(), String> {
+    fn authorize(&self, access: PeerAccess, hello: Option<&Hello>) -> Result<(), String> {
         let membership = self.raft.metrics().borrow().membership_config.clone();
         let membership = membership.membership();
         let is_known = |hello: &Hello| {
@@ -223,13 +233,13 @@ impl Node {
         };
         let is_voter = |hello: &Hello| membership.voter_ids().any(|id| id == hello.id);
         match access {
-            LinkAccess::Expired => Err("the SASL session has expired".into()),
-            LinkAccess::AnyNode => Ok(()),
-            LinkAccess::KnownNode(_) if hello.is_some_and(is_known) => Ok(()),
-            LinkAccess::Voter(_) if hello.is_some_and(is_voter) => Ok(()),
-            LinkAccess::KnownNode(reason)
-            | LinkAccess::Voter(reason)
-            | LinkAccess::Denied(reason) => Err(reason),
+            PeerAccess::Expired => Err("the SASL session has expired".into()),
+            PeerAccess::AnyNode => Ok(()),
+            PeerAccess::KnownNode(_) if hello.is_some_and(is_known) => Ok(()),
+            PeerAccess::Voter(_) if hello.is_some_and(is_voter) => Ok(()),
+            PeerAccess::KnownNode(reason)
+            | PeerAccess::Voter(reason)
+            | PeerAccess::Denied(reason) => Err(reason),
         }
     }
 

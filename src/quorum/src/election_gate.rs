@@ -78,7 +78,7 @@ impl ElectionGate {
         self.wait_for(voter, now, RPC_TIMEOUT);
     }
 
-    pub fn vote_answered(&mut self, voter: NodeId) {
+    pub fn vote_response_received(&mut self, voter: NodeId) {
         self.awaited.remove(&voter);
     }
 

@@ -1,4 +1,4 @@
-//! Authentication and authorization of the quorum's connections. A [`LinkGuard`] secures each
+//! Authentication and authorization of the quorum's connections. A [`ConnectionGuard`] secures each
 //! connection and names its peer; `admission.rs` enforces the result for as long as it is open.
 
 use std::io;
@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::link::{PREFACE, wrong_preface};
+use crate::connection::{PREFACE, wrong_preface};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -22,7 +22,7 @@ pub type CurrentImage = Option<Arc<ClusterImage>>;
 
 /// The nodes that a peer may act as. Each reason is logged and sent to a peer that is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkAccess {
+pub enum PeerAccess {
     AnyNode,
     /// A member, or a configured voter that has not joined yet.
     KnownNode(String),
@@ -33,42 +33,42 @@ pub enum LinkAccess {
 }
 
 /// The authenticated side of a connection. Asked at the introduction, and then every second.
-pub trait LinkPeer: Send + Sync {
-    fn access(&self, image: &CurrentImage) -> LinkAccess;
+pub trait AuthenticatedPeer: Send + Sync {
+    fn access(&self, image: &CurrentImage) -> PeerAccess;
 }
 
 /// A connection after TLS and SASL.
-pub struct SecuredLink {
+pub struct SecuredConnection {
     pub stream: Stream,
-    pub peer: Arc<dyn LinkPeer>,
+    pub peer: Arc<dyn AuthenticatedPeer>,
     /// When the dialling side replaces the connection, because its session will expire.
     pub renew_at: Option<Instant>,
 }
 
 #[async_trait]
-pub trait LinkGuard: Send + Sync {
+pub trait ConnectionGuard: Send + Sync {
     /// Secures a connection to the controller listener with this index, and reads its [`PREFACE`].
     async fn accept(
         &self,
         stream: TcpStream,
         listener: usize,
         image: CurrentImage,
-    ) -> io::Result<SecuredLink>;
+    ) -> io::Result<SecuredConnection>;
 
     /// Secures a connection to a controller. The error kind `InvalidData` means refused credentials.
-    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredLink>;
+    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredConnection>;
 }
 
 struct Trusted;
 
-impl LinkPeer for Trusted {
-    fn access(&self, _: &CurrentImage) -> LinkAccess {
-        LinkAccess::AnyNode
+impl AuthenticatedPeer for Trusted {
+    fn access(&self, _: &CurrentImage) -> PeerAccess {
+        PeerAccess::AnyNode
     }
 }
 
-fn trusted(stream: Stream) -> SecuredLink {
-    SecuredLink {
+fn trusted(stream: Stream) -> SecuredConnection {
+    SecuredConnection {
         stream,
         peer: Arc::new(Trusted),
         renew_at: None,
@@ -77,13 +77,13 @@ fn trusted(stream: Stream) -> SecuredLink {
 
 /// Mutual TLS or nothing, checked once.
 #[async_trait]
-impl LinkGuard for LinkSecurity {
+impl ConnectionGuard for LinkSecurity {
     async fn accept(
         &self,
         stream: TcpStream,
         _: usize,
         _: CurrentImage,
-    ) -> io::Result<SecuredLink> {
+    ) -> io::Result<SecuredConnection> {
         let mut stream = LinkSecurity::accept(self, stream).await?;
         let mut preface = [0; PREFACE.len()];
         stream.read_exact(&mut preface).await?;
@@ -93,7 +93,7 @@ impl LinkGuard for LinkSecurity {
         Ok(trusted(stream))
     }
 
-    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredLink> {
+    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredConnection> {
         let connecting = LinkSecurity::connect(self, stream, host);
         Ok(trusted(timeout(HANDSHAKE_TIMEOUT, connecting).await??))
     }

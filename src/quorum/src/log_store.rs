@@ -27,8 +27,8 @@ use tokio::sync::oneshot;
 use strandline_types::{Mutant, is_mutant};
 
 use crate::election_gate::DiskActivity;
-use crate::forms::{EntryForm, LogIdForm, VoteForm};
 use crate::limits::MAX_MESSAGE_BYTES;
+use crate::raft_data::{EntryData, LogIdData, VoteData};
 use crate::state_machine::DurableSnapshot;
 use crate::storage_file::{
     decode, encode, frame, frames, head, is_torn, parse_head, read, replace,
@@ -91,7 +91,7 @@ enum WriteRequest {
 struct LogHead {
     /// Entries up to here have been purged.
     #[n(0)]
-    purged: Option<LogIdForm>,
+    purged: Option<LogIdData>,
 }
 
 pub(crate) fn head_frame(purged: Option<LogId>) -> Vec<u8> {
@@ -101,15 +101,15 @@ pub(crate) fn head_frame(purged: Option<LogId>) -> Vec<u8> {
 }
 
 pub(crate) fn vote_frame(vote: Vote) -> Vec<u8> {
-    frame(&head(&VoteForm::from(vote)))
+    frame(&head(&VoteData::from(vote)))
 }
 
 pub(crate) fn entry_frame(entry: &Entry) -> Vec<u8> {
-    frame(&encode(&EntryForm::from(entry)))
+    frame(&encode(&EntryData::from(entry)))
 }
 
 fn decode_entry(payload: &[u8]) -> io::Result<Entry> {
-    Ok(decode::<EntryForm>(payload)?.into())
+    Ok(decode::<EntryData>(payload)?.into())
 }
 
 /// The file of the entries.
@@ -127,7 +127,7 @@ impl LogStore {
         let vote_path = directory.join(VOTE);
         let vote_bytes = read(&vote_path)?;
         let vote = match frames(&vote_bytes).next() {
-            Some((payload, _)) => Some(parse_head::<VoteForm>(payload, &vote_path)?.into()),
+            Some((payload, _)) => Some(parse_head::<VoteData>(payload, &vote_path)?.into()),
             None if vote_bytes.is_empty() => None,
             None => {
                 let text = format!(
@@ -142,7 +142,7 @@ impl LogStore {
         }
         let bytes = read(&log_path)?;
         let mut found = frames(&bytes);
-        let damaged = |at: usize| {
+        let corrupt = |at: usize| {
             let text = format!(
                 "{}: the frame at byte {at} is corrupt, and the log may not be truncated there: this node may have acknowledged it. \
                  If other controllers have a quorum, set the directory aside and start again; the node joins anew",
@@ -150,7 +150,7 @@ impl LogStore {
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
-        let (header, header_end) = found.next().ok_or_else(|| damaged(0))?;
+        let (header, header_end) = found.next().ok_or_else(|| corrupt(0))?;
         let header: LogHead = parse_head(header, &log_path)?;
         let mut entries = BTreeMap::new();
         let mut end = header_end as u64;
@@ -163,7 +163,7 @@ impl LogStore {
         if end < bytes.len() as u64 {
             let is_entry = |payload: &[u8]| decode_entry(payload).is_ok();
             if !is_torn(&bytes, end as usize, is_entry) {
-                return Err(damaged(end as usize));
+                return Err(corrupt(end as usize));
             }
             tracing::warn!(path = %log_path.display(), at = end, "truncating a torn tail of the quorum's log");
             file.set_len(end)?;

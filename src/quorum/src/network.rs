@@ -25,23 +25,23 @@ use crate::types::{Member, NodeId, TypeConfig};
 /// must get a heartbeat before its election timer expires.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-pub(crate) struct LinkNetwork {
+pub(crate) struct NetworkFactory {
     pub peers: Arc<Peers>,
     pub gate: SharedGate,
 }
 
 /// The way to one member.
-pub(crate) struct ToMember {
+pub(crate) struct MemberClient {
     peers: Arc<Peers>,
     gate: SharedGate,
     target: NodeId,
 }
 
-impl RaftNetworkFactory<TypeConfig> for LinkNetwork {
-    type Network = ToMember;
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+    type Network = MemberClient;
 
-    async fn new_client(&mut self, target: NodeId, _node: &Member) -> ToMember {
-        ToMember {
+    async fn new_client(&mut self, target: NodeId, _node: &Member) -> MemberClient {
+        MemberClient {
             peers: self.peers.clone(),
             gate: self.gate.clone(),
             target,
@@ -51,22 +51,22 @@ impl RaftNetworkFactory<TypeConfig> for LinkNetwork {
 
 type Error<E> = RPCError<NodeId, Member, E>;
 
-impl ToMember {
+impl MemberClient {
     async fn call<E: std::error::Error>(
         &self,
         request: Request,
         option: &RPCOption,
     ) -> Result<Response, Error<E>> {
-        let Some(link) = self.peers.link_to(self.target) else {
+        let Some(connection) = self.peers.connection_to(self.target) else {
             let reason = io::Error::new(io::ErrorKind::NotConnected, "the member is not connected");
             return Err(RPCError::Unreachable(Unreachable::new(&reason)));
         };
         let is_vote = matches!(request, Request::Vote(_));
         let response = tokio::select! {
-            response = link.call(request, option.hard_ttl().max(RPC_TIMEOUT)) => response.ok(),
+            response = connection.call(request, option.hard_ttl().max(RPC_TIMEOUT)) => response.ok(),
             // The member has reconnected, and the old connection may be dead without a sign.
             // openraft repeats every request except a vote.
-            () = self.peers.replaced(self.target, &link), if !is_vote => None,
+            () = self.peers.replaced(self.target, &connection), if !is_vote => None,
         };
         response.ok_or_else(|| {
             let reason = io::Error::new(io::ErrorKind::TimedOut, "the member did not respond");
@@ -85,7 +85,7 @@ fn unexpected<E: std::error::Error>() -> Error<E> {
     RPCError::Network(NetworkError::new(&reason))
 }
 
-impl RaftNetwork<TypeConfig> for ToMember {
+impl RaftNetwork<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
@@ -104,7 +104,7 @@ impl RaftNetwork<TypeConfig> for ToMember {
     ) -> Result<InstallSnapshotResponse<NodeId>, Error<RaftError<NodeId, InstallSnapshotError>>>
     {
         match self.call(Request::Snapshot(rpc.into()), &option).await? {
-            Response::Snapshot(Ok(answer)) => Result::from(answer).map_err(|error| {
+            Response::Snapshot(Ok(data)) => Result::from(data).map_err(|error| {
                 let error = RaftError::APIError(error);
                 RPCError::RemoteError(RemoteError::new(self.target, error))
             }),
@@ -130,7 +130,7 @@ impl RaftNetwork<TypeConfig> for ToMember {
         if response.as_ref().is_ok_and(|r| r.last_log_id > own_log) {
             gate.longer_log_seen(self.target, Instant::now());
         } else {
-            gate.vote_answered(self.target);
+            gate.vote_response_received(self.target);
         }
         response
     }

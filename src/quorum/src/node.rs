@@ -1,5 +1,5 @@
 //! This process as a member: it says that it lives, and answers what others ask. How it reaches the controllers is in
-//! `dialling`, how it begins a quorum is in `forming`, and how it joins one is in `voters`.
+//! `connector`, how it begins a quorum is in `initialization`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard, OnceLock, PoisonError};
@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::alive::{Alive, MAX_SUSPECTS, SlowDisk};
-use crate::guard::LinkGuard;
+use crate::connection::{ClosedConnectionLog, Connection};
+use crate::guard::ConnectionGuard;
+use crate::heartbeat::{Heartbeat, MAX_SUSPECTS, SlowDisk};
 use crate::limits::{MAX_ENTRY_BYTES, too_large};
-use crate::link::{Link, RefusedLinks};
 use crate::log_store::LogStore;
 use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
@@ -32,18 +32,18 @@ use crate::timers::{STALLED_WRITE, SharedGate};
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
 /// A link whose peer leaves this unanswered is dialled anew.
-const ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader whose majority has been silent for longer does not act as leader.
-const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
+const QUORUM_ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A slower write does not extend deadlines any further.
 const MAX_FLUSH: Duration = Duration::from_secs(1);
 /// How long a new leader may take to apply the entries that earlier leaders committed.
-const TAKE_OVER: Duration = Duration::from_secs(10);
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a majority may take to write an entry before its fate counts as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a process with this `node.id` is refused.
-fn taken(node_id: i32, place: &str) -> String {
+fn duplicate_node_id(node_id: i32, place: &str) -> String {
     format!(
         "node.id: {node_id} belongs to a process that runs, {place}; stop that process, or give this one a node.id of its own"
     )
@@ -74,26 +74,26 @@ pub(crate) struct Node {
     /// Say at once how far this process has applied.
     pub announce: Notify,
     /// Decisions are made one after the other, each against the image that the one before led to.
-    pub deciding: Mutex<()>,
-    pub joining: Mutex<()>,
+    pub decision_lock: Mutex<()>,
+    pub membership_lock: Mutex<()>,
     /// Operators change one voter at a time.
-    pub changing_voter: Mutex<()>,
+    pub voter_change_lock: Mutex<()>,
     pub started_at: Instant,
     /// When an active controller answered last.
     pub last_contact: StdMutex<Option<Instant>>,
     /// The same, for one whose log did not hang.
     pub last_working_leader: watch::Sender<Option<Instant>>,
     /// The pause between two signs of life.
-    pub speaks_every: Duration,
+    pub heartbeat_interval: Duration,
     /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
     pub suspects: StdMutex<BTreeSet<i32>>,
     pub slow_disk: watch::Sender<Option<SlowDisk>>,
     /// Whether controllers let this process in.
     pub rejections: Rejections,
-    pub refused_links: Arc<RefusedLinks>,
+    pub closed_connection_log: Arc<ClosedConnectionLog>,
     /// Its log directories belong to a cluster, though its metadata is new: no quorum is founded with this process.
-    pub remembers: bool,
-    pub guard: Arc<dyn LinkGuard>,
+    pub was_member: bool,
+    pub guard: Arc<dyn ConnectionGuard>,
     /// The last index of the log at the start.
     pub recovered_index: u64,
     pub stop: CancellationToken,
@@ -104,7 +104,7 @@ pub(crate) struct Node {
 impl Node {
     /// The reason why a process stays outside: another one that lives has its `node.id`, or its release does not support the
     /// cluster's levels.
-    pub fn refuses(&self, hello: &Hello) -> Option<String> {
+    pub fn rejection_reason(&self, hello: &Hello) -> Option<String> {
         let node_id = hello.member.node_id;
         let image = self.image.borrow().clone();
         if let Some(reason) = features::mismatch(&image, &hello.member.features) {
@@ -112,16 +112,16 @@ impl Node {
         }
         if node_id == self.member.node_id && hello.incarnation != self.incarnation {
             let place = format!("the controller at {}", self.member.address);
-            return Some(taken(node_id, &place));
+            return Some(duplicate_node_id(node_id, &place));
         }
-        self.rival(node_id, hello.incarnation)
+        self.duplicate_process(node_id, hello.incarnation)
     }
 
-    fn rival(&self, node_id: i32, incarnation: Uuid) -> Option<String> {
-        let mut rivals = self.peers.rivals(node_id, incarnation).into_iter();
-        let (place, _) =
-            rivals.find(|(_, hello)| !hello.as_ref().is_some_and(|h| self.is_unidentified(h)))?;
-        Some(taken(node_id, &place))
+    fn duplicate_process(&self, node_id: i32, incarnation: Uuid) -> Option<String> {
+        let mut duplicates = self.peers.duplicates(node_id, incarnation).into_iter();
+        let (place, _) = duplicates
+            .find(|(_, hello)| !hello.as_ref().is_some_and(|h| self.is_unidentified(h)))?;
+        Some(duplicate_node_id(node_id, &place))
     }
 
     pub fn hello(&self) -> Hello {
@@ -132,22 +132,22 @@ impl Node {
             id: self.id,
             member: self.member.clone(),
             incarnation: self.incarnation,
-            initialized: self.remembers || self.log.has_history(),
+            initialized: self.was_member || self.log.has_history(),
             cluster_id: self.cluster_id(),
             destination: None,
             leader: leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
         }
     }
 
-    pub async fn answer(&self, request: Request) -> Response {
+    pub async fn handle_request(&self, request: Request) -> Response {
         match request {
             Request::Hello(_) => Response::Refused("introduced already".into()),
-            Request::Alive(mut alive) => {
-                while alive.suspects.len() > MAX_SUSPECTS {
-                    alive.suspects.pop_last();
+            Request::Heartbeat(mut heartbeat) => {
+                while heartbeat.suspects.len() > MAX_SUSPECTS {
+                    heartbeat.suspects.pop_last();
                 }
-                self.peers.heard(&alive);
-                Response::Alive {
+                self.peers.record_heartbeat(&heartbeat);
+                Response::Heartbeat {
                     leads: self.leads_with_majority(),
                     is_stalled: self
                         .log
@@ -156,10 +156,10 @@ impl Node {
                         .map(|since| since.elapsed() > STALLED_WRITE),
                 }
             }
-            Request::Append(form) => self.handle_append(form).await,
-            Request::Vote(form) => self.handle_vote(form).await,
-            Request::Snapshot(form) => self.handle_snapshot(form).await,
-            Request::Join(id, member) => Response::Join(self.admit(id, member).await),
+            Request::Append(data) => self.handle_append(data).await,
+            Request::Vote(data) => self.handle_vote(data).await,
+            Request::Snapshot(data) => self.handle_snapshot(data).await,
+            Request::Join(id, member) => Response::Join(self.add_member(id, member).await),
             Request::Submit(command) => Response::Submit(self.decide(*command).await),
             Request::ReadIndex => self.handle_read_index().await,
             Request::Describe => Response::Describe(self.describe()),
@@ -172,7 +172,7 @@ impl Node {
     }
 
     pub fn leads_with_majority(&self) -> bool {
-        let limit = QUORUM_SILENCE.saturating_add(self.commit_latency());
+        let limit = QUORUM_ACK_TIMEOUT.saturating_add(self.commit_latency());
         let metrics = self.raft.metrics().borrow().clone();
         metrics.state == ServerState::Leader
             && metrics
@@ -187,7 +187,7 @@ impl Node {
             && self
                 .last_working_leader
                 .borrow()
-                .is_some_and(|at| at.elapsed() < ALIVE_TIMEOUT)
+                .is_some_and(|at| at.elapsed() < HEARTBEAT_TIMEOUT)
     }
 
     /// The time since a leader with a majority last responded; `None` if none has since the start.
@@ -209,22 +209,22 @@ impl Node {
     ///
     /// Not cancel safe in effect: a caller that goes away may still have its records committed.
     pub async fn decide(&self, command: ControllerCommand) -> Result<Committed, SubmitFailure> {
-        self.decide_in(None, command).await
+        self.decide_in_term(None, command).await
     }
 
     /// The same, in `term` only, where one is given.
-    pub async fn decide_in(
+    pub async fn decide_in_term(
         &self,
         term: Option<u64>,
         command: ControllerCommand,
     ) -> Result<Committed, SubmitFailure> {
-        let _turn = self.deciding.lock().await;
-        let current = self.take_over().await?;
+        let _guard = self.decision_lock.lock().await;
+        let current = self.wait_until_active().await?;
         if term.is_some_and(|term| term != current) {
             return Err(SubmitFailure::NotLeader);
         }
         if let ControllerCommand::Base(Command::RegisterBroker(new, _)) = &command
-            && let Some(reason) = self.rival(new.id.0, new.incarnation)
+            && let Some(reason) = self.duplicate_process(new.id.0, new.incarnation)
         {
             return Err(SubmitFailure::Refused(Refusal::DuplicateBroker(reason)));
         }
@@ -267,14 +267,14 @@ impl Node {
         }
         Ok(Committed {
             index,
-            answer: decision.answer,
+            response: decision.answer,
         })
     }
 
     /// Whether a member limits the levels of features: voters, registered brokers, and whoever is connected.
     fn limits_levels(&self, id: NodeId, member: &Member, votes: bool) -> bool {
         let is_registered = |id| self.image.borrow().brokers.contains_key(&id);
-        votes || is_registered(BrokerId(member.node_id)) || self.peers.link_to(id).is_some()
+        votes || is_registered(BrokerId(member.node_id)) || self.peers.connection_to(id).is_some()
     }
 
     /// The processes that limit levels, this one first.
@@ -302,13 +302,13 @@ impl Node {
     }
 
     /// Waits until the entries that earlier leaders committed are applied; returns the term in which this process leads.
-    async fn take_over(&self) -> Result<u64, SubmitFailure> {
+    async fn wait_until_active(&self) -> Result<u64, SubmitFailure> {
         let mut metrics = self.raft.metrics();
         let ready = metrics.wait_for(|m| {
             let applied = m.last_applied.map(|l| l.leader_id.term);
             m.state != ServerState::Leader || applied == Some(m.current_term)
         });
-        match tokio::time::timeout(TAKE_OVER, ready).await {
+        match tokio::time::timeout(ACTIVATION_TIMEOUT, ready).await {
             Ok(Ok(m)) if m.state == ServerState::Leader => Ok(m.current_term),
             _ => Err(SubmitFailure::NotLeader),
         }
@@ -328,7 +328,7 @@ impl Node {
             } else {
                 matched.get(&id).copied().flatten().map(|l| l.index)
             };
-            let heard = self.peers.presence(id).map(|p| p.last_heard.elapsed());
+            let silence = self.peers.presence(id).map(|p| p.last_heard.elapsed());
             MemberProgress {
                 node_id: member.node_id,
                 directory_id: member.directory_id,
@@ -340,42 +340,45 @@ impl Node {
                 silent_ms: if id == self.id {
                     Some(0)
                 } else {
-                    heard.map(|h| h.as_millis() as i64)
+                    record_heartbeat.map(|h| h.as_millis() as i64)
                 },
             }
         };
-        let (mut leading, mut following) = (Vec::new(), Vec::new());
+        let (mut voter_progress, mut observer_progress) = (Vec::new(), Vec::new());
         for (id, member) in membership.nodes() {
             let to = if voters.contains(id) {
-                &mut leading
+                &mut voter_progress
             } else {
-                &mut following
+                &mut observer_progress
             };
             to.push(progress(*id, member));
         }
-        leading.sort_by_key(|m| m.node_id);
-        following.sort_by_key(|m| m.node_id);
+        voter_progress.sort_by_key(|m| m.node_id);
+        observer_progress.sort_by_key(|m| m.node_id);
         Some(QuorumDescription {
             leader: self.member.node_id,
             epoch: metrics.current_term as i32,
             high_watermark: metrics.last_applied.map_or(0, |l| l.index as i64 + 1),
-            voters: leading,
-            observers: following,
+            voters: voter_progress,
+            observers: observer_progress,
         })
     }
 
-    pub async fn say_alive(&self, peer: NodeId, link: &Link) {
+    pub async fn send_heartbeat(&self, peer: NodeId, connection: &Connection) {
         let applied_index = self.image.borrow().applied_index;
-        let alive = Alive {
+        let heartbeat = Heartbeat {
             node_id: self.member.node_id,
             incarnation: self.incarnation,
             applied_index,
             suspects: self.suspects().iter().take(MAX_SUSPECTS).copied().collect(),
-            every_ms: u32::try_from(self.speaks_every.as_millis()).unwrap_or(u32::MAX),
+            interval_ms: u32::try_from(self.heartbeat_interval.as_millis()).unwrap_or(u32::MAX),
             slow_disk: *self.slow_disk.borrow(),
         };
-        match link.call(Request::Alive(alive), ALIVE_TIMEOUT).await {
-            Ok(Response::Alive {
+        match connection
+            .call(Request::Heartbeat(heartbeat), HEARTBEAT_TIMEOUT)
+            .await
+        {
+            Ok(Response::Heartbeat {
                 leads: true,
                 is_stalled,
             }) if !self.is_outsider(peer) => {
@@ -388,10 +391,10 @@ impl Node {
             // A connection that lost packets for a while is tried again by TCP after pauses that grow; a new one is
             // there as soon as the network is.
             Err(_) => {
-                if !link.is_closed() {
-                    tracing::info!(peer = link.peer().map(tracing::field::display), limit = ?ALIVE_TIMEOUT, "a quorum connection timed out and is reopened");
+                if !connection.is_closed() {
+                    tracing::info!(peer = connection.peer().map(tracing::field::display), limit = ?HEARTBEAT_TIMEOUT, "a quorum connection timed out and is reopened");
                 }
-                link.close();
+                connection.close();
             }
         }
     }
@@ -401,15 +404,15 @@ impl Node {
     }
 
     /// Reports to every controller that this process lives, at intervals and whenever there is news.
-    pub async fn keep_alive(self: Arc<Self>) {
+    pub async fn run_heartbeats(self: Arc<Self>) {
         loop {
-            for (peer, link) in self.peers.links() {
+            for (peer, connection) in self.peers.outbound_connections() {
                 let node = self.clone();
-                spawn(async move { node.say_alive(peer, &link).await });
+                spawn(async move { node.send_heartbeat(peer, &connection).await });
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,
-                () = tokio::time::sleep(self.speaks_every) => {}
+                () = tokio::time::sleep(self.heartbeat_interval) => {}
                 () = self.announce.notified() => {}
             }
         }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use crate::alive::Alive;
-use crate::link::Link;
+use crate::connection::Connection;
+use crate::heartbeat::Heartbeat;
 use crate::presence::{Presence, Presences};
 use crate::rpc::Hello;
 use crate::types::{Member, NodeId};
@@ -23,22 +23,25 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct State {
     /// By address: the process that has answered there last, and the link to it.
-    dialled: BTreeMap<String, (Hello, Link)>,
+    outbound: BTreeMap<String, (Hello, Connection)>,
     /// By address: why the last dial has failed, if none has succeeded since.
     failures: HashMap<String, String>,
-    accepted: HashMap<NodeId, Vec<Link>>,
+    inbound: HashMap<NodeId, Vec<Connection>>,
     presences: Presences,
     /// The last introduction of each member that has dialled this process and still has a presence.
-    callers: HashMap<NodeId, Hello>,
+    inbound_hellos: HashMap<NodeId, Hello>,
     /// Accepted connections, less the introductions over them.
-    unintroduced: usize,
+    pending_handshakes: usize,
 }
 
 impl State {
     /// The open links that this process has dialled.
-    fn open(&self) -> impl Iterator<Item = (NodeId, &Link)> {
-        let dialled = self.dialled.values().map(|(hello, link)| (hello.id, link));
-        dialled.filter(|(_, link)| !link.is_closed())
+    fn open_outbound(&self) -> impl Iterator<Item = (NodeId, &Connection)> {
+        let outbound = self
+            .outbound
+            .values()
+            .map(|(hello, connection)| (hello.id, connection));
+        outbound.filter(|(_, connection)| !connection.is_closed())
     }
 }
 
@@ -54,19 +57,24 @@ impl Peers {
         self.state.lock().expect("no holder panics")
     }
 
-    pub fn link_to(&self, id: NodeId) -> Option<Link> {
+    pub fn connection_to(&self, id: NodeId) -> Option<Connection> {
         let state = self.lock();
-        let dialled = state.open().filter(|(to, _)| *to == id);
-        let accepted = state.accepted.get(&id).into_iter().flatten().rev();
-        let mut links = dialled.map(|(_, link)| link).chain(accepted);
-        links.find(|link| !link.is_closed()).cloned()
+        let outbound = state.open_outbound().filter(|(to, _)| *to == id);
+        let inbound = state.inbound.get(&id).into_iter().flatten().rev();
+        let mut connections = outbound.map(|(_, connection)| connection).chain(inbound);
+        connections
+            .find(|connection| !connection.is_closed())
+            .cloned()
     }
 
-    /// Returns when requests to a member use another connection than `link`.
-    pub async fn replaced(&self, id: NodeId, link: &Link) {
+    /// Returns when requests to a member use another connection than `connection`.
+    pub async fn replaced(&self, id: NodeId, connection: &Connection) {
         loop {
             let changed = self.changed.notified();
-            if self.link_to(id).is_some_and(|now| !now.is_same(link)) {
+            if self
+                .connection_to(id)
+                .is_some_and(|now| !now.is_same(connection))
+            {
                 return;
             }
             changed.await;
@@ -76,7 +84,10 @@ impl Peers {
     /// The slowest of the last round trips to the controllers.
     pub fn round_trip(&self) -> Duration {
         let state = self.lock();
-        let slowest = state.open().map(|(_, link)| link.round_trip()).max();
+        let slowest = state
+            .open_outbound()
+            .map(|(_, connection)| connection.round_trip())
+            .max();
         slowest.unwrap_or_default().min(MAX_ROUND_TRIP)
     }
 
@@ -84,13 +95,13 @@ impl Peers {
     /// member, and says nothing about this one.
     pub fn presence(&self, id: NodeId) -> Option<Presence> {
         let state = self.lock();
-        let hello = state.callers.get(&id)?;
+        let hello = state.inbound_hellos.get(&id)?;
         let presence = state.presences.of(hello.member.node_id, hello.incarnation);
         presence.cloned()
     }
 
     /// Whether a member is connected and has sent a sign of life within `limit`.
-    pub fn was_heard(&self, id: NodeId, limit: Duration) -> bool {
+    pub fn has_recent_heartbeat(&self, id: NodeId, limit: Duration) -> bool {
         let presence = self.presence(id);
         presence.is_some_and(|p| p.gone_since.is_none() && p.last_heard.elapsed() < limit)
     }
@@ -98,119 +109,128 @@ impl Peers {
     /// The `node.id` of a process that has introduced itself as part of some quorum's history.
     pub fn member_with_history(&self) -> Option<i32> {
         let state = self.lock();
-        let dialled = state.dialled.values().map(|(hello, _)| hello);
-        let mut hellos = dialled.chain(state.callers.values());
+        let outbound = state.outbound.values().map(|(hello, _)| hello);
+        let mut hellos = outbound.chain(state.inbound_hellos.values());
         hellos.find(|h| h.initialized).map(|h| h.member.node_id)
     }
 
     /// The connected controllers, whichever side has dialled.
-    pub fn controllers(&self) -> Vec<(NodeId, Link)> {
+    pub fn controllers(&self) -> Vec<(NodeId, Connection)> {
         let state = self.lock();
-        let callers = state.callers.values();
-        let callers = callers.filter(|hello| !hello.member.address.is_empty());
-        let ids = callers.map(|hello| hello.id);
-        let ids: BTreeSet<NodeId> = ids.chain(state.open().map(|(id, _)| id)).collect();
+        let inbound_hellos = state.inbound_hellos.values();
+        let inbound_hellos = inbound_hellos.filter(|hello| !hello.member.address.is_empty());
+        let ids = inbound_hellos.map(|hello| hello.id);
+        let ids: BTreeSet<NodeId> = ids.chain(state.open_outbound().map(|(id, _)| id)).collect();
         drop(state);
-        let links = ids.into_iter().map(|id| Some((id, self.link_to(id)?)));
-        links.flatten().collect()
+        let connections = ids
+            .into_iter()
+            .map(|id| Some((id, self.connection_to(id)?)));
+        connections.flatten().collect()
     }
 
     pub fn connection_accepted(&self) {
         let mut state = self.lock();
-        state.unintroduced = state.unintroduced.saturating_add(1);
+        state.pending_handshakes = state.pending_handshakes.saturating_add(1);
     }
 
     /// An accepted connection was meant for another process.
     pub fn connection_misdirected(&self) {
         let mut state = self.lock();
-        state.unintroduced = state.unintroduced.saturating_sub(1);
+        state.pending_handshakes = state.pending_handshakes.saturating_sub(1);
     }
 
     /// Whether an accepted connection has not introduced itself. A port check never does.
-    pub fn awaits_introduction(&self) -> bool {
-        self.lock().unintroduced > 0
+    pub fn has_pending_handshake(&self) -> bool {
+        self.lock().pending_handshakes > 0
     }
 
     /// Whether this process keeps a link of its own to a member.
-    pub fn dialled_to(&self, id: NodeId) -> bool {
-        self.lock().open().any(|(to, _)| to == id)
+    pub fn has_outbound_to(&self, id: NodeId) -> bool {
+        self.lock().open_outbound().any(|(to, _)| to == id)
     }
 
     /// The open links that this process has dialled.
-    pub fn links(&self) -> Vec<(NodeId, Link)> {
+    pub fn outbound_connections(&self) -> Vec<(NodeId, Connection)> {
         let state = self.lock();
-        state.open().map(|(id, link)| (id, link.clone())).collect()
+        state
+            .open_outbound()
+            .map(|(id, connection)| (id, connection.clone()))
+            .collect()
     }
 
     /// The leaders that the dialled controllers named in their last introductions.
     pub fn named_leaders(&self) -> BTreeMap<NodeId, Member> {
         let state = self.lock();
-        let hellos = state.dialled.values().map(|(hello, _)| hello);
+        let hellos = state.outbound.values().map(|(hello, _)| hello);
         hellos.filter_map(|hello| hello.leader.clone()).collect()
     }
 
     /// The introduction of the process that answered at `address`, now or before.
-    pub fn introduced(&self, address: &str) -> Option<Hello> {
+    pub fn hello_at(&self, address: &str) -> Option<Hello> {
         let state = self.lock();
-        state.dialled.get(address).map(|(hello, _)| hello.clone())
+        state.outbound.get(address).map(|(hello, _)| hello.clone())
     }
 
     /// Whether this process keeps a link to the process that answered at `address`.
     pub fn is_connected(&self, address: &str) -> bool {
         let state = self.lock();
         state
-            .dialled
+            .outbound
             .get(address)
-            .is_some_and(|(_, link)| !link.is_closed())
+            .is_some_and(|(_, connection)| !connection.is_closed())
     }
 
-    pub fn dialled(&self, address: &str, hello: Hello, link: Link) {
+    pub fn add_outbound(&self, address: &str, hello: Hello, connection: Connection) {
         let mut state = self.lock();
-        state.dialled.insert(address.to_owned(), (hello, link));
+        state
+            .outbound
+            .insert(address.to_owned(), (hello, connection));
         state.failures.remove(address);
         drop(state);
         self.changed.notify_waiters();
     }
 
-    pub fn dial_failed(&self, address: &str, reason: String) {
+    pub fn connect_failed(&self, address: &str, reason: String) {
         self.lock().failures.insert(address.to_owned(), reason);
     }
 
-    pub fn dial_failure(&self, address: &str) -> Option<String> {
+    pub fn connect_failure(&self, address: &str) -> Option<String> {
         self.lock().failures.get(address).cloned()
     }
 
     /// A process has introduced itself over a link that it dialled.
-    pub fn came(&self, hello: &Hello, link: &Link) {
-        let presence = Presence::new(hello.incarnation, place(hello, link));
+    pub fn record_hello(&self, hello: &Hello, connection: &Connection) {
+        let presence = Presence::new(hello.incarnation, place(hello, connection));
         let mut state = self.lock();
         let State {
-            presences, callers, ..
+            presences,
+            inbound_hellos,
+            ..
         } = &mut *state;
-        presences.came(hello.member.node_id, presence);
-        callers.insert(hello.id, hello.clone());
-        callers.retain(|_, h| presences.of(h.member.node_id, h.incarnation).is_some());
-        state.unintroduced = state.unintroduced.saturating_sub(1);
+        presences.record_hello(hello.member.node_id, presence);
+        inbound_hellos.insert(hello.id, hello.clone());
+        inbound_hellos.retain(|_, h| presences.of(h.member.node_id, h.incarnation).is_some());
+        state.pending_handshakes = state.pending_handshakes.saturating_sub(1);
         drop(state);
         self.changed.notify_waiters();
     }
 
     /// Keeps a link over which a process has introduced itself.
-    pub fn accepted(&self, id: NodeId, link: Link) {
-        self.lock().accepted.entry(id).or_default().push(link);
+    pub fn add_inbound(&self, id: NodeId, connection: Connection) {
+        self.lock().inbound.entry(id).or_default().push(connection);
     }
 
     /// An accepted link has ended. The newest one of a process says that the process is gone, until it is heard over another: of
     /// two links that were dialled one after the other, the first may be accepted last.
-    pub fn ended(&self, hello: &Hello) {
+    pub fn connection_closed(&self, hello: &Hello) {
         let mut state = self.lock();
-        let Some(links) = state.accepted.get_mut(&hello.id) else {
+        let Some(connections) = state.inbound.get_mut(&hello.id) else {
             return;
         };
-        let newest_ended = links.last().is_some_and(Link::is_closed);
-        links.retain(|link| !link.is_closed());
-        if links.is_empty() {
-            state.accepted.remove(&hello.id);
+        let newest_ended = connections.last().is_some_and(Connection::is_closed);
+        connections.retain(|connection| !connection.is_closed());
+        if connections.is_empty() {
+            state.inbound.remove(&hello.id);
         }
         if !newest_ended {
             return;
@@ -225,13 +245,17 @@ impl Peers {
         self.changed.notify_waiters();
     }
 
-    pub fn heard(&self, alive: &Alive) {
+    pub fn record_heartbeat(&self, heartbeat: &Heartbeat) {
         let mut state = self.lock();
-        state
+        state.presences.note_disk(
+            heartbeat.node_id,
+            heartbeat.incarnation,
+            heartbeat.slow_disk,
+        );
+        let known = state
             .presences
-            .note_disk(alive.node_id, alive.incarnation, alive.slow_disk);
-        let known = state.presences.of_mut(alive.node_id, alive.incarnation);
-        if known.is_some_and(|presence| presence.hear(alive)) {
+            .of_mut(heartbeat.node_id, heartbeat.incarnation);
+        if known.is_some_and(|presence| presence.record_heartbeat(heartbeat)) {
             drop(state);
             self.changed.notify_waiters();
         }
@@ -242,28 +266,34 @@ impl Peers {
     }
 
     /// Other processes that live and have this `node.id`: their places and introductions.
-    pub fn rivals(&self, node_id: i32, incarnation: Uuid) -> Vec<(String, Option<Hello>)> {
+    pub fn duplicates(&self, node_id: i32, incarnation: Uuid) -> Vec<(String, Option<Hello>)> {
         let state = self.lock();
-        let hello_of = |rival: &Presence| {
-            let mut hellos = state.callers.values();
-            hellos.find(|h| h.incarnation == rival.incarnation).cloned()
+        let hello_of = |duplicate: &Presence| {
+            let mut hellos = state.inbound_hellos.values();
+            hellos
+                .find(|h| h.incarnation == duplicate.incarnation)
+                .cloned()
         };
-        let rivals = state.presences.rivals(node_id, incarnation, Instant::now());
-        rivals.map(|p| (p.place.clone(), hello_of(p))).collect()
+        let duplicates = state
+            .presences
+            .duplicates(node_id, incarnation, Instant::now());
+        duplicates.map(|p| (p.place.clone(), hello_of(p))).collect()
     }
 
     /// Ends every link.
     pub fn close(&self) {
         let state = self.lock();
-        state.open().for_each(|(_, link)| link.close());
-        let accepted = state.accepted.values().flatten();
-        accepted.for_each(Link::close);
+        state
+            .open_outbound()
+            .for_each(|(_, connection)| connection.close());
+        let inbound = state.inbound.values().flatten();
+        inbound.for_each(Connection::close);
     }
 }
 
 /// Where a process runs, for people.
-fn place(hello: &Hello, link: &Link) -> String {
-    match (&hello.member.address, link.peer()) {
+fn place(hello: &Hello, connection: &Connection) -> String {
+    match (&hello.member.address, connection.peer()) {
         (address, _) if !address.is_empty() => format!("the controller at {address}"),
         (_, Some(peer)) => format!("the broker at {}", peer.ip()),
         (_, None) => "a broker".to_owned(),
@@ -279,30 +309,30 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::link::RefusedLinks;
+    use crate::connection::ClosedConnectionLog;
     use crate::rpc::Response;
 
     #[tokio::test]
-    async fn a_process_lives_on_when_the_first_of_its_links_was_accepted_last_and_ends() {
+    async fn a_process_stays_live_when_its_first_connection_is_accepted_last_and_closes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let link = async || {
-            let dialled = TcpStream::connect(address).await.unwrap();
+        let connection = async || {
+            let outbound = TcpStream::connect(address).await.unwrap();
             let (accepted, peer) = listener.accept().await.unwrap();
-            let refused = Arc::new(RefusedLinks::new());
-            let answer =
-                |_: &Link, _| -> std::pin::Pin<Box<dyn Future<Output = Response> + Send>> {
+            let refused = Arc::new(ClosedConnectionLog::new());
+            let handler =
+                |_: &Connection, _| -> std::pin::Pin<Box<dyn Future<Output = Response> + Send>> {
                     Box::pin(std::future::pending())
                 };
-            let link = Link::start(
+            let connection = Connection::start(
                 Stream::Plain(accepted),
                 Some(peer),
-                Arc::new(answer),
+                Arc::new(handler),
                 refused,
             );
-            (link, dialled)
+            (connection, outbound)
         };
-        let ((first, _one), (second, _other)) = (link().await, link().await);
+        let ((first, _one), (second, _other)) = (connection().await, connection().await);
         let hello = Hello {
             id: 1,
             member: Member {
@@ -324,25 +354,25 @@ mod tests {
             let presence = presences.of(7, hello.incarnation).unwrap();
             presence.gone_since.is_some()
         };
-        for link in [&second, &first] {
-            peers.came(&hello, link);
-            peers.accepted(hello.id, link.clone());
+        for connection in [&second, &first] {
+            peers.record_hello(&hello, connection);
+            peers.add_inbound(hello.id, connection.clone());
         }
         first.close();
-        peers.ended(&hello);
+        peers.connection_closed(&hello);
         assert!(is_gone());
-        peers.heard(&Alive {
+        peers.record_heartbeat(&Heartbeat {
             node_id: 7,
             incarnation: hello.incarnation,
             applied_index: 0,
             suspects: BTreeSet::new(),
-            every_ms: 100,
+            interval_ms: 100,
             slow_disk: None,
         });
         assert!(!is_gone());
         // Its last link is the newest now.
         second.close();
-        peers.ended(&hello);
-        assert!(is_gone() && peers.link_to(hello.id).is_none());
+        peers.connection_closed(&hello);
+        assert!(is_gone() && peers.connection_to(hello.id).is_none());
     }
 }

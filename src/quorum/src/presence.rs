@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-use crate::alive::{Alive, SlowDisk};
+use crate::heartbeat::{Heartbeat, SlowDisk};
 
 /// A process that was heard of within this time lives.
-pub(crate) const LIVES: Duration = Duration::from_secs(3);
+pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Incarnations that are remembered for each `node.id`.
-const REMEMBERED: usize = 4;
+const MAX_INCARNATIONS: usize = 4;
 
 /// The state of a process as a controller sees it through its link.
 #[derive(Clone, Debug)]
@@ -45,23 +45,24 @@ impl Presence {
     }
 
     /// Takes a sign of life; returns whether there is news in it beside the sign.
-    pub(crate) fn hear(&mut self, alive: &Alive) -> bool {
+    pub(crate) fn record_heartbeat(&mut self, heartbeat: &Heartbeat) -> bool {
         let now = Instant::now();
-        let news = alive.applied_index > self.applied_index
-            || alive.suspects != self.suspects
-            || !self.lives(now);
+        let has_changed = heartbeat.applied_index > self.applied_index
+            || heartbeat.suspects != self.suspects
+            || !self.is_live(now);
         self.last_heard = now;
         // Another link than the one that ended is open.
         self.gone_since = None;
-        self.applied_index = self.applied_index.max(alive.applied_index);
-        self.suspects.clone_from(&alive.suspects);
-        let every = Duration::from_millis(alive.every_ms.into());
+        self.applied_index = self.applied_index.max(heartbeat.applied_index);
+        self.suspects.clone_from(&heartbeat.suspects);
+        let every = Duration::from_millis(heartbeat.interval_ms.into());
         self.speaks_every = Some(every).filter(|every| !every.is_zero());
-        news
+        has_changed
     }
 
-    fn lives(&self, now: Instant) -> bool {
-        self.gone_since.is_none() && now.saturating_duration_since(self.last_heard) < LIVES
+    fn is_live(&self, now: Instant) -> bool {
+        self.gone_since.is_none()
+            && now.saturating_duration_since(self.last_heard) < LIVENESS_TIMEOUT
     }
 }
 
@@ -111,7 +112,7 @@ impl Presences {
     }
 
     /// A process has connected, for the first time or again.
-    pub(crate) fn came(&mut self, node_id: i32, presence: Presence) {
+    pub(crate) fn record_hello(&mut self, node_id: i32, presence: Presence) {
         if let Some(known) = self.of_mut(node_id, presence.incarnation) {
             known.gone_since = None;
             known.last_heard = presence.last_heard;
@@ -120,28 +121,28 @@ impl Presences {
         }
         let all = self.processes.entry(node_id).or_default();
         all.push(presence);
-        if all.len() > REMEMBERED {
+        if all.len() > MAX_INCARNATIONS {
             all.sort_by_key(|p| std::cmp::Reverse(p.last_heard));
-            all.truncate(REMEMBERED);
+            all.truncate(MAX_INCARNATIONS);
         }
     }
 
     /// Notes a presence as it is.
-    pub(crate) fn is(&mut self, node_id: i32, presence: Presence) {
+    pub(crate) fn replace(&mut self, node_id: i32, presence: Presence) {
         let all = self.processes.entry(node_id).or_default();
         all.retain(|p| p.incarnation != presence.incarnation);
         all.push(presence);
     }
 
     /// Other processes that live and have this `node.id`.
-    pub(crate) fn rivals(
+    pub(crate) fn duplicates(
         &self,
         node_id: i32,
         incarnation: Uuid,
         now: Instant,
     ) -> impl Iterator<Item = &Presence> {
         let all = self.processes.get(&node_id).into_iter().flatten();
-        all.filter(move |p| p.incarnation != incarnation && p.lives(now))
+        all.filter(move |p| p.incarnation != incarnation && p.is_live(now))
     }
 }
 
@@ -154,41 +155,45 @@ mod tests {
     }
 
     #[test]
-    fn a_second_process_hides_no_first_and_only_a_live_one_is_a_rival() {
+    fn a_second_process_hides_no_first_and_only_a_live_one_is_a_duplicate() {
         let mut all = Presences::default();
         let (first, second) = (process(1), process(2));
         let (old, new) = (first.incarnation, second.incarnation);
         let now = first.last_heard;
-        all.came(7, first);
-        assert!(all.rivals(7, old, now).next().is_none());
+        all.record_hello(7, first);
+        assert!(all.duplicates(7, old, now).next().is_none());
         assert_eq!(
-            all.rivals(7, new, now).next().map(|p| p.incarnation),
+            all.duplicates(7, new, now).next().map(|p| p.incarnation),
             Some(old)
         );
-        all.came(7, second);
+        all.record_hello(7, second);
         assert!(all.of(7, old).is_some() && all.of(7, new).is_some());
-        assert!(all.rivals(8, new, now).next().is_none());
-        assert!(all.rivals(7, new, now + LIVES * 2).next().is_none());
+        assert!(all.duplicates(8, new, now).next().is_none());
+        assert!(
+            all.duplicates(7, new, now + LIVENESS_TIMEOUT * 2)
+                .next()
+                .is_none()
+        );
         all.of_mut(7, old).unwrap().gone_since = Some(now);
-        assert!(all.rivals(7, new, now).next().is_none());
-        all.came(7, process(1));
+        assert!(all.duplicates(7, new, now).next().is_none());
+        all.record_hello(7, process(1));
         assert!(all.of(7, old).unwrap().gone_since.is_none());
     }
 
     #[test]
-    fn a_process_that_is_heard_is_not_gone_whichever_of_its_links_has_ended() {
+    fn a_heartbeat_shows_a_live_process_whichever_of_its_connections_has_closed() {
         let mut process = process(1);
-        let alive = Alive {
+        let heartbeat = Heartbeat {
             node_id: 7,
             incarnation: process.incarnation,
             applied_index: 0,
             suspects: BTreeSet::new(),
-            every_ms: 100,
+            interval_ms: 100,
             slow_disk: None,
         };
-        assert!(!process.hear(&alive));
+        assert!(!process.record_heartbeat(&heartbeat));
         process.gone_since = Some(Instant::now());
-        assert!(process.hear(&alive), "its return is news");
+        assert!(process.record_heartbeat(&heartbeat), "its return is news");
         assert!(process.gone_since.is_none());
     }
 
@@ -196,9 +201,9 @@ mod tests {
     fn a_few_incarnations_are_remembered() {
         let mut all = Presences::default();
         for number in 0..100 {
-            all.came(7, process(number));
+            all.record_hello(7, process(number));
         }
-        assert_eq!(all.iter().count(), REMEMBERED);
+        assert_eq!(all.iter().count(), MAX_INCARNATIONS);
         assert!(all.of(7, Uuid::from_u128(99)).is_some());
     }
 }

@@ -94,8 +94,8 @@ impl Node {
         let index = if leader == self.id {
             self.raft.get_read_log_id().await.ok()?.0?.index
         } else {
-            let link = self.peers.link_to(leader)?;
-            match link.call(Request::ReadIndex, limit).await {
+            let connection = self.peers.connection_to(leader)?;
+            match connection.call(Request::ReadIndex, limit).await {
                 Ok(Response::ReadIndex(index)) => index?,
                 // A leader of an older release refuses the request.
                 _ => return None,

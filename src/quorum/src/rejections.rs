@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// How long a process asks again before it gives up: its predecessor may have died without a sign, and counts as alive for
 /// a while.
-const PATIENCE: Duration = Duration::from_secs(6);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The refusals since a controller last let this process in.
 pub(crate) struct Rejections(watch::Sender<Option<(Instant, String)>>);
@@ -19,37 +19,38 @@ impl Rejections {
     }
 
     pub fn admitted(&self) {
-        self.0.send_if_modified(|refusal| refusal.take().is_some());
+        self.0
+            .send_if_modified(|rejection| rejection.take().is_some());
     }
 
     pub fn refused(&self, reason: String) {
-        self.0.send_if_modified(|refusal| {
-            let first = refusal.is_none();
+        self.0.send_if_modified(|rejection| {
+            let first = rejection.is_none();
             if first {
-                tracing::warn!(%reason, limit = ?PATIENCE, "a controller rejects this process, which retries for a while");
+                tracing::warn!(%reason, limit = ?RETRY_TIMEOUT, "a controller rejects this process, which retries for a while");
             }
-            let since = refusal.as_ref().map_or_else(Instant::now, |(since, _)| *since);
-            *refusal = Some((since, reason));
+            let since = rejection.as_ref().map_or_else(Instant::now, |(since, _)| *since);
+            *rejection = Some((since, reason));
             first
         });
     }
 
     /// Returns the reason when controllers have refused this process for too long.
     pub async fn exhausted(&self) -> String {
-        let mut refusals = self.0.subscribe();
+        let mut rejections = self.0.subscribe();
         loop {
-            let refusal = refusals.borrow_and_update().clone();
-            let gives_up = async {
-                match &refusal {
-                    Some((since, _)) => tokio::time::sleep_until(*since + PATIENCE).await,
+            let rejection = rejections.borrow_and_update().clone();
+            let expired = async {
+                match &rejection {
+                    Some((since, _)) => tokio::time::sleep_until(*since + RETRY_TIMEOUT).await,
                     None => std::future::pending().await,
                 }
             };
             let changed = tokio::select! {
-                () = gives_up => false,
-                changed = refusals.changed() => changed.is_ok(),
+                () = expired => false,
+                changed = rejections.changed() => changed.is_ok(),
             };
-            if let (false, Some((_, reason))) = (changed, refusal) {
+            if let (false, Some((_, reason))) = (changed, rejection) {
                 return reason;
             }
         }
@@ -64,22 +65,22 @@ mod tests {
     async fn a_process_gives_up_when_it_is_refused_for_too_long_without_a_break() {
         let rejections = Rejections::new();
         let began = Instant::now();
-        let knocking = async {
+        let connecting = async {
             for number in 0..100 {
-                rejections.refused(format!("refusal {number}"));
+                rejections.refused(format!("rejection {number}"));
                 if number == 20 {
                     rejections.admitted();
                 }
-                tokio::time::sleep(PATIENCE / 30).await;
+                tokio::time::sleep(RETRY_TIMEOUT / 30).await;
             }
             std::future::pending::<()>().await;
         };
         let reason = tokio::select! {
             reason = rejections.exhausted() => reason,
-            () = knocking => unreachable!("knocks for ever"),
+            () = connecting => unreachable!("connects forever"),
         };
-        assert!(reason.starts_with("refusal"));
+        assert!(reason.starts_with("rejection"));
         let took = began.elapsed();
-        assert!(took > PATIENCE && took < PATIENCE * 2, "{took:?}");
+        assert!(took > RETRY_TIMEOUT && took < RETRY_TIMEOUT * 2, "{took:?}");
     }
 }

@@ -4,6 +4,13 @@ use strandline_metadata::controller::Command;
 
 use crate::{Change, Quorum, SubmitError};
 
+pub use crate::guard::{
+    AuthenticatedPeer as LinkPeer, ConnectionGuard as LinkGuard, PeerAccess as LinkAccess,
+    SecuredConnection as SecuredLink,
+};
+pub use crate::quorum::MAX_HEARTBEAT_INTERVAL as SIGN_OF_LIFE;
+pub use crate::rpc::VoterChangeError as VoterRefusal;
+
 impl Quorum {
     #[deprecated = "use `active_controller_term`"]
     pub fn office(&self) -> Option<u64> {

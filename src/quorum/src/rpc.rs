@@ -9,9 +9,10 @@ use strandline_metadata::features::SupportedFeatures;
 use thiserror::Error;
 use uuid::Uuid;
 
-use crate::alive::Alive;
-use crate::forms::{
-    AppendAnswer, AppendForm, SnapshotAnswer, SnapshotForm, VoteAnswer, VoteRequestForm,
+use crate::heartbeat::Heartbeat;
+use crate::raft_data::{
+    AppendRequestData, AppendResponseData, SnapshotRequestData, SnapshotResponseData,
+    VoteRequestData, VoteResponseData,
 };
 use crate::types::{Member, NodeId};
 
@@ -45,13 +46,13 @@ pub(crate) enum Request {
     #[n(0)]
     Hello(#[n(0)] Hello),
     #[n(1)]
-    Alive(#[n(0)] Alive),
+    Heartbeat(#[n(0)] Heartbeat),
     #[n(2)]
-    Append(#[n(0)] AppendForm),
+    Append(#[n(0)] AppendRequestData),
     #[n(3)]
-    Vote(#[n(0)] VoteRequestForm),
+    Vote(#[n(0)] VoteRequestData),
     #[n(4)]
-    Snapshot(#[n(0)] SnapshotForm),
+    Snapshot(#[n(0)] SnapshotRequestData),
     /// To the leader: make this member part of the quorum, as a voter if the leader's configuration names it.
     #[n(5)]
     Join(#[n(0)] NodeId, #[n(1)] Member),
@@ -71,7 +72,7 @@ pub(crate) enum Request {
 
 impl Request {
     /// Whether the answer comes only when a majority has written something, or the leader has made up its mind.
-    pub fn waits_for_a_decision(&self) -> bool {
+    pub fn waits_for_controller(&self) -> bool {
         matches!(
             self,
             Self::Submit(_) | Self::ChangeVoter(_) | Self::Join(..) | Self::Describe
@@ -85,7 +86,7 @@ pub(crate) enum Response {
     Hello(#[n(0)] Hello),
     /// Whether the answering member leads, with a majority behind it.
     #[n(1)]
-    Alive {
+    Heartbeat {
         #[n(0)]
         leads: bool,
         /// The member's log hangs, so it commits nothing. `None` from release 0.1.3 or older.
@@ -93,11 +94,11 @@ pub(crate) enum Response {
         is_stalled: Option<bool>,
     },
     #[n(2)]
-    Append(#[n(0)] Result<AppendAnswer, String>),
+    Append(#[n(0)] Result<AppendResponseData, String>),
     #[n(3)]
-    Vote(#[n(0)] Result<VoteAnswer, String>),
+    Vote(#[n(0)] Result<VoteResponseData, String>),
     #[n(4)]
-    Snapshot(#[n(0)] Result<SnapshotAnswer, String>),
+    Snapshot(#[n(0)] Result<SnapshotResponseData, String>),
     #[n(5)]
     Join(#[n(0)] Result<(), String>),
     #[n(6)]
@@ -105,7 +106,7 @@ pub(crate) enum Response {
     #[n(7)]
     Describe(#[n(0)] Option<QuorumDescription>),
     #[n(8)]
-    ChangeVoter(#[n(0)] Result<(), VoterRefusal>),
+    ChangeVoter(#[n(0)] Result<(), VoterChangeError>),
     /// The request makes no sense here, or now.
     #[n(9)]
     Refused(#[n(0)] String),
@@ -127,7 +128,7 @@ pub(crate) struct Committed {
     #[n(0)]
     pub index: u64,
     #[n(1)]
-    pub answer: Answer,
+    pub response: Answer,
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
@@ -159,7 +160,7 @@ pub struct VoterChange {
 
 /// Why the voters stay as they are.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Encode, Decode)]
-pub enum VoterRefusal {
+pub enum VoterChangeError {
     #[error("{0}")]
     #[n(0)]
     Duplicate(#[n(0)] String),

@@ -15,7 +15,7 @@ use strandline_metadata::ClusterRecord;
 use strandline_metadata::{ClusterImage, MetadataRecord, decode_image, encode_image, features};
 use tokio::sync::watch;
 
-use crate::forms::SnapshotMetaForm;
+use crate::raft_data::SnapshotMetaData;
 use crate::storage_file::{frame, frames, head, parse_head, read, replace};
 use crate::types::{
     Applied, Entry, LogId, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
@@ -41,7 +41,7 @@ fn check_levels(image: &ClusterImage) -> io::Result<()> {
     mismatch.map_or(Ok(()), |reason| Err(invalid(reason)))
 }
 
-fn understood(data: &[u8]) -> io::Result<ClusterImage> {
+fn decode_supported_image(data: &[u8]) -> io::Result<ClusterImage> {
     let image = decode_image(data).map_err(invalid)?;
     check_levels(&image)?;
     Ok(image)
@@ -65,7 +65,7 @@ impl StateMachine {
             snapshots_made: 0,
         };
         if let Some((meta, data)) = machine.read_snapshot()? {
-            machine.restore(&meta, understood(&data)?);
+            machine.restore(&meta, decode_supported_image(&data)?);
             machine.file.report(Ok(meta.last_log_id));
         }
         Ok(machine)
@@ -89,7 +89,7 @@ impl StateMachine {
             return Err(invalid(format!("{} is corrupt", self.file.path.display())));
         };
         Ok(Some((
-            parse_head::<SnapshotMetaForm>(meta, &self.file.path)?.into(),
+            parse_head::<SnapshotMetaData>(meta, &self.file.path)?.into(),
             data.to_vec(),
         )))
     }
@@ -189,7 +189,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&e))
         };
         // The snapshot on the disk stays if this release does not understand the new one.
-        let image = understood(&data).map_err(failed)?;
+        let image = decode_supported_image(&data).map_err(failed)?;
         self.file.write(meta, data).await.map_err(failed)?;
         self.restore(meta, image);
         Ok(())
@@ -240,7 +240,7 @@ impl SnapshotFile {
     async fn write(&self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
         let (file, meta) = (self.clone(), meta.clone());
         let writing = tokio::task::spawn_blocking(move || {
-            let _turn = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
             let last = file.durable.borrow().clone().map_err(io::Error::other)?;
             if meta.last_log_id >= last {
                 write_snapshot(&file.path, &meta, &data)?;
@@ -257,7 +257,7 @@ pub(crate) fn write_snapshot(path: &Path, meta: &SnapshotMeta, data: &[u8]) -> i
 }
 
 pub(crate) fn snapshot_frames(meta: &SnapshotMeta, data: &[u8]) -> Vec<u8> {
-    let meta = head(&SnapshotMetaForm::from(meta));
+    let meta = head(&SnapshotMetaData::from(meta));
     [frame(&meta), frame(data)].concat()
 }
 

@@ -122,21 +122,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_torn_or_damaged_frame_ends_the_sequence() {
+    fn a_torn_or_corrupt_frame_ends_the_sequence() {
         let mut bytes = [frame(b"one"), frame(b"two"), frame(b"three")].concat();
         let read = |b: &[u8]| frames(b).map(|(p, _)| p.to_vec()).collect::<Vec<_>>();
         let all = [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()];
         assert_eq!(read(&bytes), all);
         assert_eq!(read(&[bytes.clone(), vec![0; 100]].concat()), all);
-        for cut in 1..8 + 5 {
-            assert_eq!(read(&bytes[..bytes.len() - cut]).len(), 2);
+        for missing in 1..8 + 5 {
+            assert_eq!(read(&bytes[..bytes.len() - missing]).len(), 2);
         }
         bytes[9] ^= 1;
         assert!(read(&bytes).is_empty());
     }
 
     #[test]
-    fn damage_is_told_from_a_torn_write() {
+    fn corruption_is_told_from_a_torn_write() {
         let one = frame(&[7; 2000]);
         let whole = [one.clone(), one.clone(), one.clone()].concat();
         let torn = |bytes: &[u8]| {
@@ -144,21 +144,24 @@ mod tests {
             end == bytes.len() || is_torn(bytes, end, |payload| payload == [7; 2000])
         };
         assert!(torn(&whole));
-        for cut in 1..one.len() {
-            assert!(torn(&whole[..whole.len() - cut]), "{cut} bytes are missing");
+        for missing in 1..one.len() {
+            assert!(
+                torn(&whole[..whole.len() - missing]),
+                "{missing} bytes are missing"
+            );
         }
         for tail in [vec![0; 3000], vec![0xff; 3000]] {
             assert!(torn(&[whole.clone(), tail].concat()));
         }
         for at in 0..2 * one.len() {
-            let mut damaged = whole.clone();
-            damaged[at] ^= 0x10;
-            assert!(!torn(&damaged), "byte {at}");
+            let mut corrupt = whole.clone();
+            corrupt[at] ^= 0x10;
+            assert!(!torn(&corrupt), "byte {at}");
         }
         // The last frame may be torn or damaged: no bytes behind it show which.
-        let mut damaged = whole.clone();
-        damaged[2 * one.len() + 100] ^= 0x10;
-        assert!(torn(&damaged));
+        let mut corrupt = whole.clone();
+        corrupt[2 * one.len() + 100] ^= 0x10;
+        assert!(torn(&corrupt));
         // Two frames in one write, of which the disk wrote the second page first.
         let mut reordered = whole.clone();
         reordered[one.len()..one.len().next_multiple_of(SECTOR)].fill(0);

@@ -12,9 +12,11 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use tokio::task::JoinHandle;
 
 use crate::election_gate::{Conditions, ElectionGate};
-use crate::forms::{AppendForm, SnapshotAnswer, SnapshotForm, VoteRequestForm};
 use crate::node::Node;
-use crate::quorum::SIGN_OF_LIFE;
+use crate::quorum::MAX_HEARTBEAT_INTERVAL;
+use crate::raft_data::{
+    AppendRequestData, SnapshotRequestData, SnapshotResponseData, VoteRequestData,
+};
 use crate::rpc::{Request, Response};
 use crate::runtime::RPC_TIMEOUT;
 use crate::runtime::spawn;
@@ -27,7 +29,7 @@ const SLOW_WRITE: Duration = Duration::from_millis(50);
 /// A vote and a purge take two flushes each.
 pub(crate) const STALLED_WRITE: Duration = Duration::from_secs(3);
 /// A voter that is silent for this long is not waited for.
-const VOTER_SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(3);
+const VOTER_SILENCE: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(3);
 
 /// The gate, shared by the RPC handlers, the transport and the timer task.
 #[derive(Clone, Default)]
@@ -56,26 +58,26 @@ impl Drop for LeaderRequest<'_> {
 }
 
 impl Node {
-    pub async fn handle_append(&self, form: AppendForm) -> Response {
+    pub async fn handle_append(&self, data: AppendRequestData) -> Response {
         let _request = LeaderRequest::arrived(&self.gate);
-        let result = self.raft.append_entries(form.into()).await;
+        let result = self.raft.append_entries(data.into()).await;
         if !matches!(result, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
             self.gate.lock().leader_accepted(Instant::now());
         }
         Response::Append(result.map(Into::into).map_err(|e| e.to_string()))
     }
 
-    pub async fn handle_snapshot(&self, form: SnapshotForm) -> Response {
+    pub async fn handle_snapshot(&self, data: SnapshotRequestData) -> Response {
         let _request = LeaderRequest::arrived(&self.gate);
-        let result = self.raft.install_snapshot(form.into()).await;
+        let result = self.raft.install_snapshot(data.into()).await;
         if result.is_ok() {
             self.gate.lock().leader_accepted(Instant::now());
         }
-        Response::Snapshot(SnapshotAnswer::new(result))
+        Response::Snapshot(SnapshotResponseData::new(result))
     }
 
-    pub async fn handle_vote(&self, form: VoteRequestForm) -> Response {
-        let request: VoteRequest<NodeId> = form.into();
+    pub async fn handle_vote(&self, data: VoteRequestData) -> Response {
+        let request: VoteRequest<NodeId> = data.into();
         let candidate = request.vote.leader_id.node_id;
         let result = self.raft.vote(request).await;
         if result.as_ref().is_ok_and(|response| response.vote_granted) {
@@ -94,7 +96,7 @@ impl Node {
                 round_trip: self.peers.round_trip(),
                 reaches_majority: self.reaches_majority(&membership),
             };
-            let is_alive = |id| self.peers.was_heard(id, VOTER_SILENCE);
+            let is_alive = |id| self.peers.has_recent_heartbeat(id, VOTER_SILENCE);
             let now = Instant::now();
             let is_open = self.gate.lock().is_open(now, conditions, is_alive);
             self.raft.runtime_config().elect(is_open);
@@ -105,7 +107,7 @@ impl Node {
                 && vote.committed
                 && vote.leader_id.node_id == self.id
             {
-                self.send_heartbeats(vote, &membership, &mut heartbeats);
+                self.send_leader_heartbeats(vote, &membership, &mut heartbeats);
             }
             self.limit_log().await;
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -114,14 +116,14 @@ impl Node {
 
     /// During a change of voters there are two sets, and an election needs a majority of each.
     pub fn reaches_majority(&self, membership: &StoredMembership) -> bool {
-        let is_reached = |id: &&NodeId| **id == self.id || self.peers.link_to(**id).is_some();
+        let is_reached = |id: &&NodeId| **id == self.id || self.peers.connection_to(**id).is_some();
         let mut sets = membership.membership().get_joint_config().iter();
         sets.all(|voters| voters.iter().filter(is_reached).count() > voters.len() / 2)
     }
 
     /// Sends an append without entries and without a previous entry to each voter that has none in
     /// flight. Such an append matches every log and commits nothing.
-    fn send_heartbeats(
+    fn send_leader_heartbeats(
         &self,
         vote: Vote,
         membership: &StoredMembership,
@@ -129,7 +131,7 @@ impl Node {
     ) {
         in_flight.retain(|_, task| !task.is_finished());
         for voter in membership.voter_ids().filter(|id| *id != self.id) {
-            let Some(link) = self.peers.link_to(voter) else {
+            let Some(connection) = self.peers.connection_to(voter) else {
                 continue;
             };
             in_flight.entry(voter).or_insert_with(|| {
@@ -141,7 +143,7 @@ impl Node {
                 };
                 spawn(async move {
                     // openraft learns of a higher vote from its own next append.
-                    let _ = link
+                    let _ = connection
                         .call(Request::Append(request.into()), RPC_TIMEOUT)
                         .await;
                 })

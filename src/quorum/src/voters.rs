@@ -15,18 +15,18 @@ use strandline_metadata::controller::Command;
 use strandline_types::BrokerId;
 
 use crate::node::Node;
-use crate::rpc::{Request, Response, SubmitFailure, VoterChange, VoterRefusal};
+use crate::rpc::{Request, Response, SubmitFailure, VoterChange, VoterChangeError};
 use crate::types::{Member, NodeId};
 
 /// How long a joining member may take to catch up before the attempt fails and is repeated.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_RETRY: Duration = Duration::from_millis(200);
 /// Between attempts to change the voters to the wanted ones.
-const KEEP_RETRY: Duration = Duration::from_secs(1);
+const REMOVAL_RETRY: Duration = Duration::from_secs(1);
 
 impl Node {
     fn should_vote(&self, member: &Member) -> bool {
-        let said = self
+        let committed_vote = self
             .image
             .borrow()
             .voters
@@ -42,12 +42,13 @@ impl Node {
             voters.any(|voter| voter.node_id == member.node_id)
         };
         !member.address.is_empty()
-            && said.unwrap_or_else(|| self.voters.contains_key(&member.node_id) || succeeds_voter())
+            && committed_vote
+                .unwrap_or_else(|| self.voters.contains_key(&member.node_id) || succeeds_voter())
     }
 
     /// Makes a process a member, or updates the leader's record of a member. Only on the leader.
-    pub async fn admit(&self, id: NodeId, member: Member) -> Result<(), String> {
-        let _turn = self.joining.lock().await;
+    pub async fn add_member(&self, id: NodeId, member: Member) -> Result<(), String> {
+        let _guard = self.membership_lock.lock().await;
         if !self.leads_with_majority() {
             return Err("not the leader".into());
         }
@@ -74,7 +75,10 @@ impl Node {
             .filter(|(other, node)| **other != id && node.node_id == member.node_id)
             .map(|(other, _)| *other)
             .collect();
-        if former.iter().any(|f| self.peers.link_to(*f).is_some()) {
+        if former
+            .iter()
+            .any(|f| self.peers.connection_to(*f).is_some())
+        {
             return Err(format!(
                 "node.id {} is taken by a running process",
                 member.node_id
@@ -121,18 +125,18 @@ impl Node {
                 continue;
             }
             if self.leads() {
-                if let Err(reason) = self.admit(self.id, self.member.clone()).await {
+                if let Err(reason) = self.add_member(self.id, self.member.clone()).await {
                     tracing::debug!(%reason, "the quorum has not recorded this member yet");
                 }
                 continue;
             }
-            for (id, link) in self.peers.controllers() {
+            for (id, connection) in self.peers.controllers() {
                 // Another cluster would give this node a seat, and overwrite its log.
                 if self.is_outsider(id) {
                     continue;
                 }
                 let request = Request::Join(self.id, self.member.clone());
-                match link.call(request, JOIN_TIMEOUT).await {
+                match connection.call(request, JOIN_TIMEOUT).await {
                     Ok(Response::Join(Ok(()))) => break,
                     Ok(Response::Join(Err(reason))) => {
                         tracing::debug!(%reason, "the quorum has not admitted this member yet");
@@ -144,12 +148,12 @@ impl Node {
     }
 
     /// Adds or removes a voter, as the leader.
-    pub async fn change_voter(&self, change: VoterChange) -> Result<(), VoterRefusal> {
+    pub async fn change_voter(&self, change: VoterChange) -> Result<(), VoterChangeError> {
         if !self.leads_with_majority() {
-            return Err(VoterRefusal::NotLeader);
+            return Err(VoterChangeError::NotLeader);
         }
         let work = async {
-            let _turn = self.changing_voter.lock().await;
+            let _guard = self.voter_change_lock.lock().await;
             let (id, member) = if change.votes {
                 self.wait_for_member(change).await?
             } else {
@@ -162,48 +166,56 @@ impl Node {
             self.decide(command.into())
                 .await
                 .map_err(|failure| match failure {
-                    SubmitFailure::NotLeader => VoterRefusal::NotLeader,
-                    SubmitFailure::Refused(refusal) => VoterRefusal::Invalid(refusal.to_string()),
-                    SubmitFailure::Unknown(reason) => VoterRefusal::TimedOut(reason),
+                    SubmitFailure::NotLeader => VoterChangeError::NotLeader,
+                    SubmitFailure::Refused(error) => VoterChangeError::Invalid(error.to_string()),
+                    SubmitFailure::Unknown(reason) => VoterChangeError::TimedOut(reason),
                 })?;
             let changed = if change.votes {
-                self.admit(id, member).await
+                self.add_member(id, member).await
             } else {
-                self.dismiss(BTreeSet::from([id])).await
+                self.remove_voters(BTreeSet::from([id])).await
             };
-            changed.map_err(VoterRefusal::TimedOut)
+            changed.map_err(VoterChangeError::TimedOut)
         };
-        let late = |_| {
+        let timed_out = |_| {
             let reason = format!("not done within {} ms", change.timeout.as_millis());
-            VoterRefusal::TimedOut(reason)
+            VoterChangeError::TimedOut(reason)
         };
         let done = tokio::time::timeout(change.timeout, work).await;
-        done.map_err(late)?
+        done.map_err(timed_out)?
     }
 
     /// The controller that is to vote, once it has come.
-    async fn wait_for_member(&self, change: VoterChange) -> Result<(NodeId, Member), VoterRefusal> {
+    async fn wait_for_member(
+        &self,
+        change: VoterChange,
+    ) -> Result<(NodeId, Member), VoterChangeError> {
         let mut metrics = self.raft.metrics();
-        let meant = |member: &Member| {
+        let is_requested = |member: &Member| {
             member.node_id == change.node_id && member.directory_id == change.directory_id
         };
-        let came =
-            metrics.wait_for(|m| m.membership_config.nodes().any(|(_, member)| meant(member)));
+        let metrics_with_member = metrics.wait_for(|m| {
+            m.membership_config
+                .nodes()
+                .any(|(_, member)| is_requested(member))
+        });
         // The whole waits no longer than the caller does.
-        let came = came.await.map_err(|_| VoterRefusal::NotLeader)?;
-        let membership = came.membership_config.membership();
+        let metrics_with_member = metrics_with_member
+            .await
+            .map_err(|_| VoterChangeError::NotLeader)?;
+        let membership = metrics_with_member.membership_config.membership();
         let (id, member) = membership
             .nodes()
-            .find(|(_, member)| meant(member))
+            .find(|(_, member)| is_requested(member))
             .expect("it was just seen");
         if membership.voter_ids().any(|v| v == *id) {
-            return Err(VoterRefusal::Duplicate(format!(
+            return Err(VoterChangeError::Duplicate(format!(
                 "The voter id for {} is already part of the set of voters.",
                 change.node_id
             )));
         }
         if member.address.is_empty() {
-            return Err(VoterRefusal::Invalid(format!(
+            return Err(VoterChangeError::Invalid(format!(
                 "{} has no controller listener.",
                 change.node_id
             )));
@@ -211,7 +223,7 @@ impl Node {
         Ok((*id, member.clone()))
     }
 
-    fn voter_to_remove(&self, change: VoterChange) -> Result<(NodeId, Member), VoterRefusal> {
+    fn voter_to_remove(&self, change: VoterChange) -> Result<(NodeId, Member), VoterChangeError> {
         let metrics = self.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let voters: Vec<(NodeId, Member)> = membership
@@ -222,28 +234,28 @@ impl Node {
             member.node_id == change.node_id && member.directory_id == change.directory_id
         });
         let Some(found) = found else {
-            return Err(VoterRefusal::NotFound(format!(
+            return Err(VoterChangeError::NotFound(format!(
                 "Cannot remove voter {} with directory id {} from the set of voters.",
                 change.node_id, change.directory_id
             )));
         };
         if voters.len() == 1 {
             let reason = "The last voter cannot be removed.";
-            return Err(VoterRefusal::Invalid(reason.into()));
+            return Err(VoterChangeError::Invalid(reason.into()));
         }
         Ok(found.clone())
     }
 
     /// Takes their votes from members. Members that are connected stay as learners. The leader itself leaves altogether
     /// and comes back as a learner: openraft lets a leader lead for as long as it is a member of any kind.
-    async fn dismiss(&self, ids: BTreeSet<NodeId>) -> Result<(), String> {
-        let _turn = self.joining.lock().await;
+    async fn remove_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), String> {
+        let _guard = self.membership_lock.lock().await;
         let mut metrics = self.raft.metrics();
         let voters: BTreeSet<NodeId> = {
             let state = metrics.borrow();
             state.membership_config.membership().voter_ids().collect()
         };
-        let present = |id: &NodeId| self.peers.link_to(*id).is_some();
+        let present = |id: &NodeId| self.peers.connection_to(*id).is_some();
         let voting = ids.into_iter().filter(|id| voters.contains(id));
         let (stay, go): (BTreeSet<NodeId>, BTreeSet<NodeId>) = voting.partition(present);
         let leaves = go.contains(&self.id);
@@ -266,21 +278,22 @@ impl Node {
     }
 
     /// On the leader: finishes removals that an earlier leader began. Removed members lose their vote.
-    pub async fn keep_voters(self: Arc<Self>) {
+    pub async fn finish_voter_removals(self: Arc<Self>) {
         let mut images = self.image.clone();
         loop {
             let state = self.raft.metrics().borrow().clone();
             if state.state == ServerState::Leader {
-                let said = images.borrow_and_update().voters.clone();
+                let committed_votes = images.borrow_and_update().voters.clone();
                 let membership = state.membership_config.membership();
                 let unwanted = |id: &NodeId| {
                     let member = membership.get_node(id);
-                    member.is_some_and(|m| said.get(&BrokerId(m.node_id)) == Some(&false))
+                    member
+                        .is_some_and(|m| committed_votes.get(&BrokerId(m.node_id)) == Some(&false))
                 };
                 let unwanted: BTreeSet<NodeId> = membership.voter_ids().filter(unwanted).collect();
                 if !unwanted.is_empty()
                     && unwanted.len() < membership.voter_ids().count()
-                    && let Err(reason) = self.dismiss(unwanted).await
+                    && let Err(reason) = self.remove_voters(unwanted).await
                 {
                     tracing::debug!(%reason, "voters are not removed yet");
                 }
@@ -288,7 +301,7 @@ impl Node {
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 changed = images.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(KEEP_RETRY) => {}
+                () = tokio::time::sleep(REMOVAL_RETRY) => {}
             }
         }
     }

@@ -27,7 +27,9 @@ pub mod cluster {
     }
 
     pub mod error_codes {
-        pub use strandline_cluster::membership::error_codes::{refusal_code, submit_error};
+        pub use strandline_cluster::membership::error_codes::{
+            controller_error_code as refusal_code, submit_error,
+        };
     }
 
     pub mod producer_ids {
@@ -56,8 +58,9 @@ pub mod coordinators {
     pub mod transactions {
         pub use strandline_coordinator_runtime::transactions::{
             Destination, HangingTransactions, Origin, StatusRequest, TransactionMachine,
-            TransactionService, VerificationRequest, answer, ask, home_here, remote_end_offset,
-            send_markers, write_markers,
+            TransactionService, VerificationRequest, local_coordinator_partition as home_here,
+            remote_end_offset, send_markers, verify_locally as answer, verify_transaction as ask,
+            write_markers,
         };
     }
 }

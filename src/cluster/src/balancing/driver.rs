@@ -18,7 +18,7 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_quorum::VoterChange;
 use strandline_types::BrokerId;
 
-use super::schedule::{MoveWatch, Premises, take_startable};
+use super::schedule::{MoveWatch, PlanInputs, take_startable};
 use super::{Balancer, BalancingError, voters};
 
 /// The pause between steps while an operation runs, and while none does.
@@ -30,7 +30,7 @@ const REPLAN_FACTOR: u32 = 5;
 const VOTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Plan {
-    premises: Premises,
+    inputs: PlanInputs,
     pending: Vec<PlannedMove>,
     made_at: Instant,
     replan_pause: Duration,
@@ -144,7 +144,7 @@ impl BalanceDriver {
                 .any(|m| moves.get(&m.partition) != Some(&m.to));
         }
         let is_done = plan.pending.is_empty() && image.balancing().moves.is_empty();
-        if is_done && !plan.is_incomplete && plan.premises.goal == Goal::Balance {
+        if is_done && !plan.is_incomplete && plan.inputs.goal == Goal::Balance {
             // A balance that starts before the next step needs a plan of its own.
             self.plan = None;
             balancer.commit(BalancingCommand::FinishBalance).await?;
@@ -178,24 +178,24 @@ impl BalanceDriver {
         &mut self,
         image: &Arc<ClusterImage>,
     ) -> Result<&mut Plan, BalancingError> {
-        let premises = Premises::of(image);
+        let inputs = PlanInputs::of(image);
         let moves = &image.balancing().moves;
         let kept = self.plan.take().filter(|plan| {
             let is_used_up = plan.pending.is_empty() && (moves.is_empty() || plan.is_incomplete);
-            let leaves_work = plan.is_incomplete || premises.goal == Goal::Drain;
+            let leaves_work = plan.is_incomplete || inputs.goal == Goal::Drain;
             let is_due = is_used_up && leaves_work && plan.made_at.elapsed() > plan.replan_pause;
-            plan.premises == premises && !is_due
+            plan.inputs == inputs && !is_due
         });
         if let Some(plan) = kept {
             return Ok(self.plan.insert(plan));
         }
         let began = Instant::now();
-        let (_, pending) = self.balancer.plan(image.clone(), premises.goal).await?;
+        let (_, pending) = self.balancer.plan(image.clone(), inputs.goal).await?;
         if !pending.is_empty() {
-            tracing::info!(goal = ?premises.goal, moves = pending.len(), "planned replica moves");
+            tracing::info!(goal = ?inputs.goal, moves = pending.len(), "planned replica moves");
         }
         Ok(self.plan.insert(Plan {
-            premises,
+            inputs,
             pending,
             made_at: Instant::now(),
             replan_pause: REPLAN_PAUSE.max(began.elapsed().saturating_mul(REPLAN_FACTOR)),
@@ -213,7 +213,7 @@ impl BalanceDriver {
             if !image.balancing().is_draining(broker) {
                 return Ok(());
             }
-            if let Some(reason) = voters::objection(&image, &described, broker) {
+            if let Some(reason) = voters::removal_obstacle(&image, &described, broker) {
                 return Err(BalancingError::Quorum(reason));
             }
             let change = VoterChange {

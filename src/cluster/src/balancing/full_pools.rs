@@ -14,7 +14,7 @@ use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use super::report::Reports;
 
 /// A client chooses its name, so a report has only this many characters of it.
-const MOST_NAME_CHARACTERS: usize = 256;
+const MAX_NAME_CHARACTERS: usize = 256;
 const BYTES: &str = "bytes";
 
 /// The pools of the whole cluster.
@@ -87,7 +87,7 @@ impl FullPool {
             waiting: usage.waiting as u64,
             largest_user: usage
                 .dominant_user()
-                .map(|name| name.chars().take(MOST_NAME_CHARACTERS).collect()),
+                .map(|name| name.chars().take(MAX_NAME_CHARACTERS).collect()),
             used_by_largest_user: largest.map(|(_, used)| *used as u64),
         }
     }

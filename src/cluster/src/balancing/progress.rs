@@ -80,7 +80,9 @@ fn progress(
     }
     let other = || match quorum {
         None => Some("the metadata quorum has no leader".to_owned()),
-        Some(quorum) if progress.replicas_left == 0 => voters::objection(image, quorum, broker),
+        Some(quorum) if progress.replicas_left == 0 => {
+            voters::removal_obstacle(image, quorum, broker)
+        }
         Some(_) => balancing.moves.is_empty().then(|| {
             "the next plan (if this lasts, no broker that is up and not cordoned has free \
                  space and keeps the rack placement)"

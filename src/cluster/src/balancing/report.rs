@@ -80,11 +80,11 @@ impl Balancer {
         image: &ClusterImage,
         request: &ReportRequest,
     ) -> Reports {
-        let asking = image.live_brokers().map(|broker| async {
+        let requests = image.live_brokers().map(|broker| async {
             let report = self.connections.request(broker.id, request, TIMEOUT).await;
             (broker.id, report)
         });
-        join_all(asking).await.into_iter().collect()
+        join_all(requests).await.into_iter().collect()
     }
 
     fn own_problems(&self) -> Vec<String> {

@@ -9,7 +9,7 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::balancing::{BrokerRole, Goal, Layout, PlannedMove, plan};
 use strandline_metadata::controller::{BalancingCommand, Command, decide};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
-use strandline_quorum::{QuorumDescription, SubmitError, VoterRefusal};
+use strandline_quorum::{QuorumDescription, SubmitError, VoterChangeError};
 use strandline_types::BrokerId;
 use thiserror::Error;
 
@@ -29,7 +29,7 @@ pub enum BalancingError {
     #[error("the metadata quorum has no leader that responds")]
     NoController,
     #[error("the vote was not removed: {0}")]
-    Voter(#[from] VoterRefusal),
+    Voter(#[from] VoterChangeError),
     #[error(transparent)]
     Commit(#[from] SubmitError),
     #[error(
@@ -111,7 +111,7 @@ impl Balancer {
         let image = self.confirmed_image().await?;
         let quorum = self.describe_quorum().await?;
         let is_new = !image.balancing().decommissions.contains_key(&broker);
-        match voters::objection(&image, &quorum, broker).filter(|_| is_new) {
+        match voters::removal_obstacle(&image, &quorum, broker).filter(|_| is_new) {
             Some(reason) => Err(BalancingError::Quorum(reason)),
             None => Ok(image),
         }
@@ -146,9 +146,9 @@ impl Balancer {
         goal: Goal,
     ) -> Result<(Layout, Vec<PlannedMove>), BalancingError> {
         let reports = self.reports(&image).await;
-        let turn = self.planning.clone().lock_owned().await;
+        let guard = self.planning.clone().lock_owned().await;
         let planning = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _guard = guard;
             let layout = report::layout(&image, &reports);
             let moves = plan(&layout, goal);
             (layout, moves)

@@ -12,17 +12,17 @@ const COPIES_PER_BROKER: usize = 32;
 /// Keeps the entries of the metadata log small.
 const MOVES_PER_COMMAND: usize = 500;
 /// A move waits so long for an added replica that is down, which covers a restart.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The facts that a plan depends on. A change of them needs a new plan.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Premises {
+pub(super) struct PlanInputs {
     pub goal: Goal,
     draining: BTreeSet<BrokerId>,
     active: BTreeSet<BrokerId>,
 }
 
-impl Premises {
+impl PlanInputs {
     pub fn of(image: &ClusterImage) -> Self {
         let brokers = image.brokers.keys().copied();
         Self {
@@ -51,8 +51,8 @@ pub(super) fn take_startable(
         }
     }
     let startable = pending.extract_if(.., |planned| {
-        let has_turn = |broker| copies.get(&broker).is_none_or(|n| *n < COPIES_PER_BROKER);
-        let starts = planned.added().all(has_turn);
+        let has_capacity = |broker| copies.get(&broker).is_none_or(|n| *n < COPIES_PER_BROKER);
+        let starts = planned.added().all(has_capacity);
         for broker in planned.added().filter(|_| starts) {
             *copies.entry(broker).or_default() += 1;
         }
@@ -84,7 +84,7 @@ impl MoveWatch {
             is_stalled(image, state) && {
                 let since = before.get(*id).copied().unwrap_or(now);
                 self.stalled_since.insert(**id, since);
-                now.saturating_duration_since(since) >= PATIENCE
+                now.saturating_duration_since(since) >= STALL_TIMEOUT
             }
         });
         let mut due: Vec<_> = due.map(|(id, _)| *id).collect();
@@ -160,7 +160,10 @@ mod tests {
         let (image, began) = (with_moves(&planned), Instant::now());
         let mut watch = MoveWatch::default();
         assert_eq!(watch.due(&image, began), []);
-        assert_eq!(watch.due(&image, began + PATIENCE / 2), []);
-        assert_eq!(watch.due(&image, began + PATIENCE), [planned[0].partition]);
+        assert_eq!(watch.due(&image, began + STALL_TIMEOUT / 2), []);
+        assert_eq!(
+            watch.due(&image, began + STALL_TIMEOUT),
+            [planned[0].partition]
+        );
     }
 }

@@ -15,9 +15,9 @@ use crate::membership::min_isr_of;
 use strandline_remote::recovery_warning;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.
-const MOST_COPY_LAG_MS: i64 = 900_000;
-const MOST_MISSED_RESTORE_POINTS: i64 = 3;
-const LEAST_OVERDUE_MS: i64 = 300_000;
+const MAX_COPY_LAG_MS: i64 = 900_000;
+const MAX_MISSED_RESTORE_POINTS: i64 = 3;
+const MIN_OVERDUE_MS: i64 = 300_000;
 
 /// The response of `/cluster/status`: the superset of the frozen [`ClusterStatus`] (ADR 72).
 #[doc(hidden)]
@@ -129,13 +129,13 @@ impl Balancer {
             let age_ms = recovery.age_ms();
             let newest = image.recovery().newest(PointState::Complete);
             status.restore_point_age_ms = newest.map(|_| age_ms);
-            let most_ms = |ms: i64| {
-                ms.saturating_mul(MOST_MISSED_RESTORE_POINTS)
-                    .max(LEAST_OVERDUE_MS)
+            let max_age_ms = |ms: i64| {
+                ms.saturating_mul(MAX_MISSED_RESTORE_POINTS)
+                    .max(MIN_OVERDUE_MS)
             };
             if recovery
                 .interval_ms()
-                .is_some_and(|ms| age_ms > most_ms(ms))
+                .is_some_and(|ms| age_ms > max_age_ms(ms))
             {
                 let problem = format!("no complete restore point for {} s", age_ms / 1000);
                 status.note(ClusterHealth::Degraded, problem);
@@ -228,7 +228,7 @@ impl ClusterStatus {
                 free_bytes: report.map(|report| report.free_bytes),
             });
         }
-        if self.copy_lag_ms > MOST_COPY_LAG_MS {
+        if self.copy_lag_ms > MAX_COPY_LAG_MS {
             let problem = format!("uploads are {} s behind", self.copy_lag_ms / 1000);
             self.note(ClusterHealth::Degraded, problem);
         }

@@ -17,7 +17,7 @@ use super::{Balancer, BalancingError};
 use crate::membership::min_isr_of;
 
 /// A voter that lacks more committed entries could not acknowledge the next one at once.
-const MOST_VOTER_LAG: i64 = 100;
+const MAX_VOTER_LAG: i64 = 100;
 const NAMED_PARTITIONS: usize = 3;
 const POLL: Duration = Duration::from_millis(50);
 
@@ -61,7 +61,7 @@ impl Balancer {
             Ok::<_, BalancingError>((quorum, self.confirmed_image().await?))
         };
         match facts.await {
-            Ok((quorum, image)) => judge(&image, &quorum, &self.node.config(), node, rule),
+            Ok((quorum, image)) => evaluate_stop(&image, &quorum, &self.node.config(), node, rule),
             Err(error) => Some(StopVerdict::new(
                 node.0,
                 vec![error.to_string()],
@@ -92,7 +92,7 @@ fn members(quorum: &QuorumDescription) -> impl Iterator<Item = &MemberProgress> 
     quorum.voters.iter().chain(&quorum.observers)
 }
 
-fn judge(
+fn evaluate_stop(
     image: &ClusterImage,
     quorum: &QuorumDescription,
     config: &BrokerConfig,
@@ -135,7 +135,7 @@ impl StopCheck {
     fn check_quorum(&mut self, quorum: &QuorumDescription) {
         let is_current = |voter: &&MemberProgress| {
             is_reachable(quorum, voter)
-                && quorum.high_watermark.saturating_sub(voter.log_end_offset) <= MOST_VOTER_LAG
+                && quorum.high_watermark.saturating_sub(voter.log_end_offset) <= MAX_VOTER_LAG
         };
         let others = quorum.voters.iter().filter(|v| v.node_id != self.node.0);
         let (current, missing): (Vec<_>, Vec<_>) = others.partition(is_current);
@@ -157,10 +157,10 @@ impl StopCheck {
     }
 
     fn check_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig) {
-        let mut endangered = Partitions::default();
+        let mut endangered = PartitionSample::default();
         let mut awaited = BTreeSet::new();
-        let mut read_only = Partitions::default();
-        let mut offline = Partitions::default();
+        let mut read_only = PartitionSample::default();
+        let mut offline = PartitionSample::default();
         for topic in image.topics() {
             let min_isr = min_isr_of(image, &topic.name, config);
             for (number, state) in &topic.partitions {
@@ -217,12 +217,12 @@ impl StopCheck {
 
 /// A number of partitions, with the names of the first.
 #[derive(Default)]
-struct Partitions {
+struct PartitionSample {
     count: usize,
     named: Vec<String>,
 }
 
-impl Partitions {
+impl PartitionSample {
     fn add(&mut self, topic: &str, number: i32) {
         self.count = self.count.saturating_add(1);
         if self.named.len() < NAMED_PARTITIONS {

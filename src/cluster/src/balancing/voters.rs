@@ -12,7 +12,7 @@ pub(super) fn is_reachable(quorum: &QuorumDescription, voter: &MemberProgress) -
 }
 
 /// The reason why `broker` must keep its vote. The votes of all draining brokers count as gone.
-pub(super) fn objection(
+pub(super) fn removal_obstacle(
     image: &ClusterImage,
     quorum: &QuorumDescription,
     broker: BrokerId,
@@ -78,9 +78,9 @@ mod tests {
                     BalancingRecord::Decommission(BrokerId(*id), Some(Decommission::Draining));
                 image.apply(MetadataRecord::Balancing(record));
             }
-            let found = objection(&image, &quorum, BrokerId(1));
+            let found = removal_obstacle(&image, &quorum, BrokerId(1));
             assert_eq!(found.is_none(), may_leave, "{silences:?} {draining:?}");
-            assert_eq!(objection(&image, &quorum, BrokerId(9)), None);
+            assert_eq!(removal_obstacle(&image, &quorum, BrokerId(9)), None);
         }
     }
 }

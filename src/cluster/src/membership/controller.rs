@@ -2,7 +2,7 @@
 //! go back to where they are preferred.
 //!
 //! A broker whose process dies is missed when its link ends, within a blink; silence is for processes and networks that
-//! hang. `verdict.rs` decides, `attention.rs` tells how well this process can judge.
+//! hang. `failure_detector.rs` decides, `pause_detector.rs` tells how well this process can judge.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,41 +12,43 @@ use strandline_metadata::config::keys;
 use strandline_metadata::controller::{Command, ElectionKind, imbalanced_partitions};
 use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_node::runtime::clock::now_ms;
-use strandline_quorum::{Presence, Presences, Quorum, SIGN_OF_LIFE, SubmitError};
+use strandline_quorum::{MAX_HEARTBEAT_INTERVAL, Presence, Presences, Quorum, SubmitError};
 use tokio_util::sync::CancellationToken;
 
-use super::attention::Attention;
+use super::failure_detector::{
+    BrokerLiveness, DetectorState, FencingDecision, Timeouts, decide_fencing,
+};
 use super::hung_brokers::resign_hung_brokers;
-use super::verdict::{DetectorState, Limits, Signs, Verdict, judge};
+use super::pause_detector::PauseDetector;
 
 /// How often deadlines are looked at where nothing happens.
 const TICK: Duration = Duration::from_millis(20);
 
 /// A broker was heard of within this time: this controller's own links work.
-const JUST_HEARD: Duration = SIGN_OF_LIFE.saturating_mul(4);
+const RECENT_HEARTBEAT: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(4);
 
-fn limits(config: &BrokerConfig) -> Limits {
+fn timeouts(config: &BrokerConfig) -> Timeouts {
     let ms = |key| Duration::from_millis(u64::try_from(config.number_of(key)).unwrap_or(0));
     let silence = ms(keys::STRANDLINE_BROKER_SILENCE_TIMEOUT_MS);
-    Limits {
+    Timeouts {
         session: ms(keys::BROKER_SESSION_TIMEOUT_MS).max(Duration::from_millis(1)),
         silence: Some(silence).filter(|limit| !limit.is_zero()),
     }
 }
 
 /// The signs of a registered process. Suspicions count while their reporters live themselves.
-fn signs(
+fn liveness(
     broker: &BrokerImage,
     presences: &Presences,
-    speaks: &dyn Fn(&Presence) -> bool,
-) -> Option<Signs> {
+    is_live: &dyn Fn(&Presence) -> bool,
+) -> Option<BrokerLiveness> {
     let presence = presences.of(broker.id.0, broker.incarnation)?;
     let mut reporters = presences.iter().filter(|(id, _)| *id != broker.id.0);
-    let is_suspected = reporters.any(|(_, p)| p.suspects.contains(&broker.id.0) && speaks(p));
-    Some(Signs {
+    let is_suspected = reporters.any(|(_, p)| p.suspects.contains(&broker.id.0) && is_live(p));
+    Some(BrokerLiveness {
         silence: presence.last_heard.elapsed(),
-        gone: presence.gone_since.map(|since| since.elapsed()),
-        speaks_often: presence.speaks_every.is_some(),
+        disconnected: presence.gone_since.map(|since| since.elapsed()),
+        sends_heartbeats: presence.speaks_every.is_some(),
         is_suspected,
         has_caught_up: presence.applied_index as i64 >= broker.epoch.0,
     })
@@ -54,25 +56,25 @@ fn signs(
 
 /// Runs while the process does; acts while it leads the quorum. Each decision is bound to the term in which it was made.
 pub async fn run(quorum: Arc<Quorum>, config: BrokerConfig, stop: CancellationToken) {
-    let attention = Attention::new();
+    let pause_detector = PauseDetector::new();
     tokio::select! {
-        () = keep_watch(&quorum, &config, &stop, &attention) => {}
-        () = attention.keep_looking() => {}
+        () = run_duties(&quorum, &config, &stop, &pause_detector) => {}
+        () = pause_detector.run() => {}
     }
 }
 
-async fn keep_watch(
+async fn run_duties(
     quorum: &Quorum,
     config: &BrokerConfig,
     stop: &CancellationToken,
-    attention: &Attention,
+    pause_detector: &PauseDetector,
 ) {
-    let limits = limits(config);
+    let timeouts = timeouts(config);
     let mut images = quorum.subscribe();
     let mut active: Option<(u64, Instant)> = None;
     let mut balanced = Instant::now();
-    let mut disks_seen = Instant::now();
-    let mut tokens_seen = Instant::now();
+    let mut disks_checked = Instant::now();
+    let mut tokens_checked = Instant::now();
     loop {
         if let Some(term) = quorum.active_controller_term() {
             let (_, since) = *match &mut active {
@@ -83,10 +85,10 @@ async fn keep_watch(
                 }
             };
             let duties = async {
-                watch_brokers(quorum, term, limits, since, attention).await;
-                resign_hung_brokers(quorum, term, config, &mut disks_seen).await;
+                update_fencing(quorum, term, timeouts, since, pause_detector).await;
+                resign_hung_brokers(quorum, term, config, &mut disks_checked).await;
                 balance_leaders(quorum, term, config, &mut balanced).await;
-                forget_tokens(quorum, term, config, &mut tokens_seen).await;
+                remove_expired_tokens(quorum, term, config, &mut tokens_checked).await;
             };
             if stop.run_until_cancelled(duties).await.is_none() {
                 return;
@@ -103,37 +105,39 @@ async fn keep_watch(
     }
 }
 
-async fn watch_brokers(
+async fn update_fencing(
     quorum: &Quorum,
     term: u64,
-    limits: Limits,
+    timeouts: Timeouts,
     since: Instant,
-    attention: &Attention,
+    pause_detector: &PauseDetector,
 ) {
     let image = quorum.image();
     let mut presences = quorum.presences();
     for broker in image.brokers.values() {
         let id = broker.id;
         let epoch = broker.epoch;
-        let speaks = |p: &Presence| p.gone_since.is_none() && p.last_heard.elapsed() < JUST_HEARD;
-        let signs = signs(broker, &presences, &speaks);
+        let is_live =
+            |p: &Presence| p.gone_since.is_none() && p.last_heard.elapsed() < RECENT_HEARTBEAT;
+        let liveness = liveness(broker, &presences, &is_live);
         let mut others = image.brokers.values().filter(|other| other.id != id);
-        let (awake, alert) = attention.times();
+        let (since_pause, since_delay) = pause_detector.times();
         let detector = DetectorState {
             active_for: since.elapsed(),
-            awake,
-            alert,
-            hears_others: others.any(|o| presences.of(o.id.0, o.incarnation).is_some_and(speaks)),
+            since_pause,
+            since_delay,
+            has_other_heartbeats: others
+                .any(|o| presences.of(o.id.0, o.incarnation).is_some_and(is_live)),
         };
-        let command = match judge(broker.fenced, signs, limits, detector) {
-            Verdict::Fence => Command::FenceBroker { id, epoch },
-            Verdict::Unfence => Command::UnfenceBroker { id, epoch },
-            Verdict::Leave => continue,
+        let command = match decide_fencing(broker.fenced, liveness, timeouts, detector) {
+            FencingDecision::Fence => Command::FenceBroker { id, epoch },
+            FencingDecision::Unfence => Command::UnfenceBroker { id, epoch },
+            FencingDecision::Keep => continue,
         };
         if broker.fenced {
             tracing::info!(broker = %id, "unfencing a broker");
         } else {
-            let silent_ms = signs.map(|signs| signs.silence.as_millis() as u64);
+            let silent_ms = liveness.map(|liveness| liveness.silence.as_millis() as u64);
             tracing::info!(broker = %id, silent_ms, "fencing a broker");
         }
         let decided = quorum.submit_as_controller(term, command).await;
@@ -142,8 +146,8 @@ async fn watch_brokers(
         match decided {
             Ok(_) => {}
             // The broker has registered again in between: the next tick looks at the new incarnation.
-            Err(SubmitError::Refused(refusal)) => {
-                tracing::debug!(broker = %id, %refusal, "the controller refused to fence or unfence a broker");
+            Err(SubmitError::Refused(error)) => {
+                tracing::debug!(broker = %id, %error, "the controller refused to fence or unfence a broker");
             }
             Err(error) => {
                 tracing::warn!(broker = %id, %error, "a broker could not be fenced or unfenced");
@@ -181,7 +185,12 @@ async fn balance_leaders(quorum: &Quorum, term: u64, config: &BrokerConfig, last
 }
 
 /// Removes delegation tokens that have ended. Nobody can log in with them any more.
-async fn forget_tokens(quorum: &Quorum, term: u64, config: &BrokerConfig, last: &mut Instant) {
+async fn remove_expired_tokens(
+    quorum: &Quorum,
+    term: u64,
+    config: &BrokerConfig,
+    last: &mut Instant,
+) {
     let interval = config.number_of(keys::DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS);
     if last.elapsed() < Duration::from_millis(interval.max(1) as u64) {
         return;
@@ -190,12 +199,12 @@ async fn forget_tokens(quorum: &Quorum, term: u64, config: &BrokerConfig, last: 
     let image = quorum.image();
     let now = now_ms();
     let tokens = image.security.delegation_tokens().values();
-    let ended = tokens.filter(|token| token.ends_at_ms < now);
-    let ended: Vec<String> = ended.map(|token| token.id.clone()).collect();
-    if ended.is_empty() {
+    let expired = tokens.filter(|token| token.ends_at_ms < now);
+    let expired: Vec<String> = expired.map(|token| token.id.clone()).collect();
+    if expired.is_empty() {
         return;
     }
-    let command = Command::RemoveDelegationTokens(ended);
+    let command = Command::RemoveDelegationTokens(expired);
     if let Err(error) = quorum.submit_as_controller(term, command).await {
         tracing::warn!(%error, "expired delegation tokens could not be removed");
     }

@@ -5,8 +5,8 @@ use strandline_quorum::SubmitError;
 use strandline_wire::ErrorCode;
 
 /// Kafka's code for a controller's refusal.
-pub fn refusal_code(refusal: &Refusal) -> ErrorCode {
-    match refusal {
+pub fn controller_error_code(error: &Refusal) -> ErrorCode {
+    match error {
         Refusal::InvalidTopic(_) => ErrorCode::InvalidTopicException,
         Refusal::TopicExists(_) => ErrorCode::TopicAlreadyExists,
         Refusal::UnknownTopic | Refusal::NoSuchTopic(_) | Refusal::NoSuchPartition(_) => {
@@ -40,7 +40,7 @@ pub fn refusal_code(refusal: &Refusal) -> ErrorCode {
 /// Code and text for a command that was not committed.
 pub fn submit_error(error: &SubmitError) -> (ErrorCode, String) {
     match error {
-        SubmitError::Refused(refusal) => (refusal_code(refusal), refusal.to_string()),
+        SubmitError::Refused(cause) => (controller_error_code(cause), cause.to_string()),
         SubmitError::Unavailable(reason) => (ErrorCode::RequestTimedOut, reason.clone()),
     }
 }

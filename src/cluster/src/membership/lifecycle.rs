@@ -21,11 +21,11 @@ use uuid::Uuid;
 
 const RETRY: Duration = Duration::from_millis(200);
 /// How often a waiting broker logs that it waits.
-const COMPLAIN: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long another process may seem to live that has this broker's `node.id`, before this one gives up.
-const DUPLICATE: Duration = Duration::from_secs(6);
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a stopping broker waits for the others to learn of its shutdown.
-const GOODBYE: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
 pub enum LifecycleError {
@@ -42,27 +42,31 @@ pub enum LifecycleError {
 
 /// The metadata about this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Registered {
-    Well,
+enum RegistrationState {
+    Unfenced,
     Fenced,
     /// There is no registration, or another process's.
-    Not,
+    Missing,
     /// An operator has removed this broker. The process stays, so that nothing restarts it.
     Decommissioned,
 }
 
-fn registered(broker: Option<&BrokerImage>, own: &Registration, epoch: BrokerEpoch) -> Registered {
+fn registration_state(
+    broker: Option<&BrokerImage>,
+    own: &Registration,
+    epoch: BrokerEpoch,
+) -> RegistrationState {
     match broker {
         Some(broker) if broker.incarnation == own.incarnation => {
             if broker.fenced {
-                Registered::Fenced
+                RegistrationState::Fenced
             } else {
-                Registered::Well
+                RegistrationState::Unfenced
             }
         }
         // This process has registered later than the image that it looks at.
-        Some(broker) if broker.epoch < epoch => Registered::Fenced,
-        _ => Registered::Not,
+        Some(broker) if broker.epoch < epoch => RegistrationState::Fenced,
+        _ => RegistrationState::Missing,
     }
 }
 
@@ -78,7 +82,7 @@ async fn submit_registration(
     found: &[FoundReplica],
     known: Option<&str>,
 ) -> Result<Arc<ClusterImage>, LifecycleError> {
-    let mut complained = Instant::now();
+    let mut warned_at = Instant::now();
     let mut duplicate_since: Option<Instant> = None;
     loop {
         let command = Command::RegisterBroker(registration.clone(), found.to_vec());
@@ -97,17 +101,17 @@ async fn submit_registration(
             }
             Err(SubmitError::Refused(Refusal::DuplicateBroker(reason))) => {
                 // The predecessor may have died without a sign.
-                if duplicate_since.get_or_insert_with(Instant::now).elapsed() > DUPLICATE {
+                if duplicate_since.get_or_insert_with(Instant::now).elapsed() > DUPLICATE_TIMEOUT {
                     return Err(LifecycleError::Duplicate(reason));
                 }
                 tokio::time::sleep(RETRY).await;
             }
-            Err(SubmitError::Refused(refusal)) => {
-                return Err(LifecycleError::Register(refusal.to_string()));
+            Err(SubmitError::Refused(error)) => {
+                return Err(LifecycleError::Register(error.to_string()));
             }
             Err(SubmitError::Unavailable(reason)) => {
-                if complained.elapsed() > COMPLAIN {
-                    complained = Instant::now();
+                if warned_at.elapsed() > WARNING_INTERVAL {
+                    warned_at = Instant::now();
                     let unreachable = quorum.missing_voters().join(", ");
                     tracing::warn!(%reason, unreachable, "waiting for the controllers (controller.quorum.voters or controller.quorum.bootstrap.servers)");
                 }
@@ -178,33 +182,36 @@ impl Lifecycle {
         stop: CancellationToken,
     ) {
         let mut images = self.node.quorum.subscribe();
-        let mut before = Registered::Fenced;
+        let mut before = RegistrationState::Fenced;
         loop {
             let now = {
                 let image = images.borrow_and_update();
                 let broker = image.brokers.get(&self.registration.id);
                 if image.balancing().is_decommissioned(self.registration.id) {
-                    Registered::Decommissioned
+                    RegistrationState::Decommissioned
                 } else {
-                    registered(broker, &self.registration, self.node.broker_epoch())
+                    registration_state(broker, &self.registration, self.node.broker_epoch())
                 }
             };
             match (before, now) {
-                (Registered::Well, Registered::Fenced) => tracing::warn!(
+                (RegistrationState::Unfenced, RegistrationState::Fenced) => tracing::warn!(
                     "this broker is fenced: the controller missed its heartbeats, and other brokers lead its partitions; it is \
                      unfenced when its heartbeats arrive again"
                 ),
-                (Registered::Fenced, Registered::Well) => {
+                (RegistrationState::Fenced, RegistrationState::Unfenced) => {
                     tracing::info!("this broker is unfenced: it may lead and follow partitions");
                 }
-                (Registered::Well | Registered::Fenced, Registered::Decommissioned) => {
+                (
+                    RegistrationState::Unfenced | RegistrationState::Fenced,
+                    RegistrationState::Decommissioned,
+                ) => {
                     tracing::info!("this broker is decommissioned, and can be stopped");
                 }
                 _ => {}
             }
             before = now;
             let again = async {
-                if now == Registered::Not {
+                if now == RegistrationState::Missing {
                     tracing::warn!("this broker's registration is gone; it registers again");
                     Some(self.register_again(&partitions).await)
                 } else if images.changed().await.is_err() {
@@ -236,8 +243,8 @@ impl Lifecycle {
     }
 
     async fn register_again(&self, partitions: &PartitionManager) -> Result<(), LifecycleError> {
-        let here = partitions.all().into_iter().filter(|p| !p.is_offline());
-        let found: Vec<FoundReplica> = here
+        let online = partitions.all().into_iter().filter(|p| !p.is_offline());
+        let found: Vec<FoundReplica> = online
             .map(|p| FoundReplica {
                 partition: p.id(),
                 has_records: true,
@@ -262,7 +269,10 @@ impl Lifecycle {
                 let broker = image.brokers.get(&self.registration.id);
                 broker.is_some_and(|b| b.epoch == self.node.broker_epoch() && !b.fenced)
             });
-            if tokio::time::timeout(COMPLAIN, unfenced).await.is_ok() {
+            if tokio::time::timeout(WARNING_INTERVAL, unfenced)
+                .await
+                .is_ok()
+            {
                 return;
             }
             tracing::warn!("waiting for the controller to unfence this broker");
@@ -271,7 +281,8 @@ impl Lifecycle {
 
     /// Hands over the leaderships that others can take. Returns when all live brokers have the change, or when no
     /// controller answers.
-    pub async fn say_goodbye(&self) {
+    #[doc(hidden)]
+    pub async fn controlled_shutdown(&self) {
         let image = self.node.quorum.image();
         if image.balancing().is_decommissioned(self.registration.id) {
             return;
@@ -281,7 +292,8 @@ impl Lifecycle {
             epoch: self.node.broker_epoch(),
         };
         // The command may have to wait for the commit before it.
-        let limit = GOODBYE.saturating_add(self.node.quorum.commit_latency().saturating_mul(2));
+        let limit =
+            SHUTDOWN_TIMEOUT.saturating_add(self.node.quorum.commit_latency().saturating_mul(2));
         let submitted = tokio::time::timeout(limit, self.node.quorum.submit(command)).await;
         let index = match submitted {
             Ok(Ok(change)) => change.image.applied_index as i64,
@@ -294,19 +306,19 @@ impl Lifecycle {
                 return;
             }
         };
-        let deadline = Instant::now() + GOODBYE;
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
         while Instant::now() < deadline {
             let Some(quorum) = self.node.quorum.describe().await else {
                 return;
             };
             let image = self.node.quorum.image();
-            let lives = |node_id: i32| {
+            let is_live = |node_id: i32| {
                 let broker = image.brokers.get(&BrokerId(node_id));
                 broker.is_some_and(|b| !b.fenced)
             };
             let members = quorum.voters.iter().chain(&quorum.observers);
             if members
-                .filter(|m| lives(m.node_id))
+                .filter(|m| is_live(m.node_id))
                 .all(|m| m.log_end_offset > index)
             {
                 return;
@@ -343,15 +355,15 @@ mod tests {
             in_controlled_shutdown: false,
         };
         for (image, expected) in [
-            (Some(broker(1, 10, false)), Registered::Well),
-            (Some(broker(1, 10, true)), Registered::Fenced),
-            (Some(broker(2, 11, false)), Registered::Not),
-            (Some(broker(2, 11, true)), Registered::Not),
+            (Some(broker(1, 10, false)), RegistrationState::Unfenced),
+            (Some(broker(1, 10, true)), RegistrationState::Fenced),
+            (Some(broker(2, 11, false)), RegistrationState::Missing),
+            (Some(broker(2, 11, true)), RegistrationState::Missing),
             // An older image, in which the predecessor is still registered.
-            (Some(broker(2, 9, false)), Registered::Fenced),
-            (None, Registered::Not),
+            (Some(broker(2, 9, false)), RegistrationState::Fenced),
+            (None, RegistrationState::Missing),
         ] {
-            let found = registered(image.as_ref(), &own, BrokerEpoch(10));
+            let found = registration_state(image.as_ref(), &own, BrokerEpoch(10));
             assert_eq!(found, expected, "{image:?}");
         }
     }

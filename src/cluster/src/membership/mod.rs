@@ -1,15 +1,15 @@
 //! This broker as a member of its cluster: it registers, hands over at a stop, reserves producer
 //! ids and creates internal topics. The active controller also fences brokers and balances leaders.
 
-mod attention;
 pub mod controller;
 pub mod cordon;
 pub mod error_codes;
+mod failure_detector;
 mod hung_brokers;
 mod lifecycle;
+mod pause_detector;
 pub mod producer_ids;
 mod topic_creator;
-mod verdict;
 
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, topic_value};

@@ -34,9 +34,9 @@ struct Block {
 }
 
 /// The part of a request that finds no id in the block.
-enum Turn {
-    Reserves,
-    Waits(watch::Receiver<Result<(), ProducerIdError>>),
+enum NextStep {
+    Reserve,
+    Wait(watch::Receiver<Result<(), ProducerIdError>>),
 }
 
 impl Default for ProducerIds {
@@ -87,20 +87,20 @@ impl ProducerIds {
         F: Future<Output = Result<i64, ProducerIdError>>,
     {
         loop {
-            let turn = {
+            let step = {
                 let mut block = self.block.lock().expect("no holder panics");
                 if let Some(id) = block.left.next() {
                     return Ok(id);
                 }
                 if block.is_being_reserved {
-                    Turn::Waits(self.reserved.subscribe())
+                    NextStep::Wait(self.reserved.subscribe())
                 } else {
                     block.is_being_reserved = true;
-                    Turn::Reserves
+                    NextStep::Reserve
                 }
             };
-            match turn {
-                Turn::Reserves => {
+            match step {
+                NextStep::Reserve => {
                     let mut reservation = Reservation {
                         ids: self,
                         outcome: Err(ProducerIdError::Cancelled),
@@ -110,7 +110,7 @@ impl ProducerIds {
                     drop(reservation);
                     outcome?;
                 }
-                Turn::Waits(mut reserved) => {
+                NextStep::Wait(mut reserved) => {
                     // The sender lives as long as `self`.
                     let _ = reserved.changed().await;
                     reserved.borrow().clone()?;
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_controller_that_does_not_answer_delays_every_request_once() {
+    async fn a_controller_that_does_not_respond_delays_every_request_once() {
         let ids = ProducerIds::default();
         let began = Instant::now();
         let reserve = || async {

@@ -14,7 +14,7 @@ use strandline_types::{BrokerId, PartitionId, TopicPartition};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use strandline_wire::{ApiKey, text};
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 type PartitionsByTopic = BTreeMap<Arc<str>, Vec<PartitionId>>;
 
@@ -47,11 +47,11 @@ async fn offsets_at(
     wanted: BTreeSet<TopicPartition>,
 ) -> HashMap<TopicPartition, i64> {
     let mut offsets = HashMap::new();
-    let mut elsewhere = BTreeMap::<BrokerId, PartitionsByTopic>::new();
+    let mut by_leader = BTreeMap::<BrokerId, PartitionsByTopic>::new();
     let image = node.quorum.image();
     for tp in wanted {
-        let here = partitions.get(&tp.topic, tp.partition);
-        if let Some(led) = here.filter(|p| p.is_leader()) {
+        let local = partitions.get(&tp.topic, tp.partition);
+        if let Some(led) = local.filter(|p| p.is_leader()) {
             let view = led.view();
             let offset = match timestamp {
                 EARLIEST => view.log_start_offset,
@@ -62,15 +62,15 @@ async fn offsets_at(
             let topic = image.topic(&tp.topic);
             let state = topic.and_then(|topic| topic.partitions.get(&tp.partition));
             if let Some(leader) = state.and_then(|state| state.leader) {
-                let topics = elsewhere.entry(leader).or_default();
+                let topics = by_leader.entry(leader).or_default();
                 topics.entry(tp.topic).or_default().push(tp.partition);
             }
         }
     }
-    let asking = elsewhere
+    let requests = by_leader
         .into_iter()
         .map(|(leader, topics)| offsets_of(node, connections, leader, topics, timestamp));
-    offsets.extend(join_all(asking).await.into_iter().flatten());
+    offsets.extend(join_all(requests).await.into_iter().flatten());
     offsets
 }
 
@@ -96,8 +96,8 @@ async fn offsets_of(
     let request = m::ListOffsetsRequest::default()
         .with_replica_id(m::BrokerId(node.id()))
         .with_topics(topics.collect());
-    let asked = connections.call(leader, (ApiKey::ListOffsets, 7), &request, PATIENCE);
-    let response: m::ListOffsetsResponse = match tokio::time::timeout(PATIENCE, asked).await {
+    let calling = connections.call(leader, (ApiKey::ListOffsets, 7), &request, TIMEOUT);
+    let response: m::ListOffsetsResponse = match tokio::time::timeout(TIMEOUT, calling).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             tracing::debug!(%leader, %error, "offsets for the lag could not be read");

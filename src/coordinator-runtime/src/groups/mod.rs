@@ -1,8 +1,8 @@
 //! The coordinators of groups, on partitions of `__consumer_offsets`.
 
 mod end_offsets;
-mod full;
 mod group_cluster;
+mod memory_warning;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 use crate::runtime::{Coordinators, LoadError, Machine, Token, Turn};
 
 pub use end_offsets::{end_offsets, start_offsets};
-pub use full::GroupMemoryWarning;
-#[doc(hidden)]
-pub use full::memory_pools;
 pub use group_cluster::{GroupCluster, ShareFetchConfig};
+pub use memory_warning::GroupMemoryWarning;
+#[doc(hidden)]
+pub use memory_warning::memory_pools;
 
 /// All group coordinators of this broker.
 #[derive(Default)]
@@ -114,13 +114,13 @@ impl Groups {
         resolved: ResolvedPattern,
     ) -> Result<(), ErrorCode> {
         let cluster = self.cluster.clone();
-        let news = move |groups: &mut GroupCoordinator, _| {
+        let event = move |groups: &mut GroupCoordinator, _| {
             groups.follow_cluster(cluster.load_full());
             turn(groups, |groups| {
                 groups.pattern_resolved(&group, pattern, resolved)
             })
         };
-        self.running.tell(partition, news).await
+        self.running.tell(partition, event).await
     }
 }
 

@@ -10,24 +10,24 @@
 //! | module | job |
 //! |---|---|
 //! | `machine` | the interface of a coordinator's state machine |
-//! | `table` | the coordinators that run on this broker, and the requests to them |
+//! | `coordinators` | the coordinators that run on this broker, and the requests to them |
 //! | `task` | the life cycle of one coordinator |
 //! | `replay` | loads the state from the log |
-//! | `serving` | the event loop of a loaded coordinator |
+//! | `event_loop` | the event loop of a loaded coordinator |
 //! | `pipeline` | the appends in flight |
-//! | `notices` | the deleted topics that a coordinator has yet to handle |
+//! | `deleted_topics` | the deleted topics that a coordinator has yet to handle |
 //! | `partitioner` | maps a key to its partition |
 
+mod coordinators;
+mod deleted_topics;
+mod event_loop;
 mod machine;
-mod notices;
 mod partitioner;
 mod pipeline;
 mod replay;
-mod serving;
-mod table;
 mod task;
 
+pub use coordinators::Coordinators;
+pub(crate) use event_loop::sleep_until;
 pub use machine::{LoadError, Machine, Token, Turn};
 pub use partitioner::partition_for;
-pub(crate) use serving::sleep_until;
-pub use table::Coordinators;

@@ -1,6 +1,6 @@
 //! The appends of one coordinator that are under way, in the order of the log.
 //!
-//! Records wait while [`IN_FLIGHT`] shipments are under way, and share the next one. Neither a full mailbox of the
+//! Records wait while [`MAX_IN_FLIGHT`] shipments are under way, and share the next one. Neither a full mailbox of the
 //! partition's shard nor a slow commit holds up the coordinator, which waits for the pipeline together with everything else.
 
 use std::collections::VecDeque;
@@ -17,11 +17,11 @@ use tokio::sync::oneshot;
 use super::machine::Machine;
 
 /// Shipments of one coordinator that wait for their commit.
-const IN_FLIGHT: usize = 16;
+const MAX_IN_FLIGHT: usize = 16;
 /// Appends that may share a shipment.
-const SHARED: usize = 128;
+const MAX_GROUP_APPENDS: usize = 128;
 /// Appends that may wait; above that the coordinator takes no more requests.
-const WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 
 type Committing = oneshot::Receiver<AppendReply>;
 type Sending = BoxFuture<'static, Result<Committing, PartitionError>>;
@@ -30,17 +30,17 @@ type Sending = BoxFuture<'static, Result<Committing, PartitionError>>;
 pub(super) type Append = Box<dyn Fn(Vec<ValidatedBatch>) -> Sending + Send>;
 
 /// Appends, and whether the log has them.
-pub(super) type Settled<M> = Vec<(<M as Machine>::Append, Result<(), ErrorCode>)>;
+pub(super) type CompletedAppends<M> = Vec<(<M as Machine>::Append, Result<(), ErrorCode>)>;
 
 /// The appends of each batch.
-type Shipment<M> = Vec<Vec<<M as Machine>::Append>>;
+type AppendGroup<M> = Vec<Vec<<M as Machine>::Append>>;
 
 pub(super) struct Pipeline<M: Machine> {
     append: Append,
     waiting: VecDeque<M::Append>,
     /// The shipment that is being handed to the partition's owner.
-    sending: Option<(Shipment<M>, Sending)>,
-    committing: VecDeque<(Shipment<M>, Committing)>,
+    sending: Option<(AppendGroup<M>, Sending)>,
+    committing: VecDeque<(AppendGroup<M>, Committing)>,
 }
 
 impl<M: Machine> Pipeline<M> {
@@ -60,7 +60,7 @@ impl<M: Machine> Pipeline<M> {
 
     /// Whether so many appends wait that no more requests should be taken.
     pub fn is_full(&self) -> bool {
-        self.waiting.len() >= WAITING
+        self.waiting.len() >= MAX_WAITING
     }
 
     /// Whether no append is under way.
@@ -69,47 +69,50 @@ impl<M: Machine> Pipeline<M> {
     }
 
     fn begin(&mut self) {
-        if self.sending.is_some() || self.waiting.is_empty() || self.committing.len() >= IN_FLIGHT {
+        if self.sending.is_some()
+            || self.waiting.is_empty()
+            || self.committing.len() >= MAX_IN_FLIGHT
+        {
             return;
         }
-        let taken = self.waiting.len().min(SHARED);
-        let (shipment, batches) = pack::<M>(self.waiting.drain(..taken));
-        self.sending = Some((shipment, (self.append)(batches)));
+        let taken = self.waiting.len().min(MAX_GROUP_APPENDS);
+        let (group, batches) = build_batches::<M>(self.waiting.drain(..taken));
+        self.sending = Some((group, (self.append)(batches)));
     }
 
     /// The next appends whose fate is known, in their order; waits for ever while there are none. A caller that stops
     /// waiting loses nothing.
-    pub async fn settled(&mut self) -> Settled<M> {
+    pub async fn completed(&mut self) -> CompletedAppends<M> {
         loop {
             tokio::select! {
                 sent = sent(&mut self.sending) => {
-                    let Some((shipment, _)) = self.sending.take() else { continue };
+                    let Some((group, _)) = self.sending.take() else { continue };
                     match sent {
-                        Ok(reply) => self.committing.push_back((shipment, reply)),
+                        Ok(reply) => self.committing.push_back((group, reply)),
                         Err(error) if self.committing.is_empty() => {
                             self.begin();
-                            return settle::<M>(shipment, &refused(error));
+                            return results_of::<M>(group, &failed_reply(error));
                         }
                         Err(error) => {
                             // Told behind those that were sent before.
-                            let (tell, reply) = oneshot::channel();
-                            let _ = tell.send(refused(error));
-                            self.committing.push_back((shipment, reply));
+                            let (sender, reply) = oneshot::channel();
+                            let _ = sender.send(failed_reply(error));
+                            self.committing.push_back((group, reply));
                         }
                     }
                     self.begin();
                 }
                 reply = first(&mut self.committing) => {
-                    let Some((shipment, _)) = self.committing.pop_front() else { continue };
+                    let Some((group, _)) = self.committing.pop_front() else { continue };
                     self.begin();
-                    return settle::<M>(shipment, &reply.unwrap_or_else(|| refused(PartitionError::Gone)));
+                    return results_of::<M>(group, &reply.unwrap_or_else(|| failed_reply(PartitionError::Gone)));
                 }
             }
         }
     }
 }
 
-fn refused(error: PartitionError) -> AppendReply {
+fn failed_reply(error: PartitionError) -> AppendReply {
     AppendReply {
         results: vec![Err(error)],
         log_start_offset: -1,
@@ -117,18 +120,18 @@ fn refused(error: PartitionError) -> AppendReply {
 }
 
 /// Gives each append the result of its batch. One result for all is an error.
-fn settle<M: Machine>(shipment: Shipment<M>, reply: &AppendReply) -> Settled<M> {
+fn results_of<M: Machine>(group: AppendGroup<M>, reply: &AppendReply) -> CompletedAppends<M> {
     let all = reply.results.first().filter(|r| r.is_err());
-    let mut settled = Vec::new();
-    for (at, appends) in shipment.into_iter().enumerate() {
+    let mut completed = Vec::new();
+    for (at, appends) in group.into_iter().enumerate() {
         let result = match reply.results.get(at).or(all) {
             Some(Ok(_)) => Ok(()),
             Some(Err(error)) => Err(coordinator_error(error.code())),
             None => Err(ErrorCode::UnknownServerError),
         };
-        settled.extend(appends.into_iter().map(|append| (append, result)));
+        completed.extend(appends.into_iter().map(|append| (append, result)));
     }
-    settled
+    completed
 }
 
 async fn sent<A>(sending: &mut Option<(A, Sending)>) -> Result<Committing, PartitionError> {
@@ -146,24 +149,24 @@ async fn first<A>(committing: &mut VecDeque<(A, Committing)>) -> Option<AppendRe
 }
 
 /// Makes batches of appends: neighbours of one kind share a batch.
-fn pack<M: Machine>(
+fn build_batches<M: Machine>(
     appends: impl Iterator<Item = M::Append>,
-) -> (Shipment<M>, Vec<ValidatedBatch>) {
+) -> (AppendGroup<M>, Vec<ValidatedBatch>) {
     let now = now_ms();
-    let (mut shipment, mut batches): (Shipment<M>, _) = (Vec::new(), Vec::new());
+    let (mut group, mut batches): (AppendGroup<M>, _) = (Vec::new(), Vec::new());
     let mut open: Option<(BatchKind, BatchBuilder)> = None;
     for append in appends {
         let kind = M::kind(&append);
         if let BatchKind::Marker(marker) = kind {
             batches.extend(open.take().map(close));
             batches.push(marker.batch(now));
-            shipment.push(vec![append]);
+            group.push(vec![append]);
             continue;
         }
         let joins = open.as_ref().is_some_and(|(of, _)| *of == kind);
         if !joins {
             batches.extend(open.take().map(close));
-            shipment.push(Vec::new());
+            group.push(Vec::new());
         }
         let (_, builder) = open.get_or_insert_with(|| (kind, begin(kind)));
         for record in M::records(&append) {
@@ -172,12 +175,12 @@ fn pack<M: Machine>(
                 ..record
             });
         }
-        if let Some(last) = shipment.last_mut() {
+        if let Some(last) = group.last_mut() {
             last.push(append);
         }
     }
     batches.extend(open.map(close));
-    (shipment, batches)
+    (group, batches)
 }
 
 fn begin(kind: BatchKind) -> BatchBuilder {

@@ -30,7 +30,7 @@ pub(super) enum ReplayError {
 
 /// Waits until this broker leads the partition and every record that a new leader found in its log is committed: a
 /// coordinator must neither answer from records that may still be lost, nor miss records that will stay.
-pub(super) async fn committed_to_the_end(partition: &Partition) {
+pub(super) async fn wait_until_committed(partition: &Partition) {
     let watch = Watch::new(Interest::Committed);
     partition.watch(&watch, 0);
     let mut end = None;

@@ -13,19 +13,19 @@ use strandline_types::LeaderEpoch;
 use strandline_wire::ErrorCode;
 use tokio::time::Instant;
 
+use super::event_loop::{EventLoop, Exit, Inputs};
 use super::machine::Machine;
 use super::pipeline::Append;
-use super::replay::{ReplayError, committed_to_the_end, replay};
-use super::serving::{End, Inputs, Serving};
+use super::replay::{ReplayError, replay, wait_until_committed};
 
 /// Requests wait so long for a replay; then they are refused, and their clients ask again.
-const LOAD_PATIENCE: Duration = Duration::from_secs(1);
+const LOAD_WAIT: Duration = Duration::from_secs(1);
 /// Between attempts to replay a partition that cannot be read.
 const FIRST_BACK_OFF: Duration = Duration::from_millis(200);
 const LAST_BACK_OFF: Duration = Duration::from_secs(30);
 
 /// A task's own things.
-pub(super) struct Task<M: Machine> {
+pub(super) struct CoordinatorTask<M: Machine> {
     pub partition: Arc<Partition>,
     pub leader_epoch: LeaderEpoch,
     pub inputs: Inputs<M>,
@@ -33,7 +33,7 @@ pub(super) struct Task<M: Machine> {
     pub make: Box<dyn Fn(&Partition) -> M + Send>,
 }
 
-impl<M: Machine> Task<M> {
+impl<M: Machine> CoordinatorTask<M> {
     pub async fn run(mut self) {
         let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
         while self.is_current() {
@@ -46,9 +46,9 @@ impl<M: Machine> Task<M> {
                     backoff.reset();
                     let partition = self.partition.clone();
                     let epoch = self.leader_epoch;
-                    let serving = Serving::new(machine, log_of(partition.clone(), epoch));
+                    let event_loop = EventLoop::new(machine, log_of(partition.clone(), epoch));
                     let leads = || leads_in(&partition, epoch);
-                    if matches!(serving.run(&mut self.inputs, leads).await, End::Over) {
+                    if matches!(event_loop.run(&mut self.inputs, leads).await, Exit::Stopped) {
                         return;
                     }
                 }
@@ -57,7 +57,11 @@ impl<M: Machine> Task<M> {
                     let back_off = backoff.next_pause();
                     tracing::error!(%partition, %error, ?back_off, "a coordinator's state cannot be loaded; it is read again after a pause");
                     let pause = tokio::time::sleep(back_off);
-                    if self.refusing(Duration::ZERO, pause).await.is_err() {
+                    if self
+                        .rejecting_requests(Duration::ZERO, pause)
+                        .await
+                        .is_err()
+                    {
                         return;
                     }
                 }
@@ -70,24 +74,24 @@ impl<M: Machine> Task<M> {
         let mut machine = (self.make)(&self.partition);
         let partition = self.partition.clone();
         let loading = async move {
-            committed_to_the_end(&partition).await;
+            wait_until_committed(&partition).await;
             replay(&mut machine, &partition).await.map(|()| machine)
         };
-        self.refusing(LOAD_PATIENCE, loading).await
+        self.rejecting_requests(LOAD_WAIT, loading).await
     }
 
-    /// Waits for `work`; refuses requests that come or wait meanwhile, after `patience`. `Err` ends the task.
-    async fn refusing<T>(
+    /// Waits for `work`; refuses requests that come or wait meanwhile, after `reject_after`. `Err` ends the task.
+    async fn rejecting_requests<T>(
         &mut self,
-        patience: Duration,
+        reject_after: Duration,
         work: impl Future<Output = T>,
     ) -> Result<T, ()> {
         let mut work = std::pin::pin!(work);
-        let patience = Instant::now() + patience;
+        let reject_after = Instant::now() + reject_after;
         loop {
             // Without the leadership, clients learn at once that they should look elsewhere.
-            let patience = if self.leads() {
-                patience
+            let reject_after = if self.leads() {
+                reject_after
             } else {
                 Instant::now()
             };
@@ -96,11 +100,11 @@ impl<M: Machine> Task<M> {
                 () = self.inputs.stop.cancelled() => return Err(()),
                 done = &mut work => return Ok(done),
                 message = async {
-                    tokio::time::sleep_until(patience).await;
+                    tokio::time::sleep_until(reject_after).await;
                     self.inputs.mailbox.recv().await
                 } => match message {
                     None => return Err(()),
-                    Some(message) => message.refuse(self.refusal()),
+                    Some(message) => message.reject(self.unavailable_error()),
                 },
             }
         }
@@ -114,7 +118,7 @@ impl<M: Machine> Task<M> {
         leads_in(&self.partition, self.leader_epoch)
     }
 
-    fn refusal(&self) -> ErrorCode {
+    fn unavailable_error(&self) -> ErrorCode {
         if self.leads() {
             ErrorCode::CoordinatorLoadInProgress
         } else {
@@ -144,10 +148,10 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
+    use crate::runtime::event_loop::Message;
+    use crate::runtime::event_loop::tests::{Counter, write};
     use crate::runtime::machine::Turn;
     use crate::runtime::pipeline::Pipeline;
-    use crate::runtime::serving::Message;
-    use crate::runtime::serving::tests::{Counter, write};
 
     const OWN: BrokerId = BrokerId(1);
 
@@ -192,12 +196,12 @@ mod tests {
             PartitionManager::new(OWN, dirs.unwrap(), 1, mpsc::unbounded_channel().0).unwrap(),
         );
         let (sender, mailbox) = mpsc::channel(8);
-        let task = Task {
+        let task = CoordinatorTask {
             partition: lead(&partitions, 1).await,
             leader_epoch: LeaderEpoch(1),
             inputs: Inputs {
                 mailbox,
-                notices: Arc::default(),
+                deleted_topics: Arc::default(),
                 upkeep_interval: Duration::from_secs(600),
                 stop: CancellationToken::new(),
             },
@@ -221,7 +225,7 @@ mod tests {
             let mut pipeline =
                 Pipeline::<Counter>::new(log_of(partition.clone(), LeaderEpoch(epoch)));
             pipeline.push(vec![(0, 3)]);
-            assert_eq!(pipeline.settled().await, [((0, 3), expected)]);
+            assert_eq!(pipeline.completed().await, [((0, 3), expected)]);
         }
         assert_eq!(
             partition

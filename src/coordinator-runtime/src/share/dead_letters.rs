@@ -28,37 +28,37 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// An attempt that takes longer leaves its turn to the others.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Attempts of one broker at a time, by their state. Each holds a batch and a connection.
-const PROMPT_TURNS: usize = 16;
-const OVERDUE_TURNS: usize = 32;
-const RETRY_TURNS: usize = 8;
-const TURNS_OF_A_TOPIC: usize = 4;
+const PROMPT_PERMITS: usize = 16;
+const OVERDUE_PERMITS: usize = 32;
+const RETRY_PERMITS: usize = 8;
+const PERMITS_PER_TOPIC: usize = 4;
 
 /// The outcome of a share partition's last attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastAttempt {
     /// The attempt has succeeded, or has failed at once.
-    Harmless,
+    Prompt,
     Hung,
 }
 
-/// No attempt holds a prompt turn for longer than [`PATIENCE`], however many topics hang.
-pub(super) struct WriterTurns {
+/// No attempt holds a prompt turn for longer than [`PROMPT_TIMEOUT`], however many topics hang.
+pub(super) struct WriterPermits {
     topics: KeyedSlots<String>,
     prompt: Semaphore,
     overdue: Semaphore,
     retries: Semaphore,
 }
 
-impl WriterTurns {
+impl WriterPermits {
     pub fn new() -> Self {
         Self {
-            topics: KeyedSlots::new(TURNS_OF_A_TOPIC),
-            prompt: Semaphore::new(PROMPT_TURNS),
-            overdue: Semaphore::new(OVERDUE_TURNS),
-            retries: Semaphore::new(RETRY_TURNS),
+            topics: KeyedSlots::new(PERMITS_PER_TOPIC),
+            prompt: Semaphore::new(PROMPT_PERMITS),
+            overdue: Semaphore::new(OVERDUE_PERMITS),
+            retries: Semaphore::new(RETRY_PERMITS),
         }
     }
 
@@ -69,27 +69,27 @@ impl WriterTurns {
         last: &mut LastAttempt,
         mut writing: BoxFuture<'_, Result<Offset, String>>,
     ) -> Result<Offset, String> {
-        let turns = match last {
-            LastAttempt::Harmless => &self.prompt,
+        let permits = match last {
+            LastAttempt::Prompt => &self.prompt,
             LastAttempt::Hung => &self.retries,
         };
-        let taking = async { (self.topics.take(topic).await, turns.acquire().await.ok()) };
-        let (_of_topic, mut turn) = timeout(DEADLINE, taking)
+        let taking = async { (self.topics.take(topic).await, permits.acquire().await.ok()) };
+        let (_of_topic, mut permit) = timeout(DEADLINE, taking)
             .await
             .map_err(|_| format!("Other dead letters have held the writers for {DEADLINE:?}."))?;
-        if let Ok(result) = timeout(PATIENCE, &mut writing).await {
-            *last = LastAttempt::Harmless;
+        if let Ok(result) = timeout(PROMPT_TIMEOUT, &mut writing).await {
+            *last = LastAttempt::Prompt;
             return result;
         }
-        if std::mem::replace(last, LastAttempt::Hung) == LastAttempt::Harmless {
+        if std::mem::replace(last, LastAttempt::Hung) == LastAttempt::Prompt {
             let overdue = self.overdue.try_acquire().map_err(|_| {
-                format!("No result within {PATIENCE:?}, and {OVERDUE_TURNS} other writes are slow.")
+                format!("No result within {PROMPT_TIMEOUT:?}, and {OVERDUE_PERMITS} other writes are slow.")
             })?;
-            drop(turn.replace(overdue));
+            drop(permit.replace(overdue));
         }
         let result = timeout(DEADLINE, writing).await;
         let end = result.map_err(|_| format!("No result within {DEADLINE:?}."))??;
-        *last = LastAttempt::Harmless;
+        *last = LastAttempt::Prompt;
         Ok(end)
     }
 }
@@ -129,7 +129,7 @@ pub(super) async fn write_all(
 ) -> Result<(), ErrorCode> {
     let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
     let mut logged: Option<(String, Instant)> = None;
-    let mut last = LastAttempt::Harmless;
+    let mut last = LastAttempt::Prompt;
     loop {
         let written = led.written.notified();
         let (ticket, records) = led.inspect(|share| {
@@ -162,8 +162,8 @@ pub(super) async fn write_all(
             .get()
             .and_then(std::sync::Weak::upgrade);
         let writing = writer.ok_or(ErrorCode::NotLeaderOrFollower)?.write(letters);
-        let turns = &service.dead_letter_turns;
-        let result = turns.write(name.clone(), &mut last, writing).await;
+        let permits = &service.dead_letter_permits;
+        let result = permits.write(name.clone(), &mut last, writing).await;
         led.is_blocked.store(result.is_err(), Ordering::Relaxed);
         match result {
             Ok(end) => {
@@ -204,25 +204,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn topics_that_hang_leave_turns_for_the_others() {
         for topics in [4, 40] {
-            let turns = Arc::new(WriterTurns::new());
+            let permits = Arc::new(WriterPermits::new());
             let mut hung = JoinSet::<()>::new();
-            for partition in 0..topics * TURNS_OF_A_TOPIC {
-                let turns = turns.clone();
+            for partition in 0..topics * PERMITS_PER_TOPIC {
+                let permits = permits.clone();
                 hung.spawn(async move {
-                    let mut last = LastAttempt::Harmless;
+                    let mut last = LastAttempt::Prompt;
                     loop {
                         let topic = (partition % topics).to_string();
-                        let _ = turns.write(topic, &mut last, Box::pin(pending())).await;
+                        let _ = permits.write(topic, &mut last, Box::pin(pending())).await;
                     }
                 });
             }
-            let mut last = LastAttempt::Harmless;
+            let mut last = LastAttempt::Prompt;
             // Only the first write waits, while the hung ones are told from the prompt ones.
-            let mut limit = PATIENCE * (topics * TURNS_OF_A_TOPIC / PROMPT_TURNS + 1) as u32;
+            let mut limit =
+                PROMPT_TIMEOUT * (topics * PERMITS_PER_TOPIC / PROMPT_PERMITS + 1) as u32;
             for result in [Ok(1), Err("No leader.".to_owned()), Ok(2), Ok(3)] {
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 let writing = Box::pin(ready(result.clone()));
-                let written = timeout(limit, turns.write("healthy".into(), &mut last, writing));
+                let written = timeout(limit, permits.write("healthy".into(), &mut last, writing));
                 assert_eq!(written.await, Ok(result));
                 limit = Duration::from_millis(1);
                 tokio::time::sleep(DEADLINE).await;

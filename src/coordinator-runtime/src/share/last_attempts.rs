@@ -166,15 +166,15 @@ impl ShareService {
         let request = ShareRequest::Claim(claimant, duration_ms);
         let coordinator = self.group_coordinator(&member.group);
         let connections = self.states.connections.clone();
-        let turns = self.claim_turns.clone();
+        let permits = self.claim_permits.clone();
         async move {
-            let asking = async {
+            let requesting = async {
                 let coordinator = coordinator?;
-                let _turn = turns.take(coordinator).await;
+                let _permit = permits.take(coordinator).await;
                 Some(connections.request(coordinator, &request, DEADLINE).await)
             };
             matches!(
-                tokio::time::timeout(DEADLINE, asking).await,
+                tokio::time::timeout(DEADLINE, requesting).await,
                 Ok(Some(Ok(ShareResponse::Done) | Err(PeerError::Unsupported)))
             )
         }

@@ -30,15 +30,15 @@ const COMMANDS_PER_REQUEST: usize = 256;
 /// Bounds the array elements of a request, which a broker limits.
 const BATCHES_PER_REQUEST: usize = 1 << 16;
 
-struct Waiting {
+struct QueuedCommand {
     key: ShareKey,
     command: ShareCommand,
     result: oneshot::Sender<StateResult>,
 }
 
 struct Destination {
-    turns: Semaphore,
-    waiting: Mutex<Vec<Waiting>>,
+    permits: Semaphore,
+    waiting: Mutex<Vec<QueuedCommand>>,
 }
 
 pub(super) struct RemoteCoordinators {
@@ -65,7 +65,7 @@ impl RemoteCoordinators {
     ) -> StateResult {
         let new = || {
             Arc::new(Destination {
-                turns: Semaphore::new(IN_FLIGHT),
+                permits: Semaphore::new(IN_FLIGHT),
                 waiting: Mutex::default(),
             })
         };
@@ -74,21 +74,21 @@ impl RemoteCoordinators {
             .or_insert_with(new)
             .clone();
         let (result, mut response) = oneshot::channel();
-        lock(&destination.waiting).push(Waiting {
+        lock(&destination.waiting).push(QueuedCommand {
             key,
             command,
             result,
         });
         let response = loop {
-            let turn = tokio::select! {
+            let permit = tokio::select! {
                 biased;
                 response = &mut response => break response,
-                turn = destination.turns.acquire() => turn,
+                permit = destination.permits.acquire() => permit,
             };
             let commands = take_request(&mut lock(&destination.waiting));
             if commands.is_empty() {
                 // Another caller is sending this command.
-                drop(turn);
+                drop(permit);
                 break response.await;
             }
             let results = self.send(broker, &commands).await;
@@ -101,7 +101,7 @@ impl RemoteCoordinators {
     }
 
     /// The results in the order of the commands; none if the request fails.
-    async fn send(&self, broker: BrokerId, commands: &[Waiting]) -> Vec<StateResult> {
+    async fn send(&self, broker: BrokerId, commands: &[QueuedCommand]) -> Vec<StateResult> {
         let of = |code: i16, state: ShareSnapshot| match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => Ok(state),
             error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
@@ -188,7 +188,7 @@ impl RemoteCoordinators {
     async fn call<P, R>(
         &self,
         broker: BrokerId,
-        commands: &[Waiting],
+        commands: &[QueuedCommand],
         entry: impl Fn(i32, &ShareCommand) -> Option<P>,
         result: impl Fn(R) -> StateResult,
     ) -> Vec<StateResult>
@@ -196,10 +196,12 @@ impl RemoteCoordinators {
         StateRequest<P>: Request<Response = StateResponse<R>>,
         StateResponse<R>: kafka_protocol::protocol::Decodable,
     {
-        let entries = commands.iter().filter_map(|Waiting { key, command, .. }| {
-            let entry = entry(key.partition.partition, command)?;
-            Some((key.partition.topic_id, entry))
-        });
+        let entries = commands
+            .iter()
+            .filter_map(|QueuedCommand { key, command, .. }| {
+                let entry = entry(key.partition.partition, command)?;
+                Some((key.partition.topic_id, entry))
+            });
         let group = commands.first().map(|first| first.key.group.clone());
         let request = StateRequest {
             group_id: group.unwrap_or_default(),
@@ -229,7 +231,7 @@ impl RemoteCoordinators {
 }
 
 /// Takes the oldest command whose caller still waits, and those that may share its request.
-fn take_request(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
+fn take_request(waiting: &mut Vec<QueuedCommand>) -> Vec<QueuedCommand> {
     waiting.retain(|each| !each.result.is_closed());
     let Some(first) = waiting.first() else {
         return Vec::new();
@@ -237,7 +239,7 @@ fn take_request(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
     let group = first.key.group.clone();
     let kind = discriminant(&first.command.command);
     let mut batches = 0;
-    let fits = |each: &mut Waiting| {
+    let fits = |each: &mut QueuedCommand| {
         let fits = each.key.group == group
             && discriminant(&each.command.command) == kind
             && batches < BATCHES_PER_REQUEST;

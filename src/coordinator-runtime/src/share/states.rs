@@ -34,7 +34,7 @@ pub struct ShareStates {
     pub(super) connections: Arc<BrokerConnections>,
     remote: RemoteCoordinators,
     /// `share.coordinator.snapshot.update.records.per.snapshot`
-    most_updates: i16,
+    max_updates: i16,
     /// `share.coordinator.write.timeout.ms`
     pub timeout: Duration,
     failures: SharedLogWindow,
@@ -55,7 +55,7 @@ impl ShareStates {
         let file = node.settings.file();
         let timeout_ms = file.number_of(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS);
         let timeout = Duration::from_millis(timeout_ms.max(1) as u64);
-        let most_updates =
+        let max_updates =
             file.number_of(keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT);
         Self {
             running: Coordinators::default(),
@@ -63,7 +63,7 @@ impl ShareStates {
             topics,
             remote: RemoteCoordinators::new(connections.clone(), timeout),
             connections,
-            most_updates: most_updates as i16,
+            max_updates: max_updates as i16,
             timeout,
             failures: SharedLogWindow::new(1, Duration::from_secs(60)),
         }
@@ -120,21 +120,19 @@ impl ShareStates {
     ) -> StateResult {
         let command = command.into();
         let level = self.node.quorum.image().feature_level(STRANDLINE_VERSION);
-        let most_updates = if level < LEVEL_4 {
-            0
-        } else {
-            self.most_updates
-        };
-        let (partition, _) = self.home(&key).ok_or(ErrorCode::NotCoordinator)?;
+        let max_updates = if level < LEVEL_4 { 0 } else { self.max_updates };
+        let (partition, _) = self
+            .find_coordinator(&key)
+            .ok_or(ErrorCode::NotCoordinator)?;
         let run = move |coordinator: &mut ShareCoordinator, token, now| {
-            coordinator.limit_updates(most_updates);
+            coordinator.limit_updates(max_updates);
             coordinator.execute(token, key, command, now).into()
         };
         self.running.command(partition, run).await?
     }
 
     async fn attempt(&self, key: &ShareKey, command: ShareCommand) -> StateResult {
-        match self.home(key) {
+        match self.find_coordinator(key) {
             Some((_, Some(leader))) if leader.0 == self.node.id() => {
                 self.execute_locally(key.clone(), command).await
             }
@@ -173,7 +171,7 @@ impl ShareStates {
     }
 
     /// The key's partition and its leader; `None` while the topic is missing.
-    fn home(&self, key: &ShareKey) -> Option<(i32, Option<BrokerId>)> {
+    fn find_coordinator(&self, key: &ShareKey) -> Option<(i32, Option<BrokerId>)> {
         let image = self.node.quorum.image();
         let partitions = &image.topic(SHARE_GROUPS_TOPIC)?.partitions;
         let number = partition_for(&coordinator_key(key), partitions.len() as i32);

@@ -126,19 +126,19 @@ impl TransactionService {
     pub async fn tell(
         &self,
         origin: Origin,
-        news: impl FnOnce(&mut TransactionCoordinator, Now) -> Outcome + Send + 'static,
+        event: impl FnOnce(&mut TransactionCoordinator, Now) -> Outcome + Send + 'static,
     ) {
         let Some(partition) = origin.upgrade().as_deref().copied() else {
             return;
         };
-        let news = move |machine: &mut TransactionMachine, now| {
+        let event = move |machine: &mut TransactionMachine, now| {
             if origin.ptr_eq(&Arc::downgrade(&machine.partition)) {
-                machine.turn(|state| news(state, now))
+                machine.turn(|state| event(state, now))
             } else {
                 Turn::default()
             }
         };
-        let _ = self.running.tell(partition, news).await;
+        let _ = self.running.tell(partition, event).await;
     }
 }
 

@@ -33,7 +33,7 @@ use strandline_wire::batch::TransactionResult;
 use super::TransactionService;
 use super::marker_writer::write_own_marker;
 use super::remote_result::{remote_end_offset, remote_result};
-use super::status::ask_all_coordinators;
+use super::status::query_all_coordinators;
 
 /// A transaction that was found active is checked again in one of so many rounds.
 const WATCH_ROUNDS: usize = 10;
@@ -174,7 +174,7 @@ async fn check_with_coordinators(service: &TransactionService, mut suspects: Vec
             let partition = suspect.partition.topic_partition.clone();
             (suspect.transaction.producer, partition)
         });
-        let statuses = ask_all_coordinators(service, &open.collect::<Vec<_>>()).await;
+        let statuses = query_all_coordinators(service, &open.collect::<Vec<_>>()).await;
         let mut endings = Vec::new();
         for (mut suspect, status) in asked.into_iter().zip(statuses) {
             let (result, source) = match status {

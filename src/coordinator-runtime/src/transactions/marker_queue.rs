@@ -17,11 +17,11 @@ use super::Destination;
 use super::coordinator::Origin;
 
 /// Markers of one request.
-const SHARED: usize = 1024;
+const MAX_MARKERS_PER_REQUEST: usize = 1024;
 /// A request that takes longer is overdue, and the next one does not wait for it.
-const PATIENCE: Duration = Duration::from_millis(100);
+const OVERDUE_AFTER: Duration = Duration::from_millis(100);
 /// Requests in flight in [`Lane::First`], and again in all lanes of suspects together.
-const MOST_REQUESTS: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 /// A partition that has timed out counts as slow for this time, or until it takes a marker.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 
@@ -42,7 +42,7 @@ impl PendingMarker {
 }
 
 /// The markers of one request.
-pub(super) type Shipment = Arc<[PendingMarker]>;
+pub(super) type MarkerBatch = Arc<[PendingMarker]>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
@@ -58,7 +58,7 @@ enum Lane {
 struct Request {
     lane: Lane,
     overdue_at: Instant,
-    shipment: Shipment,
+    batch: MarkerBatch,
 }
 
 #[derive(Default)]
@@ -83,7 +83,7 @@ impl MarkerQueue {
     }
 
     /// The requests to send now. The caller hands each back to [`Self::end`].
-    pub fn begin(&mut self, now: Instant) -> Vec<Shipment> {
+    pub fn begin(&mut self, now: Instant) -> Vec<MarkerBatch> {
         self.slow_until.retain(|_, until| now < *until);
         let mut begun = Vec::new();
         if self.may_send(&Lane::First, now) {
@@ -91,7 +91,7 @@ impl MarkerQueue {
         }
         for lane in self.lanes.keys().cloned().collect::<Vec<_>>() {
             if self.may_send(&lane, now) {
-                begun.extend(self.ship(lane, now));
+                begun.extend(self.take_batch(lane, now));
             }
         }
         let first = self.in_flight.iter().filter(|of| of.lane == Lane::First);
@@ -101,11 +101,11 @@ impl MarkerQueue {
     }
 
     /// A request has ended with one code for each marker.
-    pub fn end(&mut self, shipment: &Shipment, codes: &[ErrorCode], now: Instant) {
+    pub fn end(&mut self, batch: &MarkerBatch, codes: &[ErrorCode], now: Instant) {
         self.in_flight
-            .retain(|request| !Arc::ptr_eq(&request.shipment, shipment));
+            .retain(|request| !Arc::ptr_eq(&request.batch, batch));
         let mut has_changed = false;
-        for (pending, code) in shipment.iter().zip(codes) {
+        for (pending, code) in batch.iter().zip(codes) {
             let partition = &pending.destination.partition;
             if *code == ErrorCode::RequestTimedOut {
                 let before = self.slow_until.insert(partition.clone(), now + SLOW_FOR);
@@ -133,18 +133,18 @@ impl MarkerQueue {
     fn may_send(&self, lane: &Lane, now: Instant) -> bool {
         let requests = || self.in_flight.iter();
         let own = || requests().filter(|request| request.lane == *lane);
-        let has_turn = match lane {
-            Lane::First => own().count() < MOST_REQUESTS && own().all(|of| of.overdue_at <= now),
+        let has_capacity = match lane {
+            Lane::First => own().count() < MAX_IN_FLIGHT && own().all(|of| of.overdue_at <= now),
             Lane::Retry | Lane::Slow => own().count() == 0,
             Lane::Suspect(_) => {
                 let suspects = requests().filter(|of| matches!(of.lane, Lane::Suspect(_)));
-                own().count() == 0 && suspects.count() < MOST_REQUESTS
+                own().count() == 0 && suspects.count() < MAX_IN_FLIGHT
             }
         };
         // A coordinator that has loaded its log again must not overtake its own earlier markers.
-        has_turn
+        has_capacity
             && self.lanes.contains_key(lane)
-            && requests().all(|of| of.shipment.iter().all(PendingMarker::is_wanted))
+            && requests().all(|of| of.batch.iter().all(PendingMarker::is_wanted))
     }
 
     /// Takes the markers out of the first lane whose partitions may be hanging.
@@ -152,7 +152,7 @@ impl MarkerQueue {
         let unclear = self.in_flight.iter();
         let suspects: HashSet<_> = unclear
             .filter(|request| matches!(request.lane, Lane::First | Lane::Suspect(_)))
-            .flat_map(|request| request.shipment.iter())
+            .flat_map(|request| request.batch.iter())
             .map(|pending| &pending.destination.partition)
             .collect();
         if suspects.is_empty() {
@@ -169,21 +169,22 @@ impl MarkerQueue {
         }
     }
 
-    fn ship(&mut self, lane: Lane, now: Instant) -> Option<Shipment> {
+    fn take_batch(&mut self, lane: Lane, now: Instant) -> Option<MarkerBatch> {
         let mut markers = self.lanes.remove(&lane)?;
         markers.retain(PendingMarker::is_wanted);
-        if markers.len() > SHARED {
-            self.lanes.insert(lane.clone(), markers.split_off(SHARED));
+        if markers.len() > MAX_MARKERS_PER_REQUEST {
+            self.lanes
+                .insert(lane.clone(), markers.split_off(MAX_MARKERS_PER_REQUEST));
         } else if markers.is_empty() {
             return None;
         }
-        let shipment = Shipment::from(markers);
+        let batch = MarkerBatch::from(markers);
         self.in_flight.push(Request {
             lane,
-            overdue_at: now + PATIENCE,
-            shipment: shipment.clone(),
+            overdue_at: now + OVERDUE_AFTER,
+            batch: batch.clone(),
         });
-        Some(shipment)
+        Some(batch)
     }
 }
 
@@ -214,8 +215,8 @@ pub(super) mod tests {
         }
     }
 
-    fn partitions(shipment: &Shipment) -> Vec<i32> {
-        let markers = shipment.iter();
+    fn partitions(batch: &MarkerBatch) -> Vec<i32> {
+        let markers = batch.iter();
         markers.map(|m| m.destination.partition.partition).collect()
     }
 
@@ -238,26 +239,26 @@ pub(super) mod tests {
                 queue.push(pending(&from, partition));
             }
             let mut written = Vec::new();
-            for shipment in queue.begin(now) {
-                if partitions(&shipment).contains(&HUNG) {
-                    hung.push(shipment);
+            for batch in queue.begin(now) {
+                if partitions(&batch).contains(&HUNG) {
+                    hung.push(batch);
                 } else {
-                    written.extend(partitions(&shipment));
-                    queue.end(&shipment, &vec![ErrorCode::None; shipment.len()], now);
+                    written.extend(partitions(&batch));
+                    queue.end(&batch, &vec![ErrorCode::None; batch.len()], now);
                 }
             }
             written.sort_unstable();
             assert_eq!(written, [1, 2], "round {round}");
             assert!(hung.len() <= 2);
-            now += PATIENCE;
+            now += OVERDUE_AFTER;
             if round % 40 == 0 {
-                for shipment in std::mem::take(&mut hung) {
+                for batch in std::mem::take(&mut hung) {
                     let code = |partition| match partition {
                         HUNG => ErrorCode::RequestTimedOut,
                         _ => ErrorCode::None,
                     };
-                    let codes: Vec<_> = partitions(&shipment).into_iter().map(code).collect();
-                    queue.end(&shipment, &codes, now);
+                    let codes: Vec<_> = partitions(&batch).into_iter().map(code).collect();
+                    queue.end(&batch, &codes, now);
                 }
             }
         }

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::TransactionService;
 use super::coordinator::Origin;
-use super::marker_queue::{MarkerQueue, PendingMarker, Shipment};
+use super::marker_queue::{MarkerBatch, MarkerQueue, PendingMarker};
 use super::{Destination, write_markers};
 use crate::runtime::sleep_until;
 
@@ -35,12 +35,12 @@ use crate::runtime::sleep_until;
 const VERSION: i16 = 1;
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// Before a marker is sent again whose partition could not take it.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// One of the markers of a transaction, and the partitions that have its marker.
-type Marked = (PendingMarker, Vec<TopicPartition>);
+type MarkedPartitions = (PendingMarker, Vec<TopicPartition>);
 
-type Delivery = (BrokerId, Shipment, Vec<ErrorCode>);
+type Delivery = (BrokerId, MarkerBatch, Vec<ErrorCode>);
 
 #[derive(Default)]
 struct TransactionMarkerSender {
@@ -48,7 +48,7 @@ struct TransactionMarkerSender {
     fresh: Vec<PendingMarker>,
     /// Markers without a leader yet, or that wait for their next turn.
     waiting: Vec<PendingMarker>,
-    again_at: Option<Instant>,
+    retry_at: Option<Instant>,
     queues: HashMap<BrokerId, MarkerQueue>,
     in_flight: FuturesUnordered<BoxFuture<'static, Delivery>>,
     /// News for coordinators. Markers wait neither for the quorum nor for a full mailbox.
@@ -63,7 +63,7 @@ pub async fn send_markers(
 ) {
     let mut sender = TransactionMarkerSender::default();
     loop {
-        let again_at = sender.again_at;
+        let retry_at = sender.retry_at;
         let overdue_at = sender
             .queues
             .values()
@@ -73,30 +73,30 @@ pub async fn send_markers(
             () = stop.cancelled() => return,
             effect = effects.recv() => {
                 let Some((from, effect)) = effect else { return };
-                sender.take(&service, from, effect);
+                sender.handle_effect(&service, from, effect);
                 while let Ok((from, effect)) = effects.try_recv() {
-                    sender.take(&service, from, effect);
+                    sender.handle_effect(&service, from, effect);
                 }
                 let fresh = std::mem::take(&mut sender.fresh);
-                sender.sort(&service, fresh);
+                sender.route(&service, fresh);
             }
-            Some((broker, shipment, codes)) = sender.in_flight.next() => {
+            Some((broker, batch, codes)) = sender.in_flight.next() => {
                 let queue = sender.queues.entry(broker).or_default();
-                queue.end(&shipment, &codes, Instant::now());
-                let results = shipment.iter().cloned().zip(codes).collect();
+                queue.end(&batch, &codes, Instant::now());
+                let results = batch.iter().cloned().zip(codes).collect();
                 for marked in sender.delivered(results) {
                     sender.reports.push(Box::pin(report(service.clone(), marked)));
                 }
             }
             Some(()) = sender.reports.next() => {}
-            () = sleep_until(again_at) => {
-                sender.again_at = None;
+            () = sleep_until(retry_at) => {
+                sender.retry_at = None;
                 let waiting = std::mem::take(&mut sender.waiting);
-                sender.sort(&service, waiting);
+                sender.route(&service, waiting);
             }
             () = sleep_until(overdue_at) => {}
         }
-        sender.ship(&service);
+        sender.send_due(&service);
     }
 }
 
@@ -117,18 +117,18 @@ async fn supply_producer_id(service: Arc<TransactionService>, coordinator: Origi
 }
 
 /// Tells a coordinator of partitions that need no marker any more.
-async fn report(service: Arc<TransactionService>, (pending, partitions): Marked) {
+async fn report(service: Arc<TransactionService>, (pending, partitions): MarkedPartitions) {
     let id = pending.transactional_id;
     let marker = pending.destination.marker;
     let epoch = marker.coordinator_epoch;
-    let told = service.tell(pending.from, move |state, now| {
+    let reporting = service.tell(pending.from, move |state, now| {
         state.partitions_marked(&id, marker.producer.id, epoch, &partitions, now)
     });
-    told.await;
+    reporting.await;
 }
 
 impl TransactionMarkerSender {
-    fn take(&mut self, service: &Arc<TransactionService>, from: Origin, effect: Effect) {
+    fn handle_effect(&mut self, service: &Arc<TransactionService>, from: Origin, effect: Effect) {
         match effect {
             Effect::SendMarkers(markers) => {
                 let marker = ProducerMarker {
@@ -155,15 +155,15 @@ impl TransactionMarkerSender {
     }
 
     /// Gives markers to the leaders of their partitions.
-    fn sort(&mut self, service: &Arc<TransactionService>, markers: Vec<PendingMarker>) {
+    fn route(&mut self, service: &Arc<TransactionService>, markers: Vec<PendingMarker>) {
         let image = service.node.quorum.image();
         let coordinators = image.topic(TRANSACTIONS_TOPIC);
         for pending in markers {
             // Another coordinator sends its own markers.
             let epoch = pending.destination.marker.coordinator_epoch;
-            let home =
+            let state =
                 coordinators.and_then(|topic| topic.partitions.get(&*pending.from.upgrade()?));
-            if home.is_none_or(|p| p.leader_epoch.0 != epoch) {
+            if state.is_none_or(|p| p.leader_epoch.0 != epoch) {
                 continue;
             }
             let tp = &pending.destination.partition;
@@ -185,19 +185,19 @@ impl TransactionMarkerSender {
     fn wait(&mut self, mut pending: PendingMarker) {
         pending.is_retry = true;
         self.waiting.push(pending);
-        self.again_at.get_or_insert(Instant::now() + PAUSE);
+        self.retry_at.get_or_insert(Instant::now() + RETRY_BACKOFF);
     }
 
     /// Begins the requests that are due.
-    fn ship(&mut self, service: &Arc<TransactionService>) {
+    fn send_due(&mut self, service: &Arc<TransactionService>) {
         let now = Instant::now();
         for (broker, queue) in &mut self.queues {
-            for shipment in queue.begin(now) {
+            for batch in queue.begin(now) {
                 let service = service.clone();
                 let broker = *broker;
                 self.in_flight.push(Box::pin(async move {
-                    let codes = deliver(&service, broker, &shipment).await;
-                    (broker, shipment, codes)
+                    let codes = deliver(&service, broker, &batch).await;
+                    (broker, batch, codes)
                 }));
             }
         }
@@ -205,8 +205,8 @@ impl TransactionMarkerSender {
     }
 
     /// Returns the markers that are written, by transaction; the others are sent again, where that helps.
-    fn delivered(&mut self, results: Vec<(PendingMarker, ErrorCode)>) -> Vec<Marked> {
-        let mut done = BTreeMap::<_, Marked>::new();
+    fn delivered(&mut self, results: Vec<(PendingMarker, ErrorCode)>) -> Vec<MarkedPartitions> {
+        let mut done = BTreeMap::<_, MarkedPartitions>::new();
         let results = results.into_iter();
         for (pending, code) in results.filter(|(pending, _)| pending.is_wanted()) {
             let tp = &pending.destination.partition;
@@ -268,12 +268,12 @@ async fn deliver(
             return vec![ErrorCode::NetworkException; pending_markers.len()];
         }
     };
-    let mut answers = response.markers.iter().map(|marker| {
+    let mut codes = response.markers.iter().map(|marker| {
         let topic = marker.topics.first();
         let partition = topic.and_then(|topic| topic.partitions.first());
         partition.and_then(|p| ErrorCode::from_code(p.error_code))
     });
-    let each = pending_markers.iter().map(|_| answers.next().flatten());
+    let each = pending_markers.iter().map(|_| codes.next().flatten());
     each.map(|code| code.unwrap_or(ErrorCode::UnknownServerError))
         .collect()
 }

@@ -37,15 +37,15 @@ pub async fn write_markers(
     let mut codes = vec![ErrorCode::RequestTimedOut; destinations.len()];
     let mut appends: HashMap<u64, Markers> = HashMap::new();
     let mut of_groups = Vec::new();
-    let mut settled = Vec::new();
+    let mut results = Vec::new();
     for (at, Destination { marker, partition }) in destinations.into_iter().enumerate() {
         // The log checks the epoch only of a producer that it knows.
         if marker.producer.epoch < 0 {
-            settled.push((at, ErrorCode::InvalidProducerEpoch));
+            results.push((at, ErrorCode::InvalidProducerEpoch));
             continue;
         }
         if is_held(service, &partition, &marker) {
-            settled.push((at, ErrorCode::NotEnoughReplicas));
+            results.push((at, ErrorCode::NotEnoughReplicas));
             continue;
         }
         if &*partition.topic == OFFSETS_TOPIC {
@@ -54,20 +54,20 @@ pub async fn write_markers(
         }
         match led(service, &partition) {
             // A mirror has rejected the batches of this transaction.
-            Ok(found) if found.mirror().is_some() => settled.push((at, ErrorCode::None)),
+            Ok(found) if found.mirror().is_some() => results.push((at, ErrorCode::None)),
             Ok(found) => {
                 let markers = appends.entry(found.key()).or_insert((found, Vec::new()));
                 markers.1.push((at, marker));
             }
-            Err(code) => settled.push((at, code)),
+            Err(code) => results.push((at, code)),
         }
     }
     let deadline = Instant::now() + TIMEOUT;
     let appends = appends.into_values();
     let written = join_all(appends.map(|(partition, markers)| async move {
-        let places: Vec<usize> = markers.iter().map(|(at, _)| *at).collect();
+        let indexes: Vec<usize> = markers.iter().map(|(at, _)| *at).collect();
         let codes = append(service, &partition, &markers, deadline).await;
-        places.into_iter().zip(codes).collect::<Vec<_>>()
+        indexes.into_iter().zip(codes).collect::<Vec<_>>()
     }));
     let marked = join_all(
         of_groups
@@ -78,10 +78,10 @@ pub async fn write_markers(
             }),
     );
     let (written, marked) = tokio::join!(written, marked);
-    settled.extend(written.into_iter().flatten().chain(marked));
-    for (at, code) in settled {
-        if let Some(place) = codes.get_mut(at) {
-            *place = code;
+    results.extend(written.into_iter().flatten().chain(marked));
+    for (at, code) in results {
+        if let Some(slot) = codes.get_mut(at) {
+            *slot = code;
         }
     }
     codes
@@ -158,12 +158,12 @@ async fn mark_group_partition(
     marker: ProducerMarker,
     deadline: Instant,
 ) -> ErrorCode {
-    let asked = service.groups.ask(partition, move |_, token, _| {
+    let appending = service.groups.ask(partition, move |_, token, _| {
         GroupCoordinator::append_marker(token, marker)
     });
     let reply = tokio::select! {
         biased;
-        reply = asked => reply,
+        reply = appending => reply,
         () = patience(&service.node.stopping, deadline) => return ErrorCode::RequestTimedOut,
     };
     match reply {

@@ -6,8 +6,8 @@
 //! `marker_writer.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
 
 mod coordinator;
+mod find_coordinator;
 mod hanging;
-mod home;
 mod marker_queue;
 mod marker_sender;
 mod marker_writer;
@@ -16,10 +16,10 @@ mod status;
 mod verification;
 
 pub use coordinator::{Origin, TransactionMachine, TransactionService};
+pub use find_coordinator::local_coordinator_partition;
 pub use hanging::HangingTransactions;
-pub use home::home_here;
 pub use marker_sender::send_markers;
 pub use marker_writer::{Destination, write_markers};
 pub use remote_result::remote_end_offset;
 pub use status::StatusRequest;
-pub use verification::{VerificationRequest, answer, ask};
+pub use verification::{VerificationRequest, verify_locally, verify_transaction};

@@ -50,7 +50,7 @@ impl StatusRequest {
             (Producer { id, epoch }, partition)
         });
         let open: Vec<Open> = open.collect();
-        Ok(Vec::from(ask_local_coordinators(service, &open).await.encode()).into())
+        Ok(Vec::from(query_local_coordinators(service, &open).await.encode()).into())
     }
 }
 
@@ -64,7 +64,7 @@ struct Statuses {
 }
 
 impl Statuses {
-    fn of_nobody(count: usize) -> Self {
+    fn empty(count: usize) -> Self {
         Self {
             coordinators: BTreeSet::new(),
             statuses: vec![TransactionStatus::UnknownProducer; count],
@@ -120,7 +120,7 @@ fn code(status: TransactionStatus) -> u8 {
 }
 
 /// The status of each transaction; `None` where a coordinator that may know it has not responded.
-pub(super) async fn ask_all_coordinators(
+pub(super) async fn query_all_coordinators(
     service: &TransactionService,
     open: &[Open],
 ) -> Vec<Option<TransactionStatus>> {
@@ -128,15 +128,17 @@ pub(super) async fn ask_all_coordinators(
     let topic = image.topic(TRANSACTIONS_TOPIC);
     let partitions = || topic.iter().flat_map(|topic| &topic.partitions);
     let brokers: BTreeSet<_> = partitions().filter_map(|(_, p)| p.leader).collect();
-    let responses = brokers.into_iter().map(|id| ask_broker(service, id, open));
-    let mut all = Statuses::of_nobody(open.len());
+    let responses = brokers
+        .into_iter()
+        .map(|id| query_broker(service, id, open));
+    let mut all = Statuses::empty(open.len());
     for response in join_all(responses).await.into_iter().flatten() {
         all.merge(response);
     }
     all.conclude(&partitions().map(|(index, _)| *index).collect())
 }
 
-async fn ask_broker(
+async fn query_broker(
     service: &TransactionService,
     broker: BrokerId,
     open: &[Open],
@@ -150,9 +152,9 @@ async fn ask_broker(
     Statuses::decode(&response.ok()?, open.len())
 }
 
-async fn ask_local_coordinators(service: &TransactionService, open: &[Open]) -> Statuses {
+async fn query_local_coordinators(service: &TransactionService, open: &[Open]) -> Statuses {
     let running = &service.running;
-    let mut all = Statuses::of_nobody(open.len());
+    let mut all = Statuses::empty(open.len());
     for coordinator in running.partitions() {
         let open = open.to_vec();
         let query = move |machine: &TransactionMachine| machine.state.statuses(&open);

@@ -17,7 +17,7 @@ use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::Instant;
 
 use super::TransactionService;
-use super::home::{home, home_here};
+use super::find_coordinator::{find_coordinator, local_coordinator_partition};
 
 /// The version in which brokers ask each other.
 const VERSION: i16 = 5;
@@ -40,9 +40,9 @@ pub struct VerificationRequest {
 ///
 /// While the markers of the last transaction are on their way, its producer may begin the next one: the question is asked again for a
 /// moment (`add.partitions.to.txn.retry.backoff.*`), because the client would wait longer.
-pub async fn ask(
+pub async fn verify_transaction(
     service: &TransactionService,
-    question: VerificationRequest,
+    request: VerificationRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let config = service.node.config();
     let time = |key| {
@@ -55,29 +55,29 @@ pub async fn ask(
     let mut backoff = Backoff::new(FIRST_PAUSE, longest);
     loop {
         let pause = backoff.next_pause();
-        let codes = ask_once(service, question.clone()).await;
+        let codes = verify_once(service, request.clone()).await;
         let is_busy = match &codes {
             Err(code) => *code == ErrorCode::ConcurrentTransactions,
             Ok(codes) => codes.contains(&ErrorCode::ConcurrentTransactions),
         };
-        if !question.adds || !is_busy || Instant::now() + pause > until {
+        if !request.adds || !is_busy || Instant::now() + pause > until {
             return codes;
         }
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn ask_once(
+async fn verify_once(
     service: &TransactionService,
-    question: VerificationRequest,
+    request: VerificationRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
-    let (partition, leader) = home(&service.node, &question.transactional_id)?;
+    let (partition, leader) = find_coordinator(&service.node, &request.transactional_id)?;
     let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if leader.0 == service.node.id() {
-        return answer(service, partition, question).await;
+        return verify_locally(service, partition, request).await;
     }
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for tp in &question.partitions {
+    for tp in &request.partitions {
         topics.entry(&tp.topic).or_default().push(tp.partition);
     }
     let topics = topics.into_iter().map(|(name, partitions)| {
@@ -85,17 +85,17 @@ async fn ask_once(
             .with_name(m::TopicName(text(name)))
             .with_partitions(partitions)
     });
-    let id = m::TransactionalId(text(question.transactional_id.as_str()));
+    let id = m::TransactionalId(text(request.transactional_id.as_str()));
     let transaction = AddPartitionsToTxnTransaction::default()
         .with_transactional_id(id)
-        .with_producer_id(m::ProducerId(question.producer.id))
-        .with_producer_epoch(question.producer.epoch)
-        .with_verify_only(!question.adds)
+        .with_producer_id(m::ProducerId(request.producer.id))
+        .with_producer_epoch(request.producer.epoch)
+        .with_verify_only(!request.adds)
         .with_topics(topics.collect());
-    let request = m::AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    let message = m::AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
     let api = (ApiKey::AddPartitionsToTxn, VERSION);
-    let asking = service.connections.call(leader, api, &request, TIMEOUT);
-    let response: m::AddPartitionsToTxnResponse = asking.await.map_err(|error| {
+    let calling = service.connections.call(leader, api, &message, TIMEOUT);
+    let response: m::AddPartitionsToTxnResponse = calling.await.map_err(|error| {
         tracing::debug!(%leader, %error, "a transaction's coordinator cannot be reached");
         ErrorCode::NetworkException
     })?;
@@ -112,25 +112,25 @@ async fn ask_once(
         })
         .map(|(at, p)| (at, code(p.partition_error_code)))
         .collect();
-    let asked = question.partitions.iter();
-    let each = asked.map(|tp| found.get(&(&*tp.topic, tp.partition)).copied());
+    let requested = request.partitions.iter();
+    let each = requested.map(|tp| found.get(&(&*tp.topic, tp.partition)).copied());
     Ok(each
         .map(|code| code.unwrap_or(ErrorCode::UnknownServerError))
         .collect())
 }
 
 /// Answers a question at the coordinator of `partition`, which must be here.
-pub async fn answer(
+pub async fn verify_locally(
     service: &TransactionService,
     partition: i32,
-    question: VerificationRequest,
+    request: VerificationRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let VerificationRequest {
         transactional_id: id,
         producer,
         partitions,
         adds,
-    } = question;
+    } = request;
     if !adds {
         let verify = move |machine: &super::TransactionMachine| {
             machine.state.verify(&id, producer, &partitions)
@@ -155,7 +155,7 @@ pub async fn answer(
         return Ok(codes.collect());
     }
     // Checked afterwards: the next coordinator is elected later, so it knows the partitions, too.
-    home_here(&service.node, &id)?;
+    local_coordinator_partition(&service.node, &id)?;
     let count = partitions.len();
     let added = service.ask(partition, move |state, token, now| {
         let version = ClientVersion::V2;

@@ -10,8 +10,8 @@ use super::RELEASE;
 use super::image::image;
 use super::postcard::{Parsed, Reader, parse, unknown};
 use super::records::batch;
-use crate::forms::VoteForm;
 use crate::log_store::{entry_frame, head_frame};
+use crate::raft_data::VoteData;
 use crate::state_machine::snapshot_frames;
 use crate::storage_file::{frame, frames, head, is_torn};
 use crate::types::{Entry, LogId, Member, NodeId, Proposal, SnapshotMeta, StoredMembership, Vote};
@@ -58,7 +58,7 @@ pub(super) fn vote(old: &[u8]) -> Parsed<Vec<u8>> {
         let committed = r.bool()?;
         Ok(Vote { committed, ..vote })
     })?;
-    Ok(frame(&head(&VoteForm::from(vote))))
+    Ok(frame(&head(&VoteData::from(vote))))
 }
 
 /// Also returns the last entry that the snapshot includes.

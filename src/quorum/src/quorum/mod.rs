@@ -19,15 +19,15 @@ use tokio::sync::watch;
 
 use self::start::spawn_start;
 use self::submit::SUBMIT_TIMEOUT;
-use crate::alive::SlowDisk;
-use crate::guard::LinkGuard;
-use crate::link::CallError;
+use crate::connection::CallError;
+use crate::guard::ConnectionGuard;
+use crate::heartbeat::SlowDisk;
 use crate::node::Node;
 use crate::presence::{Presence, Presences};
-use crate::rpc::{QuorumDescription, Request, Response, VoterChange, VoterRefusal};
+use crate::rpc::{QuorumDescription, Request, Response, VoterChange, VoterChangeError};
 use crate::types::NodeId;
 
-pub use self::options::{ControllerListener, QuorumOptions, SIGN_OF_LIFE};
+pub use self::options::{ControllerListener, MAX_HEARTBEAT_INTERVAL, QuorumOptions};
 pub use self::start::is_new;
 pub use self::submit::{Change, SubmitError};
 pub use self::voter_connections::VoterConnection;
@@ -50,13 +50,13 @@ pub enum QuorumError {
 pub struct Quorum {
     node: Arc<Node>,
     handle: Handle,
-    _threads: Threads,
+    _threads: QuorumRuntime,
 }
 
 /// Ends its runtime without waiting, so that an async task may drop it, also in a cancelled start.
-struct Threads(Option<Runtime>);
+struct QuorumRuntime(Option<Runtime>);
 
-impl Drop for Threads {
+impl Drop for QuorumRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -75,7 +75,7 @@ impl Quorum {
     /// the index 0, and `further_listeners` by the following ones. `cluster_id` counts until the metadata has one.
     pub async fn open_guarded(
         options: QuorumOptions,
-        guard: Arc<dyn LinkGuard>,
+        guard: Arc<dyn ConnectionGuard>,
         further_listeners: Vec<std::net::TcpListener>,
         cluster_id: Option<String>,
     ) -> Result<Self, QuorumError> {
@@ -93,7 +93,7 @@ impl Quorum {
             .map_err(&io)?;
         let alone = options.voters.len() <= 1 && options.founds && !options.remembers;
         let handle = threads.handle().clone();
-        let threads = Threads(Some(threads));
+        let threads = QuorumRuntime(Some(threads));
         let opening = spawn_start(&handle, options, guard, further_listeners, cluster_id);
         let quorum = Self {
             node: opening.await.expect("opening the quorum does not panic")?,
@@ -187,8 +187,11 @@ impl Quorum {
             return Some(own);
         }
         let leader = self.node.raft.metrics().borrow().current_leader?;
-        let link = self.node.peers.link_to(leader)?;
-        match link.call(Request::Describe, Duration::from_secs(5)).await {
+        let connection = self.node.peers.connection_to(leader)?;
+        match connection
+            .call(Request::Describe, Duration::from_secs(5))
+            .await
+        {
             Ok(Response::Describe(description)) => description,
             _ => None,
         }
@@ -197,33 +200,39 @@ impl Quorum {
     /// Adds or removes a voter, asked of the leader. Returns when the quorum works with the change.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have the voters changed.
-    pub async fn change_voter(&self, change: VoterChange) -> Result<(), VoterRefusal> {
+    pub async fn change_voter(&self, change: VoterChange) -> Result<(), VoterChangeError> {
         let leader = self.node.raft.metrics().borrow().current_leader;
-        let leader = leader.ok_or(VoterRefusal::NotLeader)?;
+        let leader = leader.ok_or(VoterChangeError::NotLeader)?;
         if leader == self.node.id {
             return self.node.change_voter(change).await;
         }
-        let link = self.node.peers.link_to(leader);
-        let link = link.ok_or(VoterRefusal::NotLeader)?;
-        let patience = change.timeout + SUBMIT_TIMEOUT;
+        let connection = self.node.peers.connection_to(leader);
+        let connection = connection.ok_or(VoterChangeError::NotLeader)?;
+        let timeout = change.timeout + SUBMIT_TIMEOUT;
         let begun = Instant::now();
-        match link.call(Request::ChangeVoter(change), patience).await {
+        match connection.call(Request::ChangeVoter(change), timeout).await {
             Ok(Response::ChangeVoter(result)) => result,
-            Err(CallError::NotSent | CallError::TooLarge) => Err(VoterRefusal::NotLeader),
-            Err(CallError::NoAnswer) => {
-                let left = patience.saturating_sub(begun.elapsed());
-                self.see_changed(change, left).await
+            Err(CallError::NotSent | CallError::TooLarge) => Err(VoterChangeError::NotLeader),
+            Err(CallError::NoResponse) => {
+                let left = timeout.saturating_sub(begun.elapsed());
+                self.wait_for_voter_change(change, left).await
             }
-            Ok(_) => Err(VoterRefusal::TimedOut("unexpected response type".into())),
+            Ok(_) => Err(VoterChangeError::TimedOut(
+                "unexpected response type".into(),
+            )),
         }
     }
 
     /// The leader's answer is lost, perhaps because the leader has left: waits until the voters are the wanted ones.
-    async fn see_changed(&self, change: VoterChange, limit: Duration) -> Result<(), VoterRefusal> {
+    async fn wait_for_voter_change(
+        &self,
+        change: VoterChange,
+        limit: Duration,
+    ) -> Result<(), VoterChangeError> {
         let mut metrics = self.node.raft.metrics();
         let changed = metrics.wait_for(|m| {
             let membership = m.membership_config.membership();
-            let is_meant = |id: &NodeId| {
+            let is_changed_voter = |id: &NodeId| {
                 let member = membership.get_node(id);
                 member.is_some_and(|m| {
                     m.node_id == change.node_id && m.directory_id == change.directory_id
@@ -231,13 +240,13 @@ impl Quorum {
             };
             // While voters change there are two sets of them.
             let settled = membership.get_joint_config().len() == 1;
-            settled && change.votes == membership.voter_ids().any(|id| is_meant(&id))
+            settled && change.votes == membership.voter_ids().any(|id| is_changed_voter(&id))
         });
         if let Ok(Ok(_)) = tokio::time::timeout(limit, changed).await {
             return Ok(());
         }
         let reason = "the active controller did not respond";
-        Err(VoterRefusal::TimedOut(reason.into()))
+        Err(VoterChangeError::TimedOut(reason.into()))
     }
 
     /// Processes whose links or reports this controller has seen, itself included.
@@ -246,10 +255,10 @@ impl Quorum {
         let own = Presence {
             applied_index: self.image().applied_index,
             suspects: self.node.suspects().clone(),
-            speaks_every: Some(self.node.speaks_every),
+            speaks_every: Some(self.node.heartbeat_interval),
             ..Presence::new(self.node.incarnation, String::new())
         };
-        presences.is(self.node.member.node_id, own);
+        presences.replace(self.node.member.node_id, own);
         presences.note_disk(
             self.node.member.node_id,
             self.node.incarnation,
@@ -339,7 +348,7 @@ impl Quorum {
     }
 
     #[cfg(test)]
-    pub(crate) fn end_links(&self) {
+    pub(crate) fn close_connections(&self) {
         self.node.peers.close();
     }
 

@@ -10,7 +10,7 @@ use strandline_types::BrokerId;
 use uuid::Uuid;
 
 /// The longest pause between two signs of life. Silence is believed after a few of them are missing.
-pub const SIGN_OF_LIFE: Duration = Duration::from_millis(100);
+pub const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The address and socket on which a controller accepts links of other members.
 #[derive(Debug)]
@@ -40,6 +40,6 @@ pub struct QuorumOptions {
     pub contacts: Vec<String>,
     /// The demands of members on each other.
     pub security: Arc<LinkSecurity>,
-    /// `broker.heartbeat.interval.ms`; signs of life are sent at least every [`SIGN_OF_LIFE`].
+    /// `broker.heartbeat.interval.ms`; signs of life are sent at least every [`MAX_HEARTBEAT_INTERVAL`].
     pub heartbeat_interval: Duration,
 }

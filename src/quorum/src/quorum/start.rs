@@ -16,12 +16,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::QuorumError;
-use super::options::{QuorumOptions, SIGN_OF_LIFE};
-use crate::guard::LinkGuard;
+use super::options::{MAX_HEARTBEAT_INTERVAL, QuorumOptions};
+use crate::connection::ClosedConnectionLog;
+use crate::guard::ConnectionGuard;
 use crate::limits::MAX_MESSAGE_BYTES;
-use crate::link::RefusedLinks;
 use crate::log_store::VOTE;
-use crate::network::LinkNetwork;
+use crate::network::NetworkFactory;
 use crate::node::Node;
 use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
@@ -49,7 +49,7 @@ const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 pub(super) fn spawn_start(
     handle: &Handle,
     options: QuorumOptions,
-    guard: Arc<dyn LinkGuard>,
+    guard: Arc<dyn ConnectionGuard>,
     further_listeners: Vec<std::net::TcpListener>,
     cluster_id: Option<String>,
 ) -> JoinHandle<Result<Arc<Node>, QuorumError>> {
@@ -58,7 +58,7 @@ pub(super) fn spawn_start(
 
 async fn start(
     options: QuorumOptions,
-    guard: Arc<dyn LinkGuard>,
+    guard: Arc<dyn ConnectionGuard>,
     further_listeners: Vec<std::net::TcpListener>,
     initial_cluster_id: Option<String>,
 ) -> Result<Arc<Node>, QuorumError> {
@@ -85,7 +85,7 @@ async fn start(
     let recovered_index = log.last_index().unwrap_or(0);
     let peers = Arc::new(Peers::default());
     let gate = SharedGate::default();
-    let network = LinkNetwork {
+    let network = NetworkFactory {
         peers: peers.clone(),
         gate: gate.clone(),
     };
@@ -119,18 +119,18 @@ async fn start(
         image,
         context: ArcSwap::default(),
         announce: Notify::new(),
-        deciding: Mutex::new(()),
-        joining: Mutex::new(()),
-        changing_voter: Mutex::new(()),
+        decision_lock: Mutex::new(()),
+        membership_lock: Mutex::new(()),
+        voter_change_lock: Mutex::new(()),
         started_at: Instant::now(),
         last_contact: StdMutex::new(None),
-        speaks_every: options.heartbeat_interval.min(SIGN_OF_LIFE),
+        heartbeat_interval: options.heartbeat_interval.min(MAX_HEARTBEAT_INTERVAL),
         suspects: StdMutex::default(),
         slow_disk: tokio::sync::watch::Sender::default(),
         last_working_leader: tokio::sync::watch::Sender::default(),
         rejections: Rejections::new(),
-        refused_links: Arc::new(RefusedLinks::new()),
-        remembers: options.remembers,
+        closed_connection_log: Arc::new(ClosedConnectionLog::new()),
+        was_member: options.remembers,
         guard,
         recovered_index,
         stop: CancellationToken::new(),
@@ -152,19 +152,19 @@ async fn start(
     for (address, id) in others.filter(|(address, _)| **address != node.member.address) {
         spawn(
             node.clone()
-                .dial(address.clone(), *id, node.stop.child_token()),
+                .keep_connected(address.clone(), *id, node.stop.child_token()),
         );
     }
     if options.founds && !options.remembers {
-        spawn(node.clone().form());
+        spawn(node.clone().initialize_quorum());
     }
     spawn(node.clone().run_timers());
     spawn(node.clone().run_read_indexes());
     spawn(node.clone().join());
-    spawn(node.clone().dial_controllers());
-    spawn(node.clone().keep_voters());
+    spawn(node.clone().connect_to_controllers());
+    spawn(node.clone().finish_voter_removals());
     spawn(node.clone().end_with_raft());
-    spawn(node.clone().keep_alive());
+    spawn(node.clone().run_heartbeats());
     Ok(node)
 }
 

@@ -9,8 +9,8 @@ use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use thiserror::Error;
 
 use super::Quorum;
+use crate::connection::CallError;
 use crate::limits::too_large;
-use crate::link::CallError;
 use crate::rpc::{Committed, Request, Response, SubmitFailure};
 use crate::types::NodeId;
 
@@ -20,7 +20,7 @@ const ITEMS_PER_COMMAND: usize = 1000;
 pub(super) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(20);
 /// How long a controller that was replaced may still take to answer.
-const LAST_ANSWER: Duration = Duration::from_millis(250);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Why a command was not committed.
 #[derive(Debug, Error)]
@@ -54,7 +54,7 @@ impl Quorum {
         loop {
             match self.submit_once(&command).await {
                 Ok(committed) => return self.applied(committed, deadline).await,
-                Err(SubmitFailure::Refused(refusal)) => return Err(SubmitError::Refused(refusal)),
+                Err(SubmitFailure::Refused(error)) => return Err(SubmitError::Refused(error)),
                 Err(SubmitFailure::Unknown(reason)) => {
                     return Err(SubmitError::Unavailable(reason));
                 }
@@ -96,9 +96,9 @@ impl Quorum {
         command: Command,
     ) -> Result<Change, SubmitError> {
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
-        match self.node.decide_in(Some(term), command.into()).await {
+        match self.node.decide_in_term(Some(term), command.into()).await {
             Ok(committed) => self.applied(committed, deadline).await,
-            Err(SubmitFailure::Refused(refusal)) => Err(SubmitError::Refused(refusal)),
+            Err(SubmitFailure::Refused(error)) => Err(SubmitError::Refused(error)),
             Err(SubmitFailure::Unknown(reason)) => Err(SubmitError::Unavailable(reason)),
             Err(SubmitFailure::NotLeader) => {
                 let reason = format!("this process is not the controller of term {term} any more");
@@ -113,8 +113,8 @@ impl Quorum {
         if leader == self.node.id {
             return self.node.decide(command.clone()).await;
         }
-        let link = self.node.peers.link_to(leader);
-        let link = link.ok_or(SubmitFailure::NotLeader)?;
+        let connection = self.node.peers.connection_to(leader);
+        let connection = connection.ok_or(SubmitFailure::NotLeader)?;
         let request = Request::Submit(Box::new(command.clone()));
         // A controller that is silent is replaced. The next one does not know the request.
         let mut metrics = self.node.raft.metrics();
@@ -124,19 +124,19 @@ impl Quorum {
             if waiting.await.is_err() {
                 std::future::pending::<()>().await;
             }
-            tokio::time::sleep(LAST_ANSWER).await;
+            tokio::time::sleep(LAST_RESPONSE_TIMEOUT).await;
         };
-        let answer = tokio::select! {
-            answer = link.call(request, SUBMIT_TIMEOUT) => answer,
-            () = replaced => Err(CallError::NoAnswer),
+        let response = tokio::select! {
+            response = connection.call(request, SUBMIT_TIMEOUT) => response,
+            () = replaced => Err(CallError::NoResponse),
         };
-        match answer {
+        match response {
             Ok(Response::Submit(result)) => result,
             Ok(Response::Refused(reason)) => Err(SubmitFailure::Unknown(reason)),
             Err(CallError::TooLarge) => Err(too_large()),
             Ok(_) => Err(SubmitFailure::Unknown("unexpected response type".into())),
             Err(CallError::NotSent) => Err(SubmitFailure::NotLeader),
-            Err(CallError::NoAnswer) => Err(SubmitFailure::Unknown(
+            Err(CallError::NoResponse) => Err(SubmitFailure::Unknown(
                 "the controller did not respond".into(),
             )),
         }
@@ -153,7 +153,7 @@ impl Quorum {
         match tokio::time::timeout(left, applied).await {
             Ok(Ok(image)) => Ok(Change {
                 image: image.clone(),
-                answer: committed.answer,
+                answer: committed.response,
             }),
             _ => Err(SubmitError::Unavailable(
                 "committed, but not applied on this node yet".into(),

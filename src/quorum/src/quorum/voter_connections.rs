@@ -30,7 +30,7 @@ impl Quorum {
             node_id,
             address: address.clone(),
             failure: (!is_open).then(|| {
-                let failure = peers.dial_failure(address);
+                let failure = peers.connect_failure(address);
                 failure.unwrap_or_else(|| "connecting".to_owned())
             }),
         };
@@ -48,7 +48,7 @@ impl Quorum {
             Some(connection(
                 voter.node_id,
                 &voter.address,
-                peers.dialled_to(id),
+                peers.has_outbound_to(id),
             ))
         });
         let mut all: Vec<_> = each.collect();

@@ -388,14 +388,14 @@ async fn a_broker_that_does_not_vote_follows_and_submits() {
 }
 
 /// Asks until a leader answers: on a busy machine an election may come between.
-async fn change_voter(member: &Quorum, asked: VoterChange) -> Result<(), VoterRefusal> {
+async fn change_voter(member: &Quorum, request: VoterChange) -> Result<(), VoterChangeError> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        match member.change_voter(asked).await {
-            Err(VoterRefusal::NotLeader) if Instant::now() < deadline => {
+        match member.change_voter(request).await {
+            Err(VoterChangeError::NotLeader) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            answer => return answer,
+            response => return response,
         }
     }
 }
@@ -420,7 +420,7 @@ async fn a_controller_is_added_by_name_and_the_leader_removed_and_both_stay_so()
     let unknown = change(9, Uuid::new_v4(), false);
     let refused = change_voter(&by_the_new_one, unknown).await;
     assert!(
-        matches!(refused, Err(VoterRefusal::NotFound(_))),
+        matches!(refused, Err(VoterChangeError::NotFound(_))),
         "{refused:?}"
     );
     change_voter(&by_the_new_one, change(4, new, true))
@@ -429,7 +429,7 @@ async fn a_controller_is_added_by_name_and_the_leader_removed_and_both_stay_so()
     cluster.wait_for_voters(&[1, 2, 3, 4]).await;
     let again = change_voter(&by_the_new_one, change(4, new, true)).await;
     assert!(
-        matches!(again, Err(VoterRefusal::Duplicate(_))),
+        matches!(again, Err(VoterChangeError::Duplicate(_))),
         "{again:?}"
     );
 
@@ -459,7 +459,7 @@ async fn a_controller_is_added_by_name_and_the_leader_removed_and_both_stay_so()
 
 /// The removed leader leaves, and with it the links to it: its answer may be lost, the outcome is not.
 #[tokio::test]
-async fn a_removal_of_the_leader_is_answered_though_the_link_to_it_ends() {
+async fn a_removal_of_the_leader_succeeds_although_the_connection_to_it_closes() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let asks = (1..=3).find(|id| *id != leader).unwrap();
@@ -470,14 +470,14 @@ async fn a_removal_of_the_leader_is_answered_though_the_link_to_it_ends() {
     let directory = cluster.directory_id(leader).await;
     let member = cluster.running[&asks].clone();
     let asking = member.clone();
-    let answer =
+    let response =
         tokio::spawn(async move { change_voter(&asking, change(leader, directory, false)).await });
     let mut images = cluster.running[&leader].subscribe();
     let written_down = images.wait_for(|image| image.voters.contains_key(&BrokerId(leader)));
     let seen = tokio::time::timeout(PATIENCE, written_down).await;
     drop(seen.expect("in time").unwrap());
-    cluster.running[&leader].end_links();
-    answer.await.unwrap().unwrap();
+    cluster.running[&leader].close_connections();
+    response.await.unwrap().unwrap();
     let rest: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
     cluster.wait_for_voters(&rest).await;
 }
@@ -488,16 +488,16 @@ async fn a_removal_that_was_only_written_down_is_finished_by_whoever_leads() {
     let leader = cluster.leader().await;
     let dead = (1..=3).find(|id| *id != leader).unwrap();
     cluster.stop(dead).await;
-    let said = Command::SetVoter {
+    let removal = Command::SetVoter {
         node_id: BrokerId(dead),
         votes: false,
     };
-    cluster.running[&leader].submit(said).await.unwrap();
+    cluster.running[&leader].submit(removal).await.unwrap();
     let rest: Vec<i32> = (1..=3).filter(|id| *id != dead).collect();
     cluster.wait_for_voters(&rest).await;
     let last = change(dead, Uuid::new_v4(), false);
     let refused = change_voter(&cluster.running[&leader], last).await;
-    assert!(matches!(refused, Err(VoterRefusal::NotFound(_))));
+    assert!(matches!(refused, Err(VoterChangeError::NotFound(_))));
 }
 
 #[tokio::test]

@@ -85,8 +85,8 @@ impl Cluster {
         all.find(|member| member.node_id == id).unwrap()
     }
 
-    fn verdict(&self, node: i32, rule: StopRule) -> Option<StopVerdict> {
-        judge(
+    fn check_stop(&self, node: i32, rule: StopRule) -> Option<StopVerdict> {
+        evaluate_stop(
             &self.image,
             &self.quorum,
             &self.config,
@@ -97,13 +97,11 @@ impl Cluster {
 
     /// The obstacles, or else the warnings after "ok".
     fn text(&self, node: i32, rule: StopRule) -> String {
-        let verdict = self.verdict(node, rule).unwrap();
-        if verdict.can_stop {
-            [vec!["ok".to_owned()], verdict.warnings]
-                .concat()
-                .join("; ")
+        let result = self.check_stop(node, rule).unwrap();
+        if result.can_stop {
+            [vec!["ok".to_owned()], result.warnings].concat().join("; ")
         } else {
-            verdict.obstacles.join("; ")
+            result.obstacles.join("; ")
         }
     }
 }
@@ -207,5 +205,5 @@ fn a_node_stops_alone_only_while_every_other_is_up_and_in_sync() {
 
 #[test]
 fn an_unknown_node_has_no_verdict() {
-    assert_eq!(Cluster::new(3, 2).verdict(6, StopRule::Available), None);
+    assert_eq!(Cluster::new(3, 2).check_stop(6, StopRule::Available), None);
 }

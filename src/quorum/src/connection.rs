@@ -1,7 +1,7 @@
 //! A connection between two members: either side sends requests, and the other side answers, many at once.
 //!
 //! After a preface of eight bytes that names the protocol, frames of length (u32, little endian) and two CBOR values: a
-//! [`Head`], and the request or response. A request that this release does not know is refused, an answer that it does not
+//! [`FrameHeader`], and the request or response. A request that this release does not know is refused, an answer that it does not
 //! know counts as a refusal, and the link goes on. A frame's announced length allocates nothing ahead of its bytes.
 
 use std::collections::HashMap;
@@ -28,17 +28,17 @@ use crate::runtime::spawn;
 pub const PREFACE: &[u8; 8] = b"STRLINE2";
 
 /// Frames that wait to be written; above it callers wait.
-const QUEUE: usize = 256;
+const MAX_QUEUED_FRAMES: usize = 256;
 /// Requests of one peer that are answered at once.
-const CONCURRENT: usize = 64;
+const MAX_IN_FLIGHT_REQUESTS: usize = 64;
 /// Requests that wait for a decision or a commit, of those: the rest is left to votes, appends and signs of life, which
 /// must never wait behind them.
-const DECIDED: usize = 48;
+const MAX_CONTROLLER_REQUESTS: usize = 48;
 /// Room that is made before a frame's bytes have come.
 const INITIAL_READ_BYTES: usize = 64 << 10;
 
 #[derive(Encode, Decode)]
-struct Head {
+struct FrameHeader {
     /// Chosen by the one who asks.
     #[n(0)]
     number: u64,
@@ -61,13 +61,13 @@ pub(crate) enum CallError {
     /// The request does not fit a frame, and was not sent.
     TooLarge,
     /// The request may have arrived.
-    NoAnswer,
+    NoResponse,
 }
 
 /// Links that this process ends because of what the peer sent. A few of them in each window are in the log.
-pub(crate) struct RefusedLinks(SharedLogWindow);
+pub(crate) struct ClosedConnectionLog(SharedLogWindow);
 
-impl RefusedLinks {
+impl ClosedConnectionLog {
     const LINES: u32 = 10;
     const WINDOW: Duration = Duration::from_secs(60);
 
@@ -87,19 +87,20 @@ impl RefusedLinks {
 }
 
 /// Answers the requests of a peer over a link.
-pub(crate) type Handler =
-    Arc<dyn Fn(&Link, Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
+pub(crate) type Handler = Arc<
+    dyn Fn(&Connection, Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync,
+>;
 
-/// One side of a connection. Clones share it; it ends when the peer goes away or [`Link::close`] is called.
+/// One side of a connection. Clones share it; it ends when the peer goes away or [`Connection::close`] is called.
 #[derive(Clone)]
-pub(crate) struct Link {
+pub(crate) struct Connection {
     outgoing: mpsc::Sender<Vec<u8>>,
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<Response>>>>,
     next: Arc<AtomicU64>,
     peer: Option<SocketAddr>,
     closed: CancellationToken,
     /// Turns of requests that wait for a decision.
-    decided: Arc<Semaphore>,
+    controller_permits: Arc<Semaphore>,
     /// Of the last request that the peer answers without waiting for anything.
     round_trip_us: Arc<AtomicU64>,
     frames_received: Arc<AtomicU64>,
@@ -107,27 +108,27 @@ pub(crate) struct Link {
 
 /// Forgets a call when it ends, also when its caller is cancelled.
 struct PendingCall<'a> {
-    link: &'a Link,
+    connection: &'a Connection,
     id: u64,
 }
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        let waiting = self.link.waiting.lock();
+        let waiting = self.connection.waiting.lock();
         let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
         waiting.remove(&self.id);
     }
 }
 
-impl Link {
+impl Connection {
     /// Starts to speak on a connection; both sides send the preface.
     pub fn start(
         stream: Stream,
         peer: Option<SocketAddr>,
         handler: Handler,
-        refused: Arc<RefusedLinks>,
+        closed_log: Arc<ClosedConnectionLog>,
     ) -> Self {
-        Self::start_expecting(PREFACE, stream, peer, handler, refused)
+        Self::start_expecting(PREFACE, stream, peer, handler, closed_log)
     }
 
     /// The same on a connection whose peer's preface has been read.
@@ -135,9 +136,9 @@ impl Link {
         stream: Stream,
         peer: Option<SocketAddr>,
         handler: Handler,
-        refused: Arc<RefusedLinks>,
+        closed_log: Arc<ClosedConnectionLog>,
     ) -> Self {
-        Self::start_expecting(&[], stream, peer, handler, refused)
+        Self::start_expecting(&[], stream, peer, handler, closed_log)
     }
 
     fn start_expecting(
@@ -145,31 +146,33 @@ impl Link {
         stream: Stream,
         peer: Option<SocketAddr>,
         handler: Handler,
-        refused: Arc<RefusedLinks>,
+        closed_log: Arc<ClosedConnectionLog>,
     ) -> Self {
         let (reader, writer) = stream.into_split();
-        let (outgoing, queue) = mpsc::channel(QUEUE);
-        let link = Self {
+        let (outgoing, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
+        let connection = Self {
             outgoing,
             waiting: Arc::default(),
             next: Arc::default(),
             peer,
             closed: CancellationToken::new(),
-            decided: Arc::new(Semaphore::new(DECIDED)),
+            controller_permits: Arc::new(Semaphore::new(MAX_CONTROLLER_REQUESTS)),
             round_trip_us: Arc::default(),
             frames_received: Arc::default(),
         };
-        let ends = move |result: io::Result<()>| match result {
+        let log_end = move |result: io::Result<()>| match result {
             Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => refused.note(peer, &error),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                closed_log.note(peer, &error)
+            }
             Err(error) => {
                 tracing::debug!(peer = peer.map(tracing::field::display), %error, "a quorum connection was closed");
             }
         };
-        let writing_ends = ends.clone();
-        let closed = link.closed.clone();
+        let log_write_end = log_end.clone();
+        let closed = connection.closed.clone();
         spawn(async move {
-            writing_ends(
+            log_write_end(
                 closed
                     .run_until_cancelled(write(writer, queue))
                     .await
@@ -177,16 +180,16 @@ impl Link {
             );
             closed.cancel();
         });
-        let reading = link.clone();
+        let reading = connection.clone();
         spawn(async move {
             let closed = reading.closed.clone();
             let read = reading.read(preface, reader, handler);
-            ends(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
+            log_end(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
             closed.cancel();
             // Callers that wait for an answer learn that none will come.
             reading.waiting.lock().expect("no holder panics").clear();
         });
-        link
+        connection
     }
 
     pub fn close(&self) {
@@ -226,9 +229,9 @@ impl Link {
 
     /// Asks and waits for the answer. Cancel safe: the peer may still act on the request.
     pub async fn call(&self, request: Request, limit: Duration) -> Result<Response, CallError> {
-        let _turn = if request.waits_for_a_decision() {
-            let turn = tokio::time::timeout(limit, self.decided.acquire()).await;
-            Some(turn.ok().and_then(Result::ok).ok_or(CallError::NotSent)?)
+        let _permit = if request.waits_for_controller() {
+            let permit = tokio::time::timeout(limit, self.controller_permits.acquire()).await;
+            Some(permit.ok().and_then(Result::ok).ok_or(CallError::NotSent)?)
         } else {
             None
         };
@@ -237,12 +240,15 @@ impl Link {
         if frame.len() > MAX_FRAME_BYTES {
             return Err(CallError::TooLarge);
         }
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.waiting
             .lock()
             .expect("no holder panics")
             .insert(id, sender);
-        let _pending = PendingCall { link: self, id };
+        let _pending = PendingCall {
+            connection: self,
+            id,
+        };
         let sent_at = Instant::now();
         let sent = self
             .closed
@@ -251,16 +257,16 @@ impl Link {
         let result = if matches!(sent, Some(Ok(()))) {
             match self
                 .closed
-                .run_until_cancelled(tokio::time::timeout(limit, answer))
+                .run_until_cancelled(tokio::time::timeout(limit, receiver))
                 .await
             {
                 Some(Ok(Ok(response))) => Ok(response),
-                _ => Err(CallError::NoAnswer),
+                _ => Err(CallError::NoResponse),
             }
         } else {
             Err(CallError::NotSent)
         };
-        if matches!(result, Ok(Response::Hello(_) | Response::Alive { .. })) {
+        if matches!(result, Ok(Response::Hello(_) | Response::Heartbeat { .. })) {
             let micros = sent_at.elapsed().as_micros() as u64;
             self.round_trip_us.store(micros, Ordering::Relaxed);
         }
@@ -274,7 +280,7 @@ impl Link {
         if preface != expected {
             return Err(wrong_preface());
         }
-        let turns = Arc::new(Semaphore::new(CONCURRENT));
+        let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT_REQUESTS));
         loop {
             let frame = read_frame(&mut reader).await?;
             self.frames_received.fetch_add(1, Ordering::Relaxed);
@@ -291,16 +297,17 @@ impl Link {
                     let _ = self.outgoing.send(response).await;
                 }
                 Frame::Request(id, request) => {
-                    let turn = turns
+                    let permit = permits
                         .clone()
                         .acquire_owned()
                         .await
                         .map_err(io::Error::other)?;
-                    let (answer, outgoing) = (handler(self, request), self.outgoing.clone());
+                    let handling = handler(self, request);
+                    let outgoing = self.outgoing.clone();
                     let closed = self.closed.clone();
                     spawn(async move {
-                        let answering = async {
-                            let mut response = encode(id, true, &answer.await);
+                        let responding = async {
+                            let mut response = encode(id, true, &handling.await);
                             if response.len() > MAX_FRAME_BYTES {
                                 response = encode(
                                     id,
@@ -310,8 +317,8 @@ impl Link {
                             }
                             let _ = outgoing.send(response).await;
                         };
-                        closed.run_until_cancelled(answering).await;
-                        drop(turn);
+                        closed.run_until_cancelled(responding).await;
+                        drop(permit);
                     });
                 }
             }
@@ -328,12 +335,12 @@ fn invalid(error: impl std::fmt::Display) -> io::Error {
 }
 
 fn encode(number: u64, is_response: bool, body: &impl Encode<()>) -> Vec<u8> {
-    let head = Head {
+    let header = FrameHeader {
         number,
         is_response,
     };
     let mut out = vec![0; 4];
-    minicbor::encode(head, &mut out)
+    minicbor::encode(header, &mut out)
         .and_then(|()| minicbor::encode(body, &mut out))
         .expect("frames encode to memory");
     let length = (out.len() - 4) as u32;
@@ -343,19 +350,19 @@ fn encode(number: u64, is_response: bool, body: &impl Encode<()>) -> Vec<u8> {
 
 fn decode(bytes: &[u8]) -> Result<Frame, minicbor::decode::Error> {
     let mut decoder = Decoder::new(bytes);
-    let head: Head = decoder.decode()?;
-    if head.is_response {
+    let header: FrameHeader = decoder.decode()?;
+    if header.is_response {
         let response = match decoder.decode() {
             Err(error) if error.is_unknown_variant() => {
                 Response::Refused("this release does not know the response".to_owned())
             }
             response => response?,
         };
-        return Ok(Frame::Response(head.number, response));
+        return Ok(Frame::Response(header.number, response));
     }
     match decoder.decode() {
-        Ok(request) => Ok(Frame::Request(head.number, request)),
-        Err(error) if error.is_unknown_variant() => Ok(Frame::Unknown(head.number)),
+        Ok(request) => Ok(Frame::Request(header.number, request)),
+        Err(error) if error.is_unknown_variant() => Ok(Frame::Unknown(header.number)),
         Err(error) => Err(error),
     }
 }
@@ -388,28 +395,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_answers_of_a_newer_release_are_told_from_damage() {
+    fn messages_of_a_newer_release_are_told_from_corruption() {
         #[derive(Encode)]
         enum Newer {
             #[n(999)]
-            Unheard(#[n(0)] u8),
+            Unknown(#[n(0)] u8),
             /// A command that is not known, in a request that is.
             #[n(6)]
-            Submit(#[n(0)] Unheard),
+            Submit(#[n(0)] Unknown),
         }
         #[derive(Encode)]
-        enum Unheard {
+        enum Unknown {
             #[n(999)]
             Of(#[n(0)] u8),
         }
-        for request in [Newer::Unheard(1), Newer::Submit(Unheard::Of(1))] {
+        for request in [Newer::Unknown(1), Newer::Submit(Unknown::Of(1))] {
             let bytes = encode(7, false, &request);
             assert!(matches!(decode(&bytes[4..]), Ok(Frame::Unknown(7))));
-            let answer = encode(7, true, &request);
-            let read = decode(&answer[4..]);
+            let response = encode(7, true, &request);
+            let read = decode(&response[4..]);
             assert!(matches!(read, Ok(Frame::Response(7, Response::Refused(_)))));
-            for cut in 4..bytes.len() - 3 {
-                assert!(decode(&bytes[4..cut]).is_err(), "cut at {cut}");
+            for length in 4..bytes.len() - 3 {
+                assert!(decode(&bytes[4..length]).is_err(), "{length} bytes");
             }
         }
         let known = encode(7, false, &Request::Describe);

@@ -45,7 +45,7 @@ pub struct GroupMemoryWarning {
 struct WatchedPool {
     name: &'static str,
     memory: Arc<GroupMemory>,
-    told: usize,
+    reported: usize,
     /// The number of rejections at the last run, and when a run first found this number.
     seen: (usize, Instant),
     window: LogWindow,
@@ -57,7 +57,7 @@ impl GroupMemoryWarning {
         let pools = named(&memory).map(|(name, memory)| WatchedPool {
             name,
             memory: memory.clone(),
-            told: 0,
+            reported: 0,
             seen: (0, Instant::now()),
             window: LogWindow::new(1, RECENT),
         });
@@ -85,19 +85,19 @@ impl WatchedPool {
         } else if now.duration_since(self.seen.1) >= RECENT {
             self.memory.note_old_refusals(refused);
         }
-        if refused == self.told || self.window.admit(now).is_none() {
+        if refused == self.reported || self.window.admit(now).is_none() {
             return;
         }
         let usage = usage_of(self.name, &self.memory);
         tracing::warn!(
             pool = self.name,
-            requests = refused.saturating_sub(self.told),
+            requests = refused.saturating_sub(self.reported),
             used = usage.used,
             limit = usage.limit,
             largest_user = usage.dominant_user().unwrap_or("none stands out"),
             "the coordinators' memory is full: its largest users get no new members, committed offsets or transactional ids; raise \
              strandline.group.memory.bytes, or stop the largest user from taking new ids and delete its unused groups"
         );
-        self.told = refused;
+        self.reported = refused;
     }
 }

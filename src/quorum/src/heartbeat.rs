@@ -10,7 +10,7 @@ pub(crate) const MAX_SUSPECTS: usize = 64;
 
 /// A process lives, has applied the metadata up to an index, and hears nothing from some leaders.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Alive {
+pub(crate) struct Heartbeat {
     #[n(0)]
     pub node_id: i32,
     #[cbor(n(1), with = "strandline_types::cbor::uuid")]
@@ -22,7 +22,7 @@ pub(crate) struct Alive {
     pub suspects: BTreeSet<i32>,
     /// Milliseconds between two of these messages.
     #[n(4)]
-    pub every_ms: u32,
+    pub interval_ms: u32,
     /// `None` for a healthy disk, and from release 0.1.3 or older, which also skips this field.
     #[n(5)]
     pub slow_disk: Option<SlowDisk>,

@@ -55,7 +55,7 @@ async fn no_bytes_in_the_quorums_directory_panic() {
             state ^= state << 17;
             (state >> 11) as usize % limit.max(1)
         };
-        let place = directory.path().join("damaged");
+        let place = directory.path().join("corrupt");
         fs::create_dir_all(&place).unwrap();
         for name in &names {
             fs::copy(original.join(name), place.join(name)).unwrap();
@@ -88,7 +88,7 @@ async fn no_bytes_in_the_quorums_directory_panic() {
 }
 
 #[tokio::test]
-async fn a_damaged_entry_with_others_behind_it_is_not_cut() {
+async fn a_corrupt_entry_with_others_behind_it_is_not_truncated() {
     let directory = tempfile::tempdir().unwrap();
     let quorum = open(directory.path()).await.unwrap();
     for i in 0..20 {

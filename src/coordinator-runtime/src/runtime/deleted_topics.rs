@@ -8,21 +8,21 @@ use tokio::sync::Notify;
 
 /// Names of deleted topics: at most one for each topic that was deleted while the coordinator was busy.
 #[derive(Default)]
-pub(super) struct Notices {
+pub(super) struct DeletedTopics {
     topics: Mutex<BTreeSet<String>>,
-    left: Notify,
+    added: Notify,
 }
 
-impl Notices {
-    pub fn leave(&self, topic: &str) {
+impl DeletedTopics {
+    pub fn add(&self, topic: &str) {
         let mut topics = self.topics.lock().expect("no holder panics");
         topics.insert(topic.to_owned());
-        self.left.notify_one();
+        self.added.notify_one();
     }
 
     /// Returns when notices have been left since this returned last.
-    pub async fn left(&self) {
-        self.left.notified().await;
+    pub async fn added(&self) {
+        self.added.notified().await;
     }
 
     pub fn take(&self) -> BTreeSet<String> {

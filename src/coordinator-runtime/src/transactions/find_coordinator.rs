@@ -7,7 +7,10 @@ use strandline_wire::ErrorCode;
 use crate::runtime::partition_for;
 
 /// The partition of `__transaction_state` that keeps an id, and the broker that leads it.
-pub fn home(node: &Node, id: &str) -> Result<(i32, Option<BrokerId>), ErrorCode> {
+pub(super) fn find_coordinator(
+    node: &Node,
+    id: &str,
+) -> Result<(i32, Option<BrokerId>), ErrorCode> {
     let image = node.quorum.image();
     let topic = image.topic(TRANSACTIONS_TOPIC);
     let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
@@ -18,10 +21,10 @@ pub fn home(node: &Node, id: &str) -> Result<(i32, Option<BrokerId>), ErrorCode>
 
 /// The partition that keeps an id, if the newest metadata has this broker as its leader. A coordinator may run a little longer, and
 /// must not take a partition then that its successor does not know yet.
-pub fn home_here(node: &Node, id: &str) -> Result<i32, ErrorCode> {
-    let (partition, leader) = home(node, id)?;
-    let is_here = leader == Some(BrokerId(node.id()));
-    is_here
+pub fn local_coordinator_partition(node: &Node, id: &str) -> Result<i32, ErrorCode> {
+    let (partition, leader) = find_coordinator(node, id)?;
+    let is_local = leader == Some(BrokerId(node.id()));
+    is_local
         .then_some(partition)
         .ok_or(ErrorCode::NotCoordinator)
 }

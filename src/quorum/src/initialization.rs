@@ -26,11 +26,11 @@ const LISTEN_FOR_NAMED: Duration = Duration::from_secs(2);
 /// The same if it names none, as on every first start of a single node. Covers three dials.
 const LISTEN_FOR_UNNAMED: Duration = Duration::from_millis(300);
 /// Between checks for another quorum.
-const RIVAL_CHECK: Duration = Duration::from_secs(1);
+const SECOND_QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Begins the quorum's history together with the other voters, if there is none yet.
-    pub async fn form(self: Arc<Self>) {
+    pub async fn initialize_quorum(self: Arc<Self>) {
         let (began, listens_for) = (Instant::now(), self.listens_for());
         while !self.log.has_history() {
             let changed = self.peers.changed.notified();
@@ -47,10 +47,10 @@ impl Node {
             }
             // A dial that has reached this process gets the time to introduce itself.
             let left = listens_for.saturating_sub(began.elapsed());
-            let is_greeting =
-                self.peers.awaits_introduction() && began.elapsed() < LISTEN_FOR_NAMED;
+            let is_in_handshake =
+                self.peers.has_pending_handshake() && began.elapsed() < LISTEN_FOR_NAMED;
             if left.is_zero()
-                && !is_greeting
+                && !is_in_handshake
                 && let Some(members) = self.all_voters()
             {
                 match self.raft.initialize(members).await {
@@ -85,7 +85,7 @@ impl Node {
             if *node_id == self.member.node_id {
                 continue;
             }
-            let hello = self.peers.introduced(address)?;
+            let hello = self.peers.hello_at(address)?;
             if hello.initialized || hello.member.node_id != *node_id {
                 return None;
             }
@@ -112,7 +112,7 @@ impl Node {
     /// empty while no member of its cluster could reach it.
     pub async fn second_quorum(&self) -> String {
         loop {
-            tokio::time::sleep(RIVAL_CHECK).await;
+            tokio::time::sleep(SECOND_QUORUM_CHECK_INTERVAL).await;
             let membership = self.raft.metrics().borrow().membership_config.clone();
             if !membership.voter_ids().eq([self.id]) {
                 continue;
@@ -122,10 +122,11 @@ impl Node {
                     "the nodes of cluster {cluster} dial it for an older one"
                 ));
             }
-            for (id, link) in self.peers.controllers() {
+            for (id, connection) in self.peers.controllers() {
                 if membership.membership().get_node(&id).is_none()
-                    && let Ok(Response::Describe(Some(other))) =
-                        link.call(Request::Describe, RIVAL_CHECK).await
+                    && let Ok(Response::Describe(Some(other))) = connection
+                        .call(Request::Describe, SECOND_QUORUM_CHECK_INTERVAL)
+                        .await
                     && other
                         .voters
                         .iter()

@@ -14,31 +14,31 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::deleted_topics::DeletedTopics;
+use super::event_loop::{Inputs, Message, Query};
 use super::machine::{Machine, Token, Turn};
-use super::notices::Notices;
-use super::serving::{Inputs, Message, Query};
-use super::task::Task;
+use super::task::CoordinatorTask;
 
 /// Requests that wait for one coordinator. The bytes of the requests count in `memory::RequestMemory`.
-const MAILBOX: usize = 1024;
+const MAILBOX_CAPACITY: usize = 1024;
 /// How long a request waits for a place in a full mailbox; then its client asks again.
-const FULL_PATIENCE: Duration = Duration::from_secs(10);
+const FULL_MAILBOX_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Resolves to whether this broker still leads a partition in a leader epoch.
 type Confirm = Box<dyn Fn(Arc<Partition>, LeaderEpoch) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// A running coordinator. A new leader epoch gets a new coordinator, which reads the records that others wrote in
 /// between.
-struct Running<M: Machine> {
+struct CoordinatorHandle<M: Machine> {
     leader_epoch: LeaderEpoch,
     /// Weak, because the coordinator's task owns the partition.
     partition: Weak<Partition>,
     sender: mpsc::Sender<Message<M>>,
-    notices: Arc<Notices>,
+    deleted_topics: Arc<DeletedTopics>,
 }
 
 /// A place in a coordinator's mailbox, and the leadership under which that coordinator runs.
-struct Place<M: Machine> {
+struct MailboxSlot<M: Machine> {
     permit: mpsc::OwnedPermit<Message<M>>,
     partition: Weak<Partition>,
     leader_epoch: LeaderEpoch,
@@ -46,7 +46,7 @@ struct Place<M: Machine> {
 
 /// The coordinators of one kind.
 pub struct Coordinators<M: Machine> {
-    running: Mutex<HashMap<i32, Running<M>>>,
+    running: Mutex<HashMap<i32, CoordinatorHandle<M>>>,
     confirm: OnceLock<Confirm>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -86,41 +86,41 @@ impl<M: Machine> Coordinators<M> {
         make: impl Fn(&Partition) -> M + Clone + Send + 'static,
     ) {
         let mut running = self.running.lock().expect("no holder panics");
-        let here = |number: i32, epoch: LeaderEpoch| {
+        let is_led = |number: i32, epoch: LeaderEpoch| {
             led.iter()
                 .any(|p| p.topic_partition.partition == number && p.leader_epoch() == epoch)
         };
-        running.retain(|number, c| here(*number, c.leader_epoch) && !c.sender.is_closed());
+        running.retain(|number, c| is_led(*number, c.leader_epoch) && !c.sender.is_closed());
         for partition in led {
             let number = partition.topic_partition.partition;
             running.entry(number).or_insert_with(|| {
-                let (sender, mailbox) = mpsc::channel(MAILBOX);
-                let notices = Arc::<Notices>::default();
+                let (sender, mailbox) = mpsc::channel(MAILBOX_CAPACITY);
+                let deleted_topics = Arc::<DeletedTopics>::default();
                 let leader_epoch = partition.leader_epoch();
-                let task = Task {
+                let task = CoordinatorTask {
                     leader_epoch,
                     partition: partition.clone(),
                     inputs: Inputs {
                         mailbox,
-                        notices: notices.clone(),
+                        deleted_topics: deleted_topics.clone(),
                         upkeep_interval,
                         stop: self.stop.clone(),
                     },
                     make: Box::new(make.clone()),
                 };
                 self.tasks.spawn(task.run());
-                Running {
+                CoordinatorHandle {
                     leader_epoch,
                     partition: Arc::downgrade(partition),
                     sender,
-                    notices,
+                    deleted_topics,
                 }
             });
         }
     }
 
     /// Waits for a place in the mailbox of the coordinator of `partition`.
-    async fn reserve(&self, partition: i32) -> Result<Place<M>, ErrorCode> {
+    async fn reserve(&self, partition: i32) -> Result<MailboxSlot<M>, ErrorCode> {
         let (sender, partition, leader_epoch) = {
             let running = self.running.lock().expect("no holder panics");
             let found = running.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
@@ -130,9 +130,9 @@ impl<M: Machine> Coordinators<M> {
                 found.leader_epoch,
             )
         };
-        let reserved = tokio::time::timeout(FULL_PATIENCE, sender.reserve_owned()).await;
+        let reserved = tokio::time::timeout(FULL_MAILBOX_TIMEOUT, sender.reserve_owned()).await;
         let reserved = reserved.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-        Ok(Place {
+        Ok(MailboxSlot {
             permit: reserved.map_err(|_| ErrorCode::NotCoordinator)?,
             partition,
             leader_epoch,
@@ -147,13 +147,13 @@ impl<M: Machine> Coordinators<M> {
         message: Message<M>,
         response: oneshot::Receiver<Result<T, ErrorCode>>,
     ) -> Result<T, ErrorCode> {
-        let place = self.reserve(partition).await?;
-        place.permit.send(message);
+        let slot = self.reserve(partition).await?;
+        slot.permit.send(message);
         let response = response.await.map_err(|_| ErrorCode::NotCoordinator)??;
-        let partition = place.partition.upgrade();
+        let partition = slot.partition.upgrade();
         let confirmable = self.confirm.get().zip(partition);
         let (confirm, partition) = confirmable.ok_or(ErrorCode::NotCoordinator)?;
-        let leads = confirm(partition, place.leader_epoch).await;
+        let leads = confirm(partition, slot.leader_epoch).await;
         leads.then_some(response).ok_or(ErrorCode::NotCoordinator)
     }
 
@@ -163,24 +163,24 @@ impl<M: Machine> Coordinators<M> {
         partition: i32,
         command: impl FnOnce(&mut M, Token, Now) -> Turn<M> + Send + 'static,
     ) -> Result<M::Reply, ErrorCode> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let message = Message::Command(Box::new(command), reply);
-        self.request(partition, message, answer).await
+        self.request(partition, message, response).await
     }
 
     /// Tells the coordinator of `partition` something. Nobody repeats news, so it waits for a place as long as a coordinator runs.
     pub async fn tell(
         &self,
         partition: i32,
-        news: impl FnOnce(&mut M, Now) -> Turn<M> + Send + 'static,
+        event: impl FnOnce(&mut M, Now) -> Turn<M> + Send + 'static,
     ) -> Result<(), ErrorCode> {
-        let place = loop {
+        let slot = loop {
             match self.reserve(partition).await {
                 Err(ErrorCode::CoordinatorNotAvailable) => {}
                 reserved => break reserved?,
             }
         };
-        place.permit.send(Message::News(Box::new(news)));
+        slot.permit.send(Message::Event(Box::new(event)));
         Ok(())
     }
 
@@ -190,17 +190,18 @@ impl<M: Machine> Coordinators<M> {
         partition: i32,
         query: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let query: Query<M> = Box::new(move |machine| {
             let _ = reply.send(machine.map(query));
         });
-        self.request(partition, Message::Query(query), answer).await
+        self.request(partition, Message::Query(query), response)
+            .await
     }
 
     /// Tells every coordinator of a deleted topic. Does not wait.
     pub fn topic_deleted(&self, topic: &str) {
         let running = self.running.lock().expect("no holder panics");
-        running.values().for_each(|c| c.notices.leave(topic));
+        running.values().for_each(|c| c.deleted_topics.add(topic));
     }
 
     /// Partitions whose coordinators run here.
@@ -223,14 +224,14 @@ mod tests {
     use crate::transactions::TransactionMachine;
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_gives_up_at_a_full_mailbox_and_news_waits_while_the_coordinator_runs() {
+    async fn a_request_times_out_at_a_full_mailbox_and_an_event_waits_while_the_coordinator_runs() {
         let all = Coordinators::<TransactionMachine>::default();
         let (sender, mut mailbox) = mpsc::channel(1);
-        let running = Running {
+        let running = CoordinatorHandle {
             leader_epoch: LeaderEpoch(0),
             partition: Weak::new(),
             sender,
-            notices: Arc::default(),
+            deleted_topics: Arc::default(),
         };
         all.running.lock().unwrap().insert(0, running);
         let tell = || all.tell(0, |_, _| Turn::default());
@@ -239,12 +240,12 @@ mod tests {
             all.query(0, |_| ()).await,
             Err(ErrorCode::CoordinatorNotAvailable)
         );
-        let (told, _) = tokio::join!(tell(), async {
-            tokio::time::sleep(3 * FULL_PATIENCE).await;
+        let (sent, _) = tokio::join!(tell(), async {
+            tokio::time::sleep(3 * FULL_MAILBOX_TIMEOUT).await;
             mailbox.recv().await
         });
-        assert_eq!((told, mailbox.len()), (Ok(()), 1));
-        let (told, ()) = tokio::join!(tell(), all.shutdown());
-        assert_eq!(told, Err(ErrorCode::NotCoordinator));
+        assert_eq!((sent, mailbox.len()), (Ok(()), 1));
+        let (sent, ()) = tokio::join!(tell(), all.shutdown());
+        assert_eq!(sent, Err(ErrorCode::NotCoordinator));
     }
 }

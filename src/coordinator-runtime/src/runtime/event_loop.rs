@@ -13,33 +13,33 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::deleted_topics::DeletedTopics;
 use super::machine::{Machine, Token, Turn};
-use super::notices::Notices;
-use super::pipeline::{Append, Pipeline, Settled};
+use super::pipeline::{Append, CompletedAppends, Pipeline};
 
 /// Requests that share a turn of the loop.
-const SHARED_TURN: usize = 128;
+const MAX_MESSAGES_PER_TURN: usize = 128;
 pub(super) type Command<M> = Box<dyn FnOnce(&mut M, Token, Now) -> Turn<M> + Send>;
 /// Looks at the machine, or learns why there is none.
 pub(super) type Query<M> = Box<dyn FnOnce(Result<&M, ErrorCode>) + Send>;
 /// A change that nobody waits for.
-pub(super) type News<M> = Box<dyn FnOnce(&mut M, Now) -> Turn<M> + Send>;
+pub(super) type Event<M> = Box<dyn FnOnce(&mut M, Now) -> Turn<M> + Send>;
 
 pub(super) enum Message<M: Machine> {
     Command(Command<M>, oneshot::Sender<Result<M::Reply, ErrorCode>>),
     Query(Query<M>),
-    News(News<M>),
+    Event(Event<M>),
 }
 
 impl<M: Machine> Message<M> {
-    pub(super) fn refuse(self, error: ErrorCode) {
+    pub(super) fn reject(self, error: ErrorCode) {
         match self {
             Self::Command(_, reply) => {
                 let _ = reply.send(Err(error));
             }
             Self::Query(query) => query(Err(error)),
             // The next machine learns from the log.
-            Self::News(_) => {}
+            Self::Event(_) => {}
         }
     }
 }
@@ -47,28 +47,28 @@ impl<M: Machine> Message<M> {
 /// The inputs of a coordinator.
 pub(super) struct Inputs<M: Machine> {
     pub mailbox: mpsc::Receiver<Message<M>>,
-    pub notices: Arc<Notices>,
+    pub deleted_topics: Arc<DeletedTopics>,
     pub upkeep_interval: Duration,
     pub stop: CancellationToken,
 }
 
 /// Why a phase of the loop ended.
-pub(super) enum End {
+pub(super) enum Exit {
     /// The broker stops, or has another coordinator for the partition.
-    Over,
+    Stopped,
     /// This broker does not lead the partition now.
-    Away,
+    NotLeader,
 }
 
 /// A coordinator that answers.
-pub(super) struct Serving<M: Machine> {
+pub(super) struct EventLoop<M: Machine> {
     machine: M,
     waiting: HashMap<Token, oneshot::Sender<Result<M::Reply, ErrorCode>>>,
     next_token: Token,
     pipeline: Pipeline<M>,
 }
 
-impl<M: Machine> Serving<M> {
+impl<M: Machine> EventLoop<M> {
     pub fn new(machine: M, append: Append) -> Self {
         Self {
             machine,
@@ -79,9 +79,9 @@ impl<M: Machine> Serving<M> {
     }
 
     /// Serves as long as `leads` says so. Requests without an answer are dropped, so their clients ask again.
-    pub async fn run(mut self, inputs: &mut Inputs<M>, leads: impl Fn() -> bool) -> End {
+    pub async fn run(mut self, inputs: &mut Inputs<M>, leads: impl Fn() -> bool) -> Exit {
         let begun = self.machine.finish_load(now());
-        self.answer(begun);
+        self.finish_turn(begun);
         let mut upkeep = tokio::time::interval(inputs.upkeep_interval);
         upkeep.tick().await;
         let mut closing: Option<Instant> = None;
@@ -91,7 +91,7 @@ impl<M: Machine> Serving<M> {
         let mut armed_for = None;
         loop {
             if closing.is_some() && self.pipeline.is_idle() {
-                return End::Over;
+                return Exit::Stopped;
             }
             let deadline = self.machine.next_deadline();
             if let Some(at) = deadline.filter(|_| deadline != armed_for) {
@@ -103,42 +103,49 @@ impl<M: Machine> Serving<M> {
             let takes_requests = closing.is_none() && !self.pipeline.is_full();
             let turn = tokio::select! {
                 // Commits that wait for followers must not delay the end; their clients ask the next coordinator.
-                () = sleep_until(closing) => return End::Over,
+                () = sleep_until(closing) => return Exit::Stopped,
                 () = &mut stopped, if closing.is_none() => {
                     closing = Some(Instant::now() + stop::COMMITS);
                     continue;
                 }
-                settled = self.pipeline.settled() => self.settle(settled),
+                completed = self.pipeline.completed() => self.complete(completed),
                 message = inputs.mailbox.recv(), if takes_requests => match message {
                     None => {
                         closing = Some(Instant::now() + stop::COMMITS);
                         continue;
                     }
-                    Some(message) => self.take(message, &mut inputs.mailbox),
+                    Some(message) => self.handle_messages(message, &mut inputs.mailbox),
                 },
                 () = &mut timer, if armed_for.is_some() => {
                     armed_for = None;
                     self.machine.tick(now())
                 }
                 _ = upkeep.tick() => self.machine.upkeep(now()),
-                () = inputs.notices.left() => self.forget(&inputs.notices),
+                () = inputs.deleted_topics.added() => self.handle_deleted_topics(&inputs.deleted_topics),
             };
-            self.answer(turn);
+            self.finish_turn(turn);
             if !leads() {
-                return End::Away;
+                return Exit::NotLeader;
             }
         }
     }
 
     /// Handles a message and the messages that are queued behind it. A client that sends a request after its commit was
     /// answered sees its commit; messages that are handled together here were not answered before.
-    fn take(&mut self, first: Message<M>, mailbox: &mut mpsc::Receiver<Message<M>>) -> Turn<M> {
+    fn handle_messages(
+        &mut self,
+        first: Message<M>,
+        mailbox: &mut mpsc::Receiver<Message<M>>,
+    ) -> Turn<M> {
         let mut all = Turn::default();
         let queued = std::iter::from_fn(|| mailbox.try_recv().ok());
-        for message in std::iter::once(first).chain(queued).take(SHARED_TURN) {
+        for message in std::iter::once(first)
+            .chain(queued)
+            .take(MAX_MESSAGES_PER_TURN)
+        {
             match message {
                 Message::Query(query) => query(Ok(&self.machine)),
-                Message::News(news) => all.merge(news(&mut self.machine, now())),
+                Message::Event(event) => all.merge(event(&mut self.machine, now())),
                 Message::Command(command, reply) => {
                     self.next_token += 1;
                     self.waiting.insert(self.next_token, reply);
@@ -149,9 +156,9 @@ impl<M: Machine> Serving<M> {
         all
     }
 
-    fn settle(&mut self, settled: Settled<M>) -> Turn<M> {
+    fn complete(&mut self, completed: CompletedAppends<M>) -> Turn<M> {
         let mut all = Turn::default();
-        for (append, result) in settled {
+        for (append, result) in completed {
             all.merge(match result {
                 Ok(()) => self.machine.committed(append, now()),
                 Err(error) => self.machine.failed(append, error, now()),
@@ -160,15 +167,15 @@ impl<M: Machine> Serving<M> {
         all
     }
 
-    fn forget(&mut self, notices: &Notices) -> Turn<M> {
+    fn handle_deleted_topics(&mut self, deleted_topics: &DeletedTopics) -> Turn<M> {
         let mut all = Turn::default();
-        for topic in notices.take() {
+        for topic in deleted_topics.take() {
             all.merge(self.machine.topic_deleted(&topic));
         }
         all
     }
 
-    fn answer(&mut self, turn: Turn<M>) {
+    fn finish_turn(&mut self, turn: Turn<M>) {
         for (token, reply) in turn.replies {
             if let Some(waiting) = self.waiting.remove(&token) {
                 let _ = waiting.send(Ok(reply));
@@ -246,40 +253,40 @@ pub(super) mod tests {
         }
     }
 
-    type Answer = oneshot::Receiver<Result<usize, ErrorCode>>;
+    type ResponseReceiver = oneshot::Receiver<Result<usize, ErrorCode>>;
 
     pub(in crate::runtime) fn write(
         mailbox: &mpsc::Sender<Message<Counter>>,
         record: u8,
-    ) -> Answer {
-        let (reply, answer) = oneshot::channel();
+    ) -> ResponseReceiver {
+        let (reply, response) = oneshot::channel();
         let command = Box::new(move |_: &mut Counter, token, _| Turn {
             appends: vec![(token, record)],
             ..Turn::default()
         });
         assert!(mailbox.try_send(Message::Command(command, reply)).is_ok());
-        answer
+        response
     }
 
-    fn look(mailbox: &mpsc::Sender<Message<Counter>>) -> Answer {
-        let (reply, answer) = oneshot::channel();
+    fn read(mailbox: &mpsc::Sender<Message<Counter>>) -> ResponseReceiver {
+        let (reply, response) = oneshot::channel();
         let command = Box::new(move |counter: &mut Counter, token, _| Turn {
             replies: vec![(token, counter.0)],
             ..Turn::default()
         });
         assert!(mailbox.try_send(Message::Command(command, reply)).is_ok());
-        answer
+        response
     }
 
     /// One append that hangs stopped every request of all groups of the coordinator, and the follower of the metadata with it.
     #[tokio::test(start_paused = true)]
-    async fn requests_and_notices_are_served_while_appends_are_under_way() {
+    async fn requests_and_deleted_topics_are_handled_while_appends_are_in_flight() {
         let (sender, mailbox) = mpsc::channel(8);
         let (log, mut appended) = mpsc::unbounded_channel();
-        let notices = Arc::<Notices>::default();
+        let deleted_topics = Arc::<DeletedTopics>::default();
         let mut inputs = Inputs {
             mailbox,
-            notices: notices.clone(),
+            deleted_topics: deleted_topics.clone(),
             upkeep_interval: Duration::from_secs(60),
             stop: CancellationToken::new(),
         };
@@ -289,13 +296,12 @@ pub(super) mod tests {
             Box::pin(async move { Ok(commit) })
         });
         let stop = inputs.stop.clone();
-        let serving = Serving::new(Counter(0), append);
-        let task =
-            tokio::spawn(
-                async move { matches!(serving.run(&mut inputs, || true).await, End::Over) },
-            );
-        let (first, looked) = (write(&sender, 1), look(&sender));
-        assert_eq!(looked.await, Ok(Ok(0)), "answered before the append");
+        let event_loop = EventLoop::new(Counter(0), append);
+        let task = tokio::spawn(async move {
+            matches!(event_loop.run(&mut inputs, || true).await, Exit::Stopped)
+        });
+        let (first, reading) = (write(&sender, 1), read(&sender));
+        assert_eq!(reading.await, Ok(Ok(0)), "handled before the append");
         // The next append goes to the log behind the first one, without waiting for its commit.
         let mut second = write(&sender, 2);
         let (one, two) = (
@@ -317,9 +323,9 @@ pub(super) mod tests {
             (first.await, second.await),
             (Ok(Ok(usize::MAX)), Ok(Ok(usize::MAX)))
         );
-        notices.leave("abc");
+        deleted_topics.add("abc");
         loop {
-            if look(&sender).await == Ok(Ok(3)) {
+            if read(&sender).await == Ok(Ok(3)) {
                 break;
             }
             tokio::task::yield_now().await;

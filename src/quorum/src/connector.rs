@@ -9,9 +9,9 @@ use strandline_net::Rotation;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::{GREETING_TIMEOUT, Remote};
+use crate::admission::{RemotePeer, SETUP_TIMEOUT};
+use crate::connection::{Connection, Handler};
 use crate::identity::{ANY_NODE, Mismatch};
-use crate::link::{Handler, Link};
 use crate::node::Node;
 use crate::rpc::{Hello, Request, Response};
 use crate::runtime::spawn;
@@ -21,34 +21,31 @@ use crate::types::NodeId;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between attempts to reach a controller.
-const REDIAL: Duration = Duration::from_millis(100);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
 /// Between attempts that fail for credentials or ACLs, or reach another process.
-const REDIAL_REFUSED: Duration = Duration::from_secs(1);
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 /// Between attempts at a bootstrap address that leads to this process, as one of them usually does.
-const REDIAL_LOOP: Duration = Duration::from_secs(5);
+const LOOP_BACKOFF: Duration = Duration::from_secs(5);
 /// Between checks that every controller is dialled, and that each address has the right node.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a connection may lead to no member, or a joining node to no leader.
-const PROBATION: Duration = Duration::from_secs(2);
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// A failed attempt.
-struct Failure {
+struct ConnectFailure {
     reason: String,
-    redial_after: Duration,
+    backoff: Duration,
 }
 
-impl Failure {
-    fn new(reason: impl ToString, redial_after: Duration) -> Self {
+impl ConnectFailure {
+    fn new(reason: impl ToString, backoff: Duration) -> Self {
         let reason = reason.to_string();
-        Self {
-            reason,
-            redial_after,
-        }
+        Self { reason, backoff }
     }
 }
 
 struct Connected {
-    link: Link,
+    connection: Connection,
     id: NodeId,
     node_id: i32,
     /// When the SASL session must be replaced.
@@ -58,7 +55,7 @@ struct Connected {
 impl Node {
     /// Keeps a connection to the node at `address` until `stop`. Without `node_id`, the membership
     /// says which node that is.
-    pub async fn dial(
+    pub async fn keep_connected(
         self: Arc<Self>,
         address: String,
         node_id: Option<i32>,
@@ -76,41 +73,42 @@ impl Node {
         {
             let connected = match attempt {
                 Ok(connected) => connected,
-                Err(Failure {
-                    reason,
-                    redial_after,
-                }) => {
-                    self.peers.dial_failed(&address, reason);
+                Err(ConnectFailure { reason, backoff }) => {
+                    self.peers.connect_failed(&address, reason);
                     let pause = if rotation.has_untried() {
-                        REDIAL
+                        RECONNECT_BACKOFF
                     } else {
-                        redial_after
+                        backoff
                     };
                     stop.run_until_cancelled(sleep(pause)).await;
                     continue;
                 }
             };
-            let Connected { link, renew_at, .. } = &connected;
-            self.say_alive(connected.id, link).await;
+            let Connected {
+                connection,
+                renew_at,
+                ..
+            } = &connected;
+            self.send_heartbeat(connected.id, connection).await;
             let misdirected = async {
                 while [ANY_NODE, connected.node_id].contains(&wanted()) {
-                    sleep(LOOK_AGAIN).await;
+                    sleep(CHECK_INTERVAL).await;
                 }
             };
             let renewal = sleep_until(renew_at.unwrap_or_else(Instant::now));
             tokio::select! {
-                () = stop.cancelled() => return link.close(),
-                () = link.closed() => {}
-                () = misdirected => link.close(),
+                () = stop.cancelled() => return connection.close(),
+                () = connection.closed() => {}
+                () = misdirected => connection.close(),
                 () = self.until_outsider(connected.id) => {
-                    link.close();
+                    connection.close();
                     let reason = Mismatch::Outsider.to_string();
-                    self.refused_links.note(link.peer(), &format!("{address}: {reason}"));
-                    self.peers.dial_failed(&address, reason);
-                    stop.run_until_cancelled(sleep(REDIAL_REFUSED)).await;
+                    self.closed_connection_log.note(connection.peer(), &format!("{address}: {reason}"));
+                    self.peers.connect_failed(&address, reason);
+                    stop.run_until_cancelled(sleep(REJECTED_BACKOFF)).await;
                 }
                 // Another address of a bootstrap name may know the leader.
-                () = self.until_leaderless(), if node_id.is_none() => link.close(),
+                () = self.until_leaderless(), if node_id.is_none() => connection.close(),
                 // The old connection serves its requests until the controller closes it.
                 () = renewal, if renew_at.is_some() => {}
             }
@@ -123,7 +121,7 @@ impl Node {
     async fn until_outsider(&self, id: NodeId) {
         loop {
             let was_outsider = self.is_outsider(id);
-            sleep(PROBATION).await;
+            sleep(GRACE_PERIOD).await;
             if was_outsider && self.is_outsider(id) {
                 return;
             }
@@ -133,10 +131,10 @@ impl Node {
     /// Returns when this node is no member yet and hears from no leader.
     async fn until_leaderless(&self) {
         loop {
-            sleep(PROBATION).await;
+            sleep(GRACE_PERIOD).await;
             let is_led = self
                 .leader_silence()
-                .is_some_and(|silence| silence < PROBATION);
+                .is_some_and(|silence| silence < GRACE_PERIOD);
             if !is_led && !self.is_member(self.id) {
                 return;
             }
@@ -154,9 +152,9 @@ impl Node {
 
     /// Dials the controllers that the configuration does not name: those that were added or have
     /// moved, and before this node has joined, the leader that a bootstrap server names.
-    pub async fn dial_controllers(self: Arc<Self>) {
+    pub async fn connect_to_controllers(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
-        let mut dialling: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
+        let mut connectors: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
         loop {
             let membership = metrics.borrow_and_update().membership_config.clone();
             let is_joining = self.voters.is_empty() && !self.is_member(self.id);
@@ -172,10 +170,11 @@ impl Node {
                     configured.is_some_and(|id| id.is_none_or(|id| id == member.node_id));
                 (!member.address.is_empty() && !is_configured).then(|| member.address.clone())
             };
-            dialling.retain(|id, (address, stop)| {
+            connectors.retain(|id, (address, stop)| {
                 // While a controller moves to another listener, the configuration may name one
                 // address and the membership the other.
-                let is_redundant = self.peers.dialled_to(*id) && !self.peers.is_connected(address);
+                let is_redundant =
+                    self.peers.has_outbound_to(*id) && !self.peers.is_connected(address);
                 let stays = address_of(id).as_ref() == Some(address) && !is_redundant;
                 if !stays {
                     stop.cancel();
@@ -186,13 +185,13 @@ impl Node {
                 let Some(address) = address_of(id) else {
                     continue;
                 };
-                let known = *id == self.id || self.peers.dialled_to(*id);
-                if known || dialling.contains_key(id) {
+                let known = *id == self.id || self.peers.has_outbound_to(*id);
+                if known || connectors.contains_key(id) {
                     continue;
                 }
                 let (node, stop) = (self.clone(), self.stop.child_token());
-                spawn(node.dial(address.clone(), Some(member.node_id), stop.clone()));
-                dialling.insert(*id, (address, stop));
+                spawn(node.keep_connected(address.clone(), Some(member.node_id), stop.clone()));
+                connectors.insert(*id, (address, stop));
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,
@@ -202,7 +201,7 @@ impl Node {
                     }
                 }
                 // A configured controller that is not there yet may be one of the members.
-                () = sleep(if is_joining { REDIAL } else { LOOK_AGAIN }) => {}
+                () = sleep(if is_joining { RECONNECT_BACKOFF } else { CHECK_INTERVAL }) => {}
             }
         }
     }
@@ -213,61 +212,75 @@ impl Node {
         address: &str,
         wanted: i32,
         rotation: &mut Rotation,
-    ) -> Result<Connected, Failure> {
+    ) -> Result<Connected, ConnectFailure> {
         let stream = rotation.connect(address, CONNECT_TIMEOUT).await;
-        let stream = stream.map_err(|error| Failure::new(error, REDIAL))?;
+        let stream = stream.map_err(|error| ConnectFailure::new(error, RECONNECT_BACKOFF))?;
         let peer = stream.peer_addr().ok();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let secured = timeout(GREETING_TIMEOUT, self.guard.connect(stream, host)).await;
+        let secured = timeout(SETUP_TIMEOUT, self.guard.connect(stream, host)).await;
         let secured = secured
             .map_err(io::Error::from)
             .flatten()
             .map_err(|error| {
                 if error.kind() != io::ErrorKind::TimedOut {
-                    self.refused_links.note(peer, &error);
+                    self.closed_connection_log.note(peer, &error);
                 }
                 let is_refused = error.kind() == io::ErrorKind::InvalidData;
-                Failure::new(error, if is_refused { REDIAL_REFUSED } else { REDIAL })
+                ConnectFailure::new(
+                    error,
+                    if is_refused {
+                        REJECTED_BACKOFF
+                    } else {
+                        RECONNECT_BACKOFF
+                    },
+                )
             })?;
-        let refused = self.refused_links.clone();
-        let link = Link::start(secured.stream, peer, self.dialled_handler(), refused);
-        let closing = link.close_on_drop();
-        let other = self.greet(&link, address, wanted).await?;
+        let refused = self.closed_connection_log.clone();
+        let connection = Connection::start(secured.stream, peer, self.outbound_handler(), refused);
+        let closing = connection.close_on_drop();
+        let other = self.handshake(&connection, address, wanted).await?;
         closing.disarm();
         self.rejections.admitted();
-        self.peers.dialled(address, other.clone(), link.clone());
+        self.peers
+            .add_outbound(address, other.clone(), connection.clone());
         let connected = Connected {
-            link: link.clone(),
+            connection: connection.clone(),
             id: other.id,
             node_id: other.member.node_id,
             renew_at: secured.renew_at,
         };
         let node = self.clone();
         spawn(async move {
-            node.watch(&link, &Remote::dialled(secured.peer, other))
+            node.watch(&connection, &RemotePeer::outbound(secured.peer, other))
                 .await;
         });
         Ok(connected)
     }
 
     /// Exchanges introductions, and returns the controller's if both sides accept the other.
-    async fn greet(&self, link: &Link, address: &str, wanted: i32) -> Result<Hello, Failure> {
+    async fn handshake(
+        &self,
+        connection: &Connection,
+        address: &str,
+        wanted: i32,
+    ) -> Result<Hello, ConnectFailure> {
         let hello = Hello {
             destination: Some((wanted, address.to_owned())),
             ..self.hello()
         };
         let logged = |reason: String| {
-            self.refused_links
-                .note(link.peer(), &format!("{address}: {reason}"));
-            Failure::new(reason, REDIAL_REFUSED)
+            self.closed_connection_log
+                .note(connection.peer(), &format!("{address}: {reason}"));
+            ConnectFailure::new(reason, REJECTED_BACKOFF)
         };
         let check = |other: &Hello| match self.check_peer(other, wanted, other.member.node_id) {
             Err(Mismatch::Loop) if wanted == ANY_NODE => {
-                Err(Failure::new(Mismatch::Loop, REDIAL_LOOP))
+                Err(ConnectFailure::new(Mismatch::Loop, LOOP_BACKOFF))
             }
             checked => checked.map_err(|mismatch| logged(mismatch.to_string())),
         };
-        let (is_member, reason) = match link.call(Request::Hello(hello), HELLO_TIMEOUT).await {
+        let (is_member, reason) = match connection.call(Request::Hello(hello), HELLO_TIMEOUT).await
+        {
             Ok(Response::Hello(other)) => return check(&other).map(|()| other),
             Ok(Response::Rejected(other, reason)) => {
                 check(&other)?;
@@ -280,7 +293,12 @@ impl Node {
                     "the controller refuses this node: {reason}"
                 )));
             }
-            _ => return Err(Failure::new("the peer does not respond", REDIAL)),
+            _ => {
+                return Err(ConnectFailure::new(
+                    "the peer does not respond",
+                    RECONNECT_BACKOFF,
+                ));
+            }
         };
         // A stranger cannot end a node that its own quorum accepts.
         let membership = self.raft.metrics().borrow().membership_config.clone();
@@ -290,15 +308,15 @@ impl Node {
             )));
         }
         self.rejections.refused(reason.clone());
-        Err(Failure::new(reason, REDIAL))
+        Err(ConnectFailure::new(reason, RECONNECT_BACKOFF))
     }
 
     /// Serves a controller that this process has dialled.
-    fn dialled_handler(self: &Arc<Self>) -> Handler {
+    fn outbound_handler(self: &Arc<Self>) -> Handler {
         let node = self.clone();
-        Arc::new(move |_: &Link, request: Request| {
+        Arc::new(move |_: &Connection, request: Request| {
             let node = node.clone();
-            Box::pin(async move { node.answer(request).await })
+            Box::pin(async move { node.handle_request(request).await })
         })
     }
 }

@@ -16,7 +16,7 @@ use crate::types::{
 };
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(crate) struct LogIdForm {
+pub(crate) struct LogIdData {
     #[n(0)]
     term: u64,
     #[n(1)]
@@ -25,7 +25,7 @@ pub(crate) struct LogIdForm {
     index: u64,
 }
 
-impl From<LogId> for LogIdForm {
+impl From<LogId> for LogIdData {
     fn from(id: LogId) -> Self {
         Self {
             term: id.leader_id.term,
@@ -35,15 +35,15 @@ impl From<LogId> for LogIdForm {
     }
 }
 
-impl From<LogIdForm> for LogId {
-    fn from(form: LogIdForm) -> Self {
-        let leader = CommittedLeaderId::new(form.term, form.leader);
-        Self::new(leader, form.index)
+impl From<LogIdData> for LogId {
+    fn from(data: LogIdData) -> Self {
+        let leader = CommittedLeaderId::new(data.term, data.leader);
+        Self::new(leader, data.index)
     }
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(crate) struct VoteForm {
+pub(crate) struct VoteData {
     #[n(0)]
     term: u64,
     #[n(1)]
@@ -53,7 +53,7 @@ pub(crate) struct VoteForm {
     is_committed: bool,
 }
 
-impl From<Vote> for VoteForm {
+impl From<Vote> for VoteData {
     fn from(vote: Vote) -> Self {
         Self {
             term: vote.leader_id.term,
@@ -63,18 +63,18 @@ impl From<Vote> for VoteForm {
     }
 }
 
-impl From<VoteForm> for Vote {
-    fn from(form: VoteForm) -> Self {
-        if form.is_committed {
-            Self::new_committed(form.term, form.candidate)
+impl From<VoteData> for Vote {
+    fn from(data: VoteData) -> Self {
+        if data.is_committed {
+            Self::new_committed(data.term, data.candidate)
         } else {
-            Self::new(form.term, form.candidate)
+            Self::new(data.term, data.candidate)
         }
     }
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct MembershipForm {
+pub(crate) struct MembershipData {
     /// Two sets while the voters change.
     #[n(0)]
     voters: Vec<BTreeSet<NodeId>>,
@@ -84,7 +84,7 @@ pub(crate) struct MembershipForm {
 
 type Membership = openraft::Membership<NodeId, Member>;
 
-impl From<&Membership> for MembershipForm {
+impl From<&Membership> for MembershipData {
     fn from(membership: &Membership) -> Self {
         let members = membership.nodes();
         Self {
@@ -94,24 +94,24 @@ impl From<&Membership> for MembershipForm {
     }
 }
 
-impl From<MembershipForm> for Membership {
-    fn from(form: MembershipForm) -> Self {
-        Self::new(form.voters, form.members)
+impl From<MembershipData> for Membership {
+    fn from(data: MembershipData) -> Self {
+        Self::new(data.voters, data.members)
     }
 }
 
 /// An entry of the log. One with neither proposal nor membership marks the beginning of a term.
 #[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct EntryForm {
+pub(crate) struct EntryData {
     #[n(0)]
-    id: LogIdForm,
+    id: LogIdData,
     #[n(1)]
     proposal: Option<Proposal>,
     #[n(2)]
-    membership: Option<MembershipForm>,
+    membership: Option<MembershipData>,
 }
 
-impl From<&Entry> for EntryForm {
+impl From<&Entry> for EntryData {
     fn from(entry: &Entry) -> Self {
         let (proposal, membership) = match &entry.payload {
             EntryPayload::Blank => (None, None),
@@ -126,34 +126,34 @@ impl From<&Entry> for EntryForm {
     }
 }
 
-impl From<EntryForm> for Entry {
-    fn from(form: EntryForm) -> Self {
-        let payload = match (form.proposal, form.membership) {
+impl From<EntryData> for Entry {
+    fn from(data: EntryData) -> Self {
+        let payload = match (data.proposal, data.membership) {
             (Some(proposal), _) => EntryPayload::Normal(proposal),
             (None, Some(membership)) => EntryPayload::Membership(membership.into()),
             (None, None) => EntryPayload::Blank,
         };
         Self {
-            log_id: form.id.into(),
+            log_id: data.id.into(),
             payload,
         }
     }
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct SnapshotMetaForm {
+pub(crate) struct SnapshotMetaData {
     #[n(0)]
-    last_log_id: Option<LogIdForm>,
+    last_log_id: Option<LogIdData>,
     /// The entry that the membership comes from.
     #[n(1)]
-    membership_log_id: Option<LogIdForm>,
+    membership_log_id: Option<LogIdData>,
     #[n(2)]
-    membership: MembershipForm,
+    membership: MembershipData,
     #[n(3)]
     id: String,
 }
 
-impl From<&SnapshotMeta> for SnapshotMetaForm {
+impl From<&SnapshotMeta> for SnapshotMetaData {
     fn from(meta: &SnapshotMeta) -> Self {
         Self {
             last_log_id: meta.last_log_id.map(Into::into),
@@ -164,30 +164,30 @@ impl From<&SnapshotMeta> for SnapshotMetaForm {
     }
 }
 
-impl From<SnapshotMetaForm> for SnapshotMeta {
-    fn from(form: SnapshotMetaForm) -> Self {
-        let log_id = form.membership_log_id.map(Into::into);
+impl From<SnapshotMetaData> for SnapshotMeta {
+    fn from(data: SnapshotMetaData) -> Self {
+        let log_id = data.membership_log_id.map(Into::into);
         Self {
-            last_log_id: form.last_log_id.map(Into::into),
-            last_membership: StoredMembership::new(log_id, form.membership.into()),
-            snapshot_id: form.id,
+            last_log_id: data.last_log_id.map(Into::into),
+            last_membership: StoredMembership::new(log_id, data.membership.into()),
+            snapshot_id: data.id,
         }
     }
 }
 
 #[derive(Debug, Encode, Decode)]
-pub(crate) struct AppendForm {
+pub(crate) struct AppendRequestData {
     #[n(0)]
-    vote: VoteForm,
+    vote: VoteData,
     #[n(1)]
-    previous: Option<LogIdForm>,
+    previous: Option<LogIdData>,
     #[n(2)]
-    entries: Vec<EntryForm>,
+    entries: Vec<EntryData>,
     #[n(3)]
-    committed: Option<LogIdForm>,
+    committed: Option<LogIdData>,
 }
 
-impl From<AppendEntriesRequest<TypeConfig>> for AppendForm {
+impl From<AppendEntriesRequest<TypeConfig>> for AppendRequestData {
     fn from(request: AppendEntriesRequest<TypeConfig>) -> Self {
         Self {
             vote: request.vote.into(),
@@ -198,62 +198,62 @@ impl From<AppendEntriesRequest<TypeConfig>> for AppendForm {
     }
 }
 
-impl From<AppendForm> for AppendEntriesRequest<TypeConfig> {
-    fn from(form: AppendForm) -> Self {
+impl From<AppendRequestData> for AppendEntriesRequest<TypeConfig> {
+    fn from(data: AppendRequestData) -> Self {
         Self {
-            vote: form.vote.into(),
-            prev_log_id: form.previous.map(Into::into),
-            entries: form.entries.into_iter().map(Into::into).collect(),
-            leader_commit: form.committed.map(Into::into),
+            vote: data.vote.into(),
+            prev_log_id: data.previous.map(Into::into),
+            entries: data.entries.into_iter().map(Into::into).collect(),
+            leader_commit: data.committed.map(Into::into),
         }
     }
 }
 
 #[derive(Debug, Encode, Decode)]
-pub(crate) enum AppendAnswer {
+pub(crate) enum AppendResponseData {
     #[n(0)]
     Success,
     /// The entries up to here are written.
     #[n(1)]
-    Partly(#[n(0)] Option<LogIdForm>),
+    PartialSuccess(#[n(0)] Option<LogIdData>),
     /// The entry before the first one is not this member's.
     #[n(2)]
     Conflict,
     #[n(3)]
-    HigherVote(#[n(0)] VoteForm),
+    HigherVote(#[n(0)] VoteData),
 }
 
-impl From<AppendEntriesResponse<NodeId>> for AppendAnswer {
+impl From<AppendEntriesResponse<NodeId>> for AppendResponseData {
     fn from(response: AppendEntriesResponse<NodeId>) -> Self {
         match response {
             AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(id) => Self::Partly(id.map(Into::into)),
+            AppendEntriesResponse::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
             AppendEntriesResponse::Conflict => Self::Conflict,
             AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendAnswer> for AppendEntriesResponse<NodeId> {
-    fn from(answer: AppendAnswer) -> Self {
-        match answer {
-            AppendAnswer::Success => Self::Success,
-            AppendAnswer::Partly(id) => Self::PartialSuccess(id.map(Into::into)),
-            AppendAnswer::Conflict => Self::Conflict,
-            AppendAnswer::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl From<AppendResponseData> for AppendEntriesResponse<NodeId> {
+    fn from(data: AppendResponseData) -> Self {
+        match data {
+            AppendResponseData::Success => Self::Success,
+            AppendResponseData::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
+            AppendResponseData::Conflict => Self::Conflict,
+            AppendResponseData::HigherVote(vote) => Self::HigherVote(vote.into()),
         }
     }
 }
 
 #[derive(Debug, Encode, Decode)]
-pub(crate) struct VoteRequestForm {
+pub(crate) struct VoteRequestData {
     #[n(0)]
-    vote: VoteForm,
+    vote: VoteData,
     #[n(1)]
-    last_log_id: Option<LogIdForm>,
+    last_log_id: Option<LogIdData>,
 }
 
-impl From<VoteRequest<NodeId>> for VoteRequestForm {
+impl From<VoteRequest<NodeId>> for VoteRequestData {
     fn from(request: VoteRequest<NodeId>) -> Self {
         Self {
             vote: request.vote.into(),
@@ -262,26 +262,26 @@ impl From<VoteRequest<NodeId>> for VoteRequestForm {
     }
 }
 
-impl From<VoteRequestForm> for VoteRequest<NodeId> {
-    fn from(form: VoteRequestForm) -> Self {
+impl From<VoteRequestData> for VoteRequest<NodeId> {
+    fn from(data: VoteRequestData) -> Self {
         Self {
-            vote: form.vote.into(),
-            last_log_id: form.last_log_id.map(Into::into),
+            vote: data.vote.into(),
+            last_log_id: data.last_log_id.map(Into::into),
         }
     }
 }
 
 #[derive(Debug, Encode, Decode)]
-pub(crate) struct VoteAnswer {
+pub(crate) struct VoteResponseData {
     #[n(0)]
-    vote: VoteForm,
+    vote: VoteData,
     #[n(1)]
     is_granted: bool,
     #[n(2)]
-    last_log_id: Option<LogIdForm>,
+    last_log_id: Option<LogIdData>,
 }
 
-impl From<VoteResponse<NodeId>> for VoteAnswer {
+impl From<VoteResponse<NodeId>> for VoteResponseData {
     fn from(response: VoteResponse<NodeId>) -> Self {
         Self {
             vote: response.vote.into(),
@@ -291,23 +291,23 @@ impl From<VoteResponse<NodeId>> for VoteAnswer {
     }
 }
 
-impl From<VoteAnswer> for VoteResponse<NodeId> {
-    fn from(answer: VoteAnswer) -> Self {
+impl From<VoteResponseData> for VoteResponse<NodeId> {
+    fn from(data: VoteResponseData) -> Self {
         Self {
-            vote: answer.vote.into(),
-            vote_granted: answer.is_granted,
-            last_log_id: answer.last_log_id.map(Into::into),
+            vote: data.vote.into(),
+            vote_granted: data.is_granted,
+            last_log_id: data.last_log_id.map(Into::into),
         }
     }
 }
 
 /// A piece of a snapshot.
 #[derive(Debug, Encode, Decode)]
-pub(crate) struct SnapshotForm {
+pub(crate) struct SnapshotRequestData {
     #[n(0)]
-    vote: VoteForm,
+    vote: VoteData,
     #[n(1)]
-    meta: SnapshotMetaForm,
+    meta: SnapshotMetaData,
     #[n(2)]
     offset: u64,
     #[cbor(n(3), with = "minicbor::bytes")]
@@ -316,7 +316,7 @@ pub(crate) struct SnapshotForm {
     is_last: bool,
 }
 
-impl From<InstallSnapshotRequest<TypeConfig>> for SnapshotForm {
+impl From<InstallSnapshotRequest<TypeConfig>> for SnapshotRequestData {
     fn from(request: InstallSnapshotRequest<TypeConfig>) -> Self {
         Self {
             vote: request.vote.into(),
@@ -328,28 +328,28 @@ impl From<InstallSnapshotRequest<TypeConfig>> for SnapshotForm {
     }
 }
 
-impl From<SnapshotForm> for InstallSnapshotRequest<TypeConfig> {
-    fn from(form: SnapshotForm) -> Self {
+impl From<SnapshotRequestData> for InstallSnapshotRequest<TypeConfig> {
+    fn from(data: SnapshotRequestData) -> Self {
         Self {
-            vote: form.vote.into(),
-            meta: form.meta.into(),
-            offset: form.offset,
-            data: form.bytes,
-            done: form.is_last,
+            vote: data.vote.into(),
+            meta: data.meta.into(),
+            offset: data.offset,
+            data: data.bytes,
+            done: data.is_last,
         }
     }
 }
 
 /// Where a piece of a snapshot belongs.
 #[derive(Debug, Encode, Decode)]
-pub(crate) struct SnapshotPlace {
+pub(crate) struct SnapshotPosition {
     #[n(0)]
     id: String,
     #[n(1)]
     offset: u64,
 }
 
-impl From<SnapshotSegmentId> for SnapshotPlace {
+impl From<SnapshotSegmentId> for SnapshotPosition {
     fn from(id: SnapshotSegmentId) -> Self {
         Self {
             id: id.id,
@@ -358,37 +358,37 @@ impl From<SnapshotSegmentId> for SnapshotPlace {
     }
 }
 
-impl From<SnapshotPlace> for SnapshotSegmentId {
-    fn from(place: SnapshotPlace) -> Self {
+impl From<SnapshotPosition> for SnapshotSegmentId {
+    fn from(position: SnapshotPosition) -> Self {
         Self {
-            id: place.id,
-            offset: place.offset,
+            id: position.id,
+            offset: position.offset,
         }
     }
 }
 
 #[derive(Debug, Encode, Decode)]
-pub(crate) enum SnapshotAnswer {
+pub(crate) enum SnapshotResponseData {
     #[n(0)]
-    Taken(#[n(0)] VoteForm),
+    Accepted(#[n(0)] VoteData),
     /// Another piece is next.
     #[n(1)]
     Mismatch {
         #[n(0)]
-        expected: SnapshotPlace,
+        expected: SnapshotPosition,
         #[n(1)]
-        got: SnapshotPlace,
+        got: SnapshotPosition,
     },
 }
 
 type SnapshotResult =
     Result<InstallSnapshotResponse<NodeId>, RaftError<NodeId, InstallSnapshotError>>;
 
-impl SnapshotAnswer {
+impl SnapshotResponseData {
     /// The answer to a piece, or the reason why this member cannot take any.
     pub fn new(result: SnapshotResult) -> Result<Self, String> {
         match result {
-            Ok(response) => Ok(Self::Taken(response.vote.into())),
+            Ok(response) => Ok(Self::Accepted(response.vote.into())),
             Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
                 Ok(Self::Mismatch {
                     expected: mismatch.expect.into(),
@@ -400,11 +400,13 @@ impl SnapshotAnswer {
     }
 }
 
-impl From<SnapshotAnswer> for Result<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
-    fn from(answer: SnapshotAnswer) -> Self {
-        match answer {
-            SnapshotAnswer::Taken(vote) => Ok(InstallSnapshotResponse { vote: vote.into() }),
-            SnapshotAnswer::Mismatch { expected, got } => {
+impl From<SnapshotResponseData> for Result<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
+    fn from(data: SnapshotResponseData) -> Self {
+        match data {
+            SnapshotResponseData::Accepted(vote) => {
+                Ok(InstallSnapshotResponse { vote: vote.into() })
+            }
+            SnapshotResponseData::Mismatch { expected, got } => {
                 Err(InstallSnapshotError::SnapshotMismatch(SnapshotMismatch {
                     expect: expected.into(),
                     got: got.into(),
@@ -441,8 +443,8 @@ mod tests {
                 log_id: id(index),
                 payload,
             };
-            let bytes = minicbor::to_vec(EntryForm::from(&entry)).unwrap();
-            let read: Entry = minicbor::decode::<EntryForm>(&bytes).unwrap().into();
+            let bytes = minicbor::to_vec(EntryData::from(&entry)).unwrap();
+            let read: Entry = minicbor::decode::<EntryData>(&bytes).unwrap().into();
             assert_eq!(read.log_id, entry.log_id);
             assert_eq!(read.get_membership(), entry.get_membership());
             assert_eq!(format!("{read:?}"), format!("{entry:?}"));
@@ -452,11 +454,11 @@ mod tests {
             last_membership: StoredMembership::new(Some(id(2)), membership),
             snapshot_id: "3-1".into(),
         };
-        let bytes = minicbor::to_vec(SnapshotMetaForm::from(&meta)).unwrap();
-        let read = minicbor::decode::<SnapshotMetaForm>(&bytes).unwrap();
+        let bytes = minicbor::to_vec(SnapshotMetaData::from(&meta)).unwrap();
+        let read = minicbor::decode::<SnapshotMetaData>(&bytes).unwrap();
         assert_eq!(SnapshotMeta::from(read), meta);
         for vote in [Vote::new(3, 4), Vote::new_committed(3, 4)] {
-            assert_eq!(Vote::from(VoteForm::from(vote)), vote);
+            assert_eq!(Vote::from(VoteData::from(vote)), vote);
         }
     }
 }
