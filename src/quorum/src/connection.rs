@@ -9,11 +9,12 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use minicbor::{Decode, Decoder, Encode};
+use parking_lot::Mutex;
 use strandline_security::{ReadHalf, Stream, WriteHalf};
 use strandline_types::{AdmittedLine, SharedLogWindow};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -114,9 +115,7 @@ struct PendingCall<'a> {
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        let waiting = self.connection.waiting.lock();
-        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
-        waiting.remove(&self.id);
+        self.connection.waiting.lock().remove(&self.id);
     }
 }
 
@@ -187,7 +186,7 @@ impl Connection {
             log_end(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
             closed.cancel();
             // Callers that wait for an answer learn that none will come.
-            reading.waiting.lock().expect("no holder panics").clear();
+            reading.waiting.lock().clear();
         });
         connection
     }
@@ -241,10 +240,7 @@ impl Connection {
             return Err(CallError::TooLarge);
         }
         let (sender, receiver) = oneshot::channel();
-        self.waiting
-            .lock()
-            .expect("no holder panics")
-            .insert(id, sender);
+        self.waiting.lock().insert(id, sender);
         let _pending = PendingCall {
             connection: self,
             id,
@@ -286,7 +282,7 @@ impl Connection {
             self.frames_received.fetch_add(1, Ordering::Relaxed);
             match frame {
                 Frame::Response(id, response) => {
-                    let waiting = self.waiting.lock().expect("no holder panics").remove(&id);
+                    let waiting = self.waiting.lock().remove(&id);
                     if let Some(waiting) = waiting {
                         let _ = waiting.send(response);
                     }

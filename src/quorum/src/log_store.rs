@@ -16,12 +16,13 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use minicbor::{Decode, Encode};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use strandline_types::{Mutant, is_mutant};
@@ -44,14 +45,7 @@ pub(crate) struct LogStore {
     snapshot: DurableSnapshot,
 }
 
-#[derive(Clone, Debug, Default)]
-struct SharedActivity(Arc<Mutex<DiskActivity>>);
-
-impl SharedActivity {
-    fn lock(&self) -> MutexGuard<'_, DiskActivity> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+type SharedActivity = Arc<Mutex<DiskActivity>>;
 
 #[derive(Debug)]
 struct Inner {
@@ -195,23 +189,23 @@ impl LogStore {
 
     /// The newest vote, which may not be durable yet.
     pub fn vote(&self) -> Option<Vote> {
-        self.lock().vote
+        self.inner.lock().vote
     }
 
     pub fn purged(&self) -> Option<LogId> {
-        self.lock().purged
+        self.inner.lock().purged
     }
 
     /// Of the last entry, which may have been purged.
     pub fn last_index(&self) -> Option<u64> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let last = inner.entries.keys().next_back().copied();
         last.or(inner.purged.map(|id| id.index))
     }
 
     /// If the log has more than `max_bytes`, the last index to purge so that at most `kept_bytes` stay.
     pub fn excess(&self, max_bytes: u64, kept_bytes: u64) -> Option<u64> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let bytes = Some(inner.end()).filter(|bytes| *bytes > max_bytes)?;
         let last = inner
             .entries
@@ -223,10 +217,6 @@ impl LogStore {
     /// Whether this member has voted or has ever held an entry.
     pub fn has_history(&self) -> bool {
         self.vote().is_some() || self.last_index().is_some()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder of the log panics")
     }
 
     fn send(&self, request: WriteRequest) -> io::Result<()> {
@@ -356,7 +346,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let before = inner.entries.range(..start).next_back();
         let limit = before
             .map_or(inner.header_end, |(_, (_, position))| *position)
@@ -376,6 +366,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     {
         let start = range.start_bound().cloned();
         Ok(self
+            .inner
             .lock()
             .entries
             .range((start, Bound::Unbounded))
@@ -389,7 +380,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let last = inner.entries.last_key_value().map(|(_, (e, _))| e.log_id);
         Ok(LogState {
             last_purged_log_id: inner.purged,
@@ -402,7 +393,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        self.lock().vote = Some(*vote);
+        self.inner.lock().vote = Some(*vote);
         if is_mutant(Mutant::ForgetVote) {
             return Ok(());
         }
@@ -414,7 +405,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.lock().vote)
+        Ok(self.inner.lock().vote)
     }
 
     async fn append<I>(
@@ -428,7 +419,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let failed = |e: io::Error| StorageIOError::write_logs(AnyError::new(&e));
         // Sent under the lock, so that the file grows in the order of the positions.
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let (at, bytes) = inner.append(entries.into_iter());
         let request = WriteRequest::Append {
             at,
@@ -441,7 +432,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let at = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.entries.split_off(&log_id.index);
             inner.end()
         };
@@ -455,7 +446,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // openraft purges as soon as it has handed a received snapshot to the state machine.
         let covered = self.snapshot.covers(log_id).await;
         covered.map_err(|e| StorageIOError::write_logs(AnyError::new(&e)))?;
-        let bytes = self.lock().purge(log_id);
+        let bytes = self.inner.lock().purge(log_id);
         let result = self
             .send_and_wait(|done| WriteRequest::Replace { bytes, done })
             .await;

@@ -2,16 +2,17 @@
 //! `connector`, how it begins a quorum is in `initialization`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex as StdMutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use openraft::ServerState;
+use parking_lot::Mutex;
 use strandline_metadata::ControllerCommand;
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide_command};
 use strandline_metadata::{ClusterImage, ConfigResource, features};
 use strandline_types::BrokerId;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -74,19 +75,19 @@ pub(crate) struct Node {
     /// Say at once how far this process has applied.
     pub announce: Notify,
     /// Decisions are made one after the other, each against the image that the one before led to.
-    pub decision_lock: Mutex<()>,
-    pub membership_lock: Mutex<()>,
+    pub decision_lock: AsyncMutex<()>,
+    pub membership_lock: AsyncMutex<()>,
     /// Operators change one voter at a time.
-    pub voter_change_lock: Mutex<()>,
+    pub voter_change_lock: AsyncMutex<()>,
     pub started_at: Instant,
     /// When an active controller answered last.
-    pub last_contact: StdMutex<Option<Instant>>,
+    pub last_contact: Mutex<Option<Instant>>,
     /// The same, for one whose log did not hang.
     pub last_working_leader: watch::Sender<Option<Instant>>,
     /// The pause between two signs of life.
     pub heartbeat_interval: Duration,
     /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
-    pub suspects: StdMutex<BTreeSet<i32>>,
+    pub suspects: Mutex<BTreeSet<i32>>,
     pub slow_disk: watch::Sender<Option<SlowDisk>>,
     /// Whether controllers let this process in.
     pub rejections: Rejections,
@@ -195,7 +196,7 @@ impl Node {
         if self.leads_with_majority() {
             return Some(Duration::ZERO);
         }
-        let last_contact = *self.last_contact.lock().expect("no holder panics");
+        let last_contact = *self.last_contact.lock();
         last_contact.map(|at| at.elapsed())
     }
 
@@ -340,7 +341,7 @@ impl Node {
                 silent_ms: if id == self.id {
                     Some(0)
                 } else {
-                    record_heartbeat.map(|h| h.as_millis() as i64)
+                    silence.map(|h| h.as_millis() as i64)
                 },
             }
         };
@@ -370,7 +371,13 @@ impl Node {
             node_id: self.member.node_id,
             incarnation: self.incarnation,
             applied_index,
-            suspects: self.suspects().iter().take(MAX_SUSPECTS).copied().collect(),
+            suspects: self
+                .suspects
+                .lock()
+                .iter()
+                .take(MAX_SUSPECTS)
+                .copied()
+                .collect(),
             interval_ms: u32::try_from(self.heartbeat_interval.as_millis()).unwrap_or(u32::MAX),
             slow_disk: *self.slow_disk.borrow(),
         };
@@ -385,7 +392,7 @@ impl Node {
                 if is_stalled != Some(true) {
                     self.last_working_leader.send_replace(Some(Instant::now()));
                 }
-                *self.last_contact.lock().expect("no holder panics") = Some(Instant::now());
+                *self.last_contact.lock() = Some(Instant::now());
             }
             Ok(_) => {}
             // A connection that lost packets for a while is tried again by TCP after pauses that grow; a new one is
@@ -397,10 +404,6 @@ impl Node {
                 connection.close();
             }
         }
-    }
-
-    pub fn suspects(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reports to every controller that this process lives, at intervals and whenever there is news.

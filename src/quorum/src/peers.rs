@@ -5,9 +5,9 @@
 //! notices at the same moment, no matter which of them leads or becomes the leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -53,12 +53,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder panics")
-    }
-
     pub fn connection_to(&self, id: NodeId) -> Option<Connection> {
-        let state = self.lock();
+        let state = self.state.lock();
         let outbound = state.open_outbound().filter(|(to, _)| *to == id);
         let inbound = state.inbound.get(&id).into_iter().flatten().rev();
         let mut connections = outbound.map(|(_, connection)| connection).chain(inbound);
@@ -83,7 +79,7 @@ impl Peers {
 
     /// The slowest of the last round trips to the controllers.
     pub fn round_trip(&self) -> Duration {
-        let state = self.lock();
+        let state = self.state.lock();
         let slowest = state
             .open_outbound()
             .map(|(_, connection)| connection.round_trip())
@@ -94,7 +90,7 @@ impl Peers {
     /// The last process of a member. A process with the same `node.id` and another disk is another
     /// member, and says nothing about this one.
     pub fn presence(&self, id: NodeId) -> Option<Presence> {
-        let state = self.lock();
+        let state = self.state.lock();
         let hello = state.inbound_hellos.get(&id)?;
         let presence = state.presences.of(hello.member.node_id, hello.incarnation);
         presence.cloned()
@@ -108,7 +104,7 @@ impl Peers {
 
     /// The `node.id` of a process that has introduced itself as part of some quorum's history.
     pub fn member_with_history(&self) -> Option<i32> {
-        let state = self.lock();
+        let state = self.state.lock();
         let outbound = state.outbound.values().map(|(hello, _)| hello);
         let mut hellos = outbound.chain(state.inbound_hellos.values());
         hellos.find(|h| h.initialized).map(|h| h.member.node_id)
@@ -116,7 +112,7 @@ impl Peers {
 
     /// The connected controllers, whichever side has dialled.
     pub fn controllers(&self) -> Vec<(NodeId, Connection)> {
-        let state = self.lock();
+        let state = self.state.lock();
         let inbound_hellos = state.inbound_hellos.values();
         let inbound_hellos = inbound_hellos.filter(|hello| !hello.member.address.is_empty());
         let ids = inbound_hellos.map(|hello| hello.id);
@@ -129,29 +125,29 @@ impl Peers {
     }
 
     pub fn connection_accepted(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.pending_handshakes = state.pending_handshakes.saturating_add(1);
     }
 
     /// An accepted connection was meant for another process.
     pub fn connection_misdirected(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.pending_handshakes = state.pending_handshakes.saturating_sub(1);
     }
 
     /// Whether an accepted connection has not introduced itself. A port check never does.
     pub fn has_pending_handshake(&self) -> bool {
-        self.lock().pending_handshakes > 0
+        self.state.lock().pending_handshakes > 0
     }
 
     /// Whether this process keeps a link of its own to a member.
     pub fn has_outbound_to(&self, id: NodeId) -> bool {
-        self.lock().open_outbound().any(|(to, _)| to == id)
+        self.state.lock().open_outbound().any(|(to, _)| to == id)
     }
 
     /// The open links that this process has dialled.
     pub fn outbound_connections(&self) -> Vec<(NodeId, Connection)> {
-        let state = self.lock();
+        let state = self.state.lock();
         state
             .open_outbound()
             .map(|(id, connection)| (id, connection.clone()))
@@ -160,20 +156,20 @@ impl Peers {
 
     /// The leaders that the dialled controllers named in their last introductions.
     pub fn named_leaders(&self) -> BTreeMap<NodeId, Member> {
-        let state = self.lock();
+        let state = self.state.lock();
         let hellos = state.outbound.values().map(|(hello, _)| hello);
         hellos.filter_map(|hello| hello.leader.clone()).collect()
     }
 
     /// The introduction of the process that answered at `address`, now or before.
     pub fn hello_at(&self, address: &str) -> Option<Hello> {
-        let state = self.lock();
+        let state = self.state.lock();
         state.outbound.get(address).map(|(hello, _)| hello.clone())
     }
 
     /// Whether this process keeps a link to the process that answered at `address`.
     pub fn is_connected(&self, address: &str) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state
             .outbound
             .get(address)
@@ -181,7 +177,7 @@ impl Peers {
     }
 
     pub fn add_outbound(&self, address: &str, hello: Hello, connection: Connection) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state
             .outbound
             .insert(address.to_owned(), (hello, connection));
@@ -191,17 +187,20 @@ impl Peers {
     }
 
     pub fn connect_failed(&self, address: &str, reason: String) {
-        self.lock().failures.insert(address.to_owned(), reason);
+        self.state
+            .lock()
+            .failures
+            .insert(address.to_owned(), reason);
     }
 
     pub fn connect_failure(&self, address: &str) -> Option<String> {
-        self.lock().failures.get(address).cloned()
+        self.state.lock().failures.get(address).cloned()
     }
 
     /// A process has introduced itself over a link that it dialled.
     pub fn record_hello(&self, hello: &Hello, connection: &Connection) {
         let presence = Presence::new(hello.incarnation, place(hello, connection));
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let State {
             presences,
             inbound_hellos,
@@ -217,13 +216,18 @@ impl Peers {
 
     /// Keeps a link over which a process has introduced itself.
     pub fn add_inbound(&self, id: NodeId, connection: Connection) {
-        self.lock().inbound.entry(id).or_default().push(connection);
+        self.state
+            .lock()
+            .inbound
+            .entry(id)
+            .or_default()
+            .push(connection);
     }
 
     /// An accepted link has ended. The newest one of a process says that the process is gone, until it is heard over another: of
     /// two links that were dialled one after the other, the first may be accepted last.
     pub fn connection_closed(&self, hello: &Hello) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(connections) = state.inbound.get_mut(&hello.id) else {
             return;
         };
@@ -246,7 +250,7 @@ impl Peers {
     }
 
     pub fn record_heartbeat(&self, heartbeat: &Heartbeat) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.presences.note_disk(
             heartbeat.node_id,
             heartbeat.incarnation,
@@ -262,12 +266,12 @@ impl Peers {
     }
 
     pub fn presences(&self) -> Presences {
-        self.lock().presences.clone()
+        self.state.lock().presences.clone()
     }
 
     /// Other processes that live and have this `node.id`: their places and introductions.
     pub fn duplicates(&self, node_id: i32, incarnation: Uuid) -> Vec<(String, Option<Hello>)> {
-        let state = self.lock();
+        let state = self.state.lock();
         let hello_of = |duplicate: &Presence| {
             let mut hellos = state.inbound_hellos.values();
             hellos
@@ -282,7 +286,7 @@ impl Peers {
 
     /// Ends every link.
     pub fn close(&self) {
-        let state = self.lock();
+        let state = self.state.lock();
         state
             .open_outbound()
             .for_each(|(_, connection)| connection.close());

@@ -5,12 +5,13 @@
 
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError,
 };
+use parking_lot::Mutex;
 use strandline_metadata::ClusterRecord;
 use strandline_metadata::{ClusterImage, MetadataRecord, decode_image, encode_image, features};
 use tokio::sync::watch;
@@ -240,7 +241,7 @@ impl SnapshotFile {
     async fn write(&self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
         let (file, meta) = (self.clone(), meta.clone());
         let writing = tokio::task::spawn_blocking(move || {
-            let _guard = file.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = file.writing.lock();
             let last = file.durable.borrow().clone().map_err(io::Error::other)?;
             if meta.last_log_id >= last {
                 write_snapshot(&file.path, &meta, &data)?;

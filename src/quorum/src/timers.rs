@@ -5,10 +5,11 @@
 //! handlers of Raft's RPCs are here too, because they feed the gate.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::election_gate::{Conditions, ElectionGate};
@@ -32,14 +33,7 @@ pub(crate) const STALLED_WRITE: Duration = Duration::from_secs(3);
 const VOTER_SILENCE: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(3);
 
 /// The gate, shared by the RPC handlers, the transport and the timer task.
-#[derive(Clone, Default)]
-pub(crate) struct SharedGate(Arc<Mutex<ElectionGate>>);
-
-impl SharedGate {
-    pub fn lock(&self) -> MutexGuard<'_, ElectionGate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+pub(crate) type SharedGate = Arc<Mutex<ElectionGate>>;
 
 /// Keeps the gate closed until dropped. A handler is cancelled when its connection closes.
 struct LeaderRequest<'a>(&'a SharedGate);

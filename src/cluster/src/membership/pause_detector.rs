@@ -1,7 +1,8 @@
 //! When this process was late or paused last, as far as its looks at the clock tell.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// A controller that looks at nothing for so long was paused, or its machine was.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ impl PauseDetector {
 
     /// Time since the last pause, and since the last look that was late.
     pub fn times(&self) -> (Duration, Duration) {
-        let mut checks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checks = self.0.lock();
         let now = Instant::now();
         *checks = checks.check(now);
         let since = |moment| now.saturating_duration_since(moment);

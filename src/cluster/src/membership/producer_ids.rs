@@ -3,8 +3,9 @@
 
 use std::future::Future;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use strandline_metadata::controller::{Answer, Command, PRODUCER_ID_BLOCK};
 use strandline_quorum::{Quorum, SubmitError};
 use thiserror::Error;
@@ -57,7 +58,7 @@ struct Reservation<'a> {
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         {
-            let mut block = self.ids.block.lock().expect("no holder panics");
+            let mut block = self.ids.block.lock();
             block.is_being_reserved = false;
             if let Ok(first) = self.outcome {
                 block.left = first..first.saturating_add(PRODUCER_ID_BLOCK);
@@ -88,7 +89,7 @@ impl ProducerIds {
     {
         loop {
             let step = {
-                let mut block = self.block.lock().expect("no holder panics");
+                let mut block = self.block.lock();
                 if let Some(id) = block.left.next() {
                     return Ok(id);
                 }

@@ -1,11 +1,12 @@
 //! Which coordinators of one kind run here, and the way to them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use strandline_replica::partition::Partition;
 use strandline_replica::{Freshness, LeaderClaim, LeadershipCheck};
 use strandline_types::{LeaderEpoch, Now};
@@ -85,7 +86,7 @@ impl<M: Machine> Coordinators<M> {
         upkeep_interval: Duration,
         make: impl Fn(&Partition) -> M + Clone + Send + 'static,
     ) {
-        let mut running = self.running.lock().expect("no holder panics");
+        let mut running = self.running.lock();
         let is_led = |number: i32, epoch: LeaderEpoch| {
             led.iter()
                 .any(|p| p.topic_partition.partition == number && p.leader_epoch() == epoch)
@@ -122,7 +123,7 @@ impl<M: Machine> Coordinators<M> {
     /// Waits for a place in the mailbox of the coordinator of `partition`.
     async fn reserve(&self, partition: i32) -> Result<MailboxSlot<M>, ErrorCode> {
         let (sender, partition, leader_epoch) = {
-            let running = self.running.lock().expect("no holder panics");
+            let running = self.running.lock();
             let found = running.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
             (
                 found.sender.clone(),
@@ -200,19 +201,19 @@ impl<M: Machine> Coordinators<M> {
 
     /// Tells every coordinator of a deleted topic. Does not wait.
     pub fn topic_deleted(&self, topic: &str) {
-        let running = self.running.lock().expect("no holder panics");
+        let running = self.running.lock();
         running.values().for_each(|c| c.deleted_topics.add(topic));
     }
 
     /// Partitions whose coordinators run here.
     pub fn partitions(&self) -> Vec<i32> {
-        let running = self.running.lock().expect("no holder panics");
+        let running = self.running.lock();
         running.keys().copied().collect()
     }
 
     pub async fn shutdown(&self) {
         self.stop.cancel();
-        self.running.lock().expect("no holder panics").clear();
+        self.running.lock().clear();
         self.tasks.close();
         self.tasks.wait().await;
     }
@@ -233,7 +234,7 @@ mod tests {
             sender,
             deleted_topics: Arc::default(),
         };
-        all.running.lock().unwrap().insert(0, running);
+        all.running.lock().insert(0, running);
         let tell = || all.tell(0, |_, _| Turn::default());
         tell().await.unwrap();
         assert_eq!(

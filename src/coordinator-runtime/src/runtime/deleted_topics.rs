@@ -2,8 +2,8 @@
 //! here and never waits for a coordinator, which may itself wait for the next change of the metadata.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Names of deleted topics: at most one for each topic that was deleted while the coordinator was busy.
@@ -15,7 +15,7 @@ pub(super) struct DeletedTopics {
 
 impl DeletedTopics {
     pub fn add(&self, topic: &str) {
-        let mut topics = self.topics.lock().expect("no holder panics");
+        let mut topics = self.topics.lock();
         topics.insert(topic.to_owned());
         self.added.notify_one();
     }
@@ -26,6 +26,6 @@ impl DeletedTopics {
     }
 
     pub fn take(&self) -> BTreeSet<String> {
-        std::mem::take(&mut *self.topics.lock().expect("no holder panics"))
+        std::mem::take(&mut *self.topics.lock())
     }
 }

@@ -12,8 +12,8 @@ use strandline_node::runtime::clock::monotonic;
 use strandline_replica::peer::PeerError;
 use strandline_types::{BrokerId, MonotonicMs, OFFSETS_TOPIC, TopicIdPartition};
 
+use super::ShareService;
 use super::peer::{ShareRequest, ShareResponse};
-use super::{ShareService, lock};
 use crate::runtime::partition_for;
 
 /// For a claim, with the wait for its turn.
@@ -108,7 +108,7 @@ impl ShareService {
     /// Whether [`Self::begin_last_attempt`] would fail without a request.
     #[doc(hidden)]
     pub fn holds_back_last_attempts(&self, member: &SessionKey) -> bool {
-        lock(&self.last_attempts).must_wait(member, monotonic())
+        self.last_attempts.lock().must_wait(member, monotonic())
     }
 
     /// Whether the member may get a last attempt from `partition`. If so, the caller must call
@@ -119,7 +119,10 @@ impl ShareService {
         partition: TopicIdPartition,
         duration_ms: i32,
     ) -> bool {
-        let begun = lock(&self.last_attempts).begin(member, partition, duration_ms, monotonic());
+        let begun = self
+            .last_attempts
+            .lock()
+            .begin(member, partition, duration_ms, monotonic());
         let Some(number) = begun else {
             return false;
         };
@@ -127,14 +130,14 @@ impl ShareService {
             .claim(member, number, duration_ms.saturating_add(GRACE_MS))
             .await;
         if !is_granted {
-            lock(&self.last_attempts).note_denial(member, monotonic());
+            self.last_attempts.lock().note_denial(member, monotonic());
         }
         is_granted
     }
 
     /// Ends the member's last attempt, if that is on `partition`. Does not wait.
     pub fn end_last_attempt(&self, member: &SessionKey, partition: TopicIdPartition) {
-        let mut attempts = lock(&self.last_attempts);
+        let mut attempts = self.last_attempts.lock();
         let own = attempts.own.get(member).copied();
         let Some((_, claim)) = own.filter(|(on, _)| *on == Some(partition)) else {
             return;
@@ -147,7 +150,7 @@ impl ShareService {
 
     /// The coordinator keeps the claim until it expires.
     pub(super) fn forget_last_attempt(&self, member: &SessionKey) {
-        lock(&self.last_attempts).own.remove(member);
+        self.last_attempts.lock().own.remove(member);
     }
 
     /// Resolves to whether the coordinator has granted the claim.

@@ -2,10 +2,11 @@
 //! task loads it, keeps one write to the share coordinator in flight, and expires its locks.
 //! `dead_letters` runs in the same task.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_coordinator::Reservation;
 use strandline_coordinator::share::{
     DeliveryConfig, ShareCommand, ShareKey, SharePartition, StateCommand, Ticket,
@@ -18,7 +19,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 use super::lineage::lineage;
-use super::{ShareService, dead_letters, lock};
+use super::{ShareService, dead_letters};
 
 /// Between checks that the broker still leads and that the share partition is still used.
 const CHECK_INTERVAL_MS: i64 = 5000;
@@ -76,7 +77,7 @@ impl LedShare {
         config: &DeliveryConfig,
         step: impl FnOnce(&mut SharePartition) -> T,
     ) -> Result<T, ErrorCode> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.used_at = monotonic();
         self.step(&mut state, config, step)
     }
@@ -91,7 +92,7 @@ impl LedShare {
         loop {
             let written = self.written.notified();
             {
-                let state = lock(&self.state);
+                let state = self.state.lock();
                 let share = state.partition.as_ref();
                 if share.is_some_and(|share| share.is_durable(ticket)) {
                     return Ok(());
@@ -105,7 +106,7 @@ impl LedShare {
     /// Makes the next fetch read the stored state, if that loses nothing. Below level 4, a leader
     /// is not told of an administrator's change.
     pub fn close_if_idle(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let share = state.partition.as_ref();
         if share.is_some_and(SharePartition::is_idle) {
             self.close_locked(&mut state, Self::STALE);
@@ -116,17 +117,17 @@ impl LedShare {
         &self,
         look: impl FnOnce(&SharePartition) -> T,
     ) -> Result<T, ErrorCode> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.closed.map_or(Ok(()), Err)?;
         state.partition.as_ref().map(look).ok_or(Self::LOADING)
     }
 
     pub(super) fn is_open_in(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.leader_epoch == leader_epoch && lock(&self.state).closed.is_none()
+        self.leader_epoch == leader_epoch && self.state.lock().closed.is_none()
     }
 
     pub(super) fn close(&self, error: ErrorCode) {
-        self.close_locked(&mut lock(&self.state), error);
+        self.close_locked(&mut self.state.lock(), error);
     }
 
     fn close_locked(&self, state: &mut State, error: ErrorCode) {
@@ -190,7 +191,7 @@ async fn serve(
     let stored = service.states.execute(&led.key, read).await?;
     let mut share = SharePartition::new(&stored, leader_epoch, memory);
     share.keep_dead_records();
-    lock(&led.state).partition = Some(share);
+    led.state.lock().partition = Some(share);
     led.deliverable.notify_waiters();
     tokio::select! {
         served = write_changes(service, led, partition) => served,
@@ -209,7 +210,7 @@ async fn write_changes(
     {
         let config = service.delivery_config(&led.key.group);
         let now = monotonic();
-        let (write, expiry) = led.step(&mut lock(&led.state), &config, |share| {
+        let (write, expiry) = led.step(&mut led.state.lock(), &config, |share| {
             share.expire_locks(&config, now);
             let dead = share.dead_records(&config);
             if !dead.is_empty() && dead_letters::topic_of(service, &led.key, partition).is_none() {
@@ -218,7 +219,7 @@ async fn write_changes(
             (share.pending_write(), share.next_expiry())
         })?;
         let Some((ticket, write)) = write else {
-            if now.ms_since(lock(&led.state).used_at) > UNUSED_MS {
+            if now.ms_since(led.state.lock().used_at) > UNUSED_MS {
                 led.close_if_idle();
             }
             let wait_ms = expiry.map_or(CHECK_INTERVAL_MS, |at| {
@@ -231,7 +232,7 @@ async fn write_changes(
         let write = StateCommand::Write(write);
         match service.states.execute(&led.key, write).await {
             Ok(_) => {
-                led.step(&mut lock(&led.state), &config, |share| {
+                led.step(&mut led.state.lock(), &config, |share| {
                     share.write_succeeded(ticket);
                 })?;
                 led.written.notify_waiters();
@@ -242,7 +243,7 @@ async fn write_changes(
                 return Err(LedShare::STALE);
             }
             Err(_) => {
-                led.step(&mut lock(&led.state), &config, SharePartition::write_failed)?;
+                led.step(&mut led.state.lock(), &config, SharePartition::write_failed)?;
                 tokio::time::sleep(RETRY).await;
             }
         }

@@ -24,9 +24,10 @@ mod states;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::share::{DeliveryConfig, SessionKey, ShareKey, ShareSessions};
 use strandline_metadata::config::keys;
@@ -64,14 +65,11 @@ pub struct ShareService {
     claim_permits: Arc<KeyedSlots<BrokerId>>,
     groups: Arc<Groups>,
     memory: Arc<GroupMemory>,
-    sessions: Mutex<ShareSessions>,
+    /// The released [`Self::sessions`] returns the guard of this type.
+    sessions: std::sync::Mutex<ShareSessions>,
     led: Mutex<Led>,
     tasks: TaskTracker,
     stop: CancellationToken,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ShareService {
@@ -87,7 +85,7 @@ impl ShareService {
             claim_permits: Arc::new(KeyedSlots::new(last_attempts::CLAIMS_IN_FLIGHT)),
             groups,
             memory,
-            sessions: Mutex::default(),
+            sessions: std::sync::Mutex::default(),
             led: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -95,12 +93,12 @@ impl ShareService {
     }
 
     pub fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
-        lock(&self.sessions)
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The share partition, if it is in memory.
     pub fn find(&self, group: &str, partition: TopicIdPartition) -> Option<Arc<LedShare>> {
-        lock(&self.led).get(group)?.get(&partition).cloned()
+        self.led.lock().get(group)?.get(&partition).cloned()
     }
 
     /// The share partition of the partition's current leader epoch. Starts to load it if need be.
@@ -109,7 +107,7 @@ impl ShareService {
         group: &str,
         partition: &Arc<Partition>,
     ) -> Result<Arc<LedShare>, ErrorCode> {
-        let mut all = lock(&self.led);
+        let mut all = self.led.lock();
         let known = all
             .get(group)
             .and_then(|of_group| of_group.get(&partition.id()));
@@ -136,7 +134,9 @@ impl ShareService {
     /// Releases the records of a member whose session has ended.
     pub fn release(&self, member: &SessionKey) {
         self.forget_last_attempt(member);
-        let of_group = lock(&self.led)
+        let of_group = self
+            .led
+            .lock()
             .get(&*member.group)
             .cloned()
             .unwrap_or_default();
@@ -151,7 +151,7 @@ impl ShareService {
 
     /// For each group, the share partitions whose dead letters cannot be written.
     pub fn blocked_dead_letters(&self) -> BTreeMap<String, usize> {
-        let all = lock(&self.led);
+        let all = self.led.lock();
         let counts = all.iter().map(|(group, of_group)| {
             let blocked = of_group
                 .values()
@@ -191,7 +191,7 @@ impl ShareService {
     }
 
     fn forget(&self, led: &Arc<LedShare>) {
-        let mut all = lock(&self.led);
+        let mut all = self.led.lock();
         let key = &led.key;
         if let Some(of_group) = all.get_mut(&key.group)
             && of_group

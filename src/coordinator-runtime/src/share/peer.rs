@@ -13,7 +13,7 @@ use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::lineage::lineage;
-use super::{LedShare, ShareService, lock};
+use super::{LedShare, ShareService};
 
 const DEADLINE: Duration = Duration::from_secs(3);
 
@@ -70,7 +70,11 @@ impl ShareRequest {
                     group: group.into(),
                     member_id: member_id.into(),
                 };
-                if !lock(&service.last_attempts).grant(member, broker, number, duration_ms) {
+                if !service
+                    .last_attempts
+                    .lock()
+                    .grant(member, broker, number, duration_ms)
+                {
                     return Ok(ShareResponse::Denied);
                 }
             }

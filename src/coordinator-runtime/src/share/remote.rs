@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::mem::discriminant;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
+use parking_lot::Mutex;
 use strandline_coordinator::share::{
     ShareCommand, ShareKey, ShareSnapshot, StateCommand, StateResult,
 };
@@ -21,8 +22,6 @@ use strandline_wire::share_state::{
 };
 use strandline_wire::{ApiKey, ErrorCode};
 use tokio::sync::{Semaphore, oneshot};
-
-use super::lock;
 
 /// Requests in flight to one broker. Each takes a connection.
 const IN_FLIGHT: usize = 6;
@@ -69,12 +68,14 @@ impl RemoteCoordinators {
                 waiting: Mutex::default(),
             })
         };
-        let destination = lock(&self.destinations)
+        let destination = self
+            .destinations
+            .lock()
             .entry(broker)
             .or_insert_with(new)
             .clone();
         let (result, mut response) = oneshot::channel();
-        lock(&destination.waiting).push(QueuedCommand {
+        destination.waiting.lock().push(QueuedCommand {
             key,
             command,
             result,
@@ -85,7 +86,7 @@ impl RemoteCoordinators {
                 response = &mut response => break response,
                 permit = destination.permits.acquire() => permit,
             };
-            let commands = take_request(&mut lock(&destination.waiting));
+            let commands = take_request(&mut destination.waiting.lock());
             if commands.is_empty() {
                 // Another caller is sending this command.
                 drop(permit);

@@ -254,7 +254,7 @@ impl Quorum {
         let mut presences = self.node.peers.presences();
         let own = Presence {
             applied_index: self.image().applied_index,
-            suspects: self.node.suspects().clone(),
+            suspects: self.node.suspects.lock().clone(),
             speaks_every: Some(self.node.heartbeat_interval),
             ..Presence::new(self.node.incarnation, String::new())
         };
@@ -292,7 +292,7 @@ impl Quorum {
 
     /// Notes whether a leader leaves a fetch of this process unanswered; the controllers are told at once of a new suspicion.
     pub fn suspect(&self, leader: BrokerId, is_silent: bool) {
-        let mut suspects = self.node.suspects();
+        let mut suspects = self.node.suspects.lock();
         let changed = if is_silent {
             suspects.insert(leader.0)
         } else {

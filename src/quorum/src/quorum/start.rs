@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex as StdMutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use openraft::{Config, SnapshotPolicy};
+use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -119,13 +120,13 @@ async fn start(
         image,
         context: ArcSwap::default(),
         announce: Notify::new(),
-        decision_lock: Mutex::new(()),
-        membership_lock: Mutex::new(()),
-        voter_change_lock: Mutex::new(()),
+        decision_lock: AsyncMutex::new(()),
+        membership_lock: AsyncMutex::new(()),
+        voter_change_lock: AsyncMutex::new(()),
         started_at: Instant::now(),
-        last_contact: StdMutex::new(None),
+        last_contact: Mutex::new(None),
         heartbeat_interval: options.heartbeat_interval.min(MAX_HEARTBEAT_INTERVAL),
-        suspects: StdMutex::default(),
+        suspects: Mutex::default(),
         slow_disk: tokio::sync::watch::Sender::default(),
         last_working_leader: tokio::sync::watch::Sender::default(),
         rejections: Rejections::new(),
