@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
@@ -28,6 +29,18 @@ const MAX_SILENT_CHECKS: u32 = 15;
 /// An unidentified caller has this many checks to become a member.
 const MAX_UNIDENTIFIED_CHECKS: u32 = 3;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a peer may not use its connection.
+#[derive(Debug, Error)]
+enum AccessError {
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
+    #[error("the SASL session has expired")]
+    SessionExpired,
+    /// The reason comes from the guard.
+    #[error("{0}")]
+    Denied(String),
+}
 
 /// The other side of a connection.
 pub(crate) struct RemotePeer {
@@ -155,7 +168,7 @@ impl Node {
                 None => Ok(()),
             };
             let authorized = self.authorize(access, hello.filter(|_| !remote.is_outbound()));
-            if let Err(reason) = same_cluster.map_err(|e| e.to_string()).and(authorized) {
+            if let Err(reason) = same_cluster.map_err(AccessError::from).and(authorized) {
                 self.closed_connection_log.note(connection.peer(), &reason);
                 return connection.close();
             }
@@ -185,7 +198,7 @@ impl Node {
         let access = remote.peer.access(&self.current_image());
         if let Err(reason) = self.authorize(access, Some(hello)) {
             self.closed_connection_log.note(connection.peer(), &reason);
-            return Response::Unauthorized(reason);
+            return Response::Unauthorized(reason.to_string());
         }
         let wanted = hello.destination.as_ref().map_or(ANY_NODE, |(id, _)| *id);
         if let Err(mismatch) = self.check_peer(hello, wanted, self.member.node_id) {
@@ -217,7 +230,7 @@ impl Node {
         Response::Hello(self.hello())
     }
 
-    fn authorize(&self, access: PeerAccess, hello: Option<&Hello>) -> Result<(), String> {
+    fn authorize(&self, access: PeerAccess, hello: Option<&Hello>) -> Result<(), AccessError> {
         let membership = self.raft.metrics().borrow().membership_config.clone();
         let membership = membership.membership();
         let is_known = |hello: &Hello| {
@@ -233,13 +246,13 @@ impl Node {
         };
         let is_voter = |hello: &Hello| membership.voter_ids().any(|id| id == hello.id);
         match access {
-            PeerAccess::Expired => Err("the SASL session has expired".into()),
+            PeerAccess::Expired => Err(AccessError::SessionExpired),
             PeerAccess::AnyNode => Ok(()),
             PeerAccess::KnownNode(_) if hello.is_some_and(is_known) => Ok(()),
             PeerAccess::Voter(_) if hello.is_some_and(is_voter) => Ok(()),
             PeerAccess::KnownNode(reason)
             | PeerAccess::Voter(reason)
-            | PeerAccess::Denied(reason) => Err(reason),
+            | PeerAccess::Denied(reason) => Err(AccessError::Denied(reason)),
         }
     }
 

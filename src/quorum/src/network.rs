@@ -16,7 +16,7 @@ use openraft::raft::{
 };
 
 use crate::peers::Peers;
-use crate::rpc::{Request, Response};
+use crate::rpc::{PeerError, Request, Response};
 use crate::runtime::RPC_TIMEOUT;
 use crate::timers::SharedGate;
 use crate::types::{Member, NodeId, TypeConfig};
@@ -76,8 +76,8 @@ impl MemberClient {
 }
 
 /// The member cannot do what it was asked, because its raft has ended.
-fn failed<E: std::error::Error>(reason: String) -> Error<E> {
-    RPCError::Network(NetworkError::new(&io::Error::other(reason)))
+fn failed<E: std::error::Error>(error: PeerError) -> Error<E> {
+    RPCError::Network(NetworkError::new(&io::Error::other(error)))
 }
 
 fn unexpected<E: std::error::Error>() -> Error<E> {
@@ -108,7 +108,7 @@ impl RaftNetwork<TypeConfig> for MemberClient {
                 let error = RaftError::APIError(error);
                 RPCError::RemoteError(RemoteError::new(self.target, error))
             }),
-            Response::Snapshot(Err(reason)) => Err(failed(reason)),
+            Response::Snapshot(Err(error)) => Err(failed(error)),
             _ => Err(unexpected()),
         }
     }

@@ -26,7 +26,8 @@ use crate::peers::Peers;
 use crate::read_index::ReadIndexes;
 use crate::rejections::Rejections;
 use crate::rpc::{
-    Committed, Hello, MemberProgress, QuorumDescription, Request, Response, SubmitFailure,
+    Committed, Hello, MemberProgress, PeerError, QuorumDescription, Request, Response,
+    SubmitFailure,
 };
 use crate::runtime::spawn;
 use crate::timers::{STALLED_WRITE, SharedGate};
@@ -160,7 +161,10 @@ impl Node {
             Request::Append(data) => self.handle_append(data).await,
             Request::Vote(data) => self.handle_vote(data).await,
             Request::Snapshot(data) => self.handle_snapshot(data).await,
-            Request::Join(id, member) => Response::Join(self.add_member(id, member).await),
+            Request::Join(id, member) => {
+                let added = self.add_member(id, member).await;
+                Response::Join(added.map_err(PeerError::new))
+            }
             Request::Submit(command) => Response::Submit(self.decide(*command).await),
             Request::ReadIndex => self.handle_read_index().await,
             Request::Describe => Response::Describe(self.describe()),

@@ -11,6 +11,7 @@ use openraft::raft::{
 };
 use openraft::{CommittedLeaderId, EntryPayload, SnapshotSegmentId};
 
+use crate::rpc::PeerError;
 use crate::types::{
     Entry, LogId, Member, NodeId, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote,
 };
@@ -386,7 +387,7 @@ type SnapshotResult =
 
 impl SnapshotResponseData {
     /// The answer to a piece, or the reason why this member cannot take any.
-    pub fn new(result: SnapshotResult) -> Result<Self, String> {
+    pub fn new(result: SnapshotResult) -> Result<Self, PeerError> {
         match result {
             Ok(response) => Ok(Self::Accepted(response.vote.into())),
             Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
@@ -395,7 +396,7 @@ impl SnapshotResponseData {
                     got: mismatch.got.into(),
                 })
             }
-            Err(RaftError::Fatal(error)) => Err(error.to_string()),
+            Err(RaftError::Fatal(error)) => Err(PeerError::new(error)),
         }
     }
 }

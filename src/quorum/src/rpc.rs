@@ -94,13 +94,13 @@ pub(crate) enum Response {
         is_stalled: Option<bool>,
     },
     #[n(2)]
-    Append(#[n(0)] Result<AppendResponseData, String>),
+    Append(#[n(0)] Result<AppendResponseData, PeerError>),
     #[n(3)]
-    Vote(#[n(0)] Result<VoteResponseData, String>),
+    Vote(#[n(0)] Result<VoteResponseData, PeerError>),
     #[n(4)]
-    Snapshot(#[n(0)] Result<SnapshotResponseData, String>),
+    Snapshot(#[n(0)] Result<SnapshotResponseData, PeerError>),
     #[n(5)]
-    Join(#[n(0)] Result<(), String>),
+    Join(#[n(0)] Result<(), PeerError>),
     #[n(6)]
     Submit(#[n(0)] Result<Committed, SubmitFailure>),
     #[n(7)]
@@ -119,6 +119,18 @@ pub(crate) enum Response {
     /// A refused introduction: the process that refuses, and its reason.
     #[n(12)]
     Rejected(#[n(0)] Hello, #[n(1)] String),
+}
+
+/// The error of another member. Only its text is sent, and the receiver only logs it.
+#[derive(Debug, Error, Encode, Decode)]
+#[cbor(transparent)]
+#[error("{0}")]
+pub(crate) struct PeerError(#[n(0)] String);
+
+impl PeerError {
+    pub fn new(error: impl std::error::Error) -> Self {
+        Self(error.to_string())
+    }
 }
 
 /// The result of a committed command.

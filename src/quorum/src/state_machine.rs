@@ -186,8 +186,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), StorageError> {
         let data = snapshot.into_inner();
         let failed = |e: io::Error| {
-            self.file.report(Err(e.to_string()));
-            StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&e))
+            let cause = AnyError::new(&e);
+            self.file.report(Err(Arc::new(e)));
+            StorageIOError::write_snapshot(Some(meta.signature()), cause)
         };
         // The snapshot on the disk stays if this release does not understand the new one.
         let image = decode_supported_image(&data).map_err(failed)?;
@@ -216,7 +217,7 @@ struct SnapshotFile {
 }
 
 /// The last entry of the snapshot on disk, or the reason why a received one was not installed.
-type SnapshotState = Result<Option<LogId>, String>;
+type SnapshotState = Result<Option<LogId>, Arc<io::Error>>;
 
 /// Tells the log which entries it may purge.
 #[derive(Clone, Debug)]

@@ -18,7 +18,7 @@ use crate::quorum::MAX_HEARTBEAT_INTERVAL;
 use crate::raft_data::{
     AppendRequestData, SnapshotRequestData, SnapshotResponseData, VoteRequestData,
 };
-use crate::rpc::{Request, Response};
+use crate::rpc::{PeerError, Request, Response};
 use crate::runtime::RPC_TIMEOUT;
 use crate::runtime::spawn;
 use crate::types::{NodeId, StoredMembership, TypeConfig, Vote};
@@ -58,7 +58,7 @@ impl Node {
         if !matches!(result, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
             self.gate.lock().leader_accepted(Instant::now());
         }
-        Response::Append(result.map(Into::into).map_err(|e| e.to_string()))
+        Response::Append(result.map(Into::into).map_err(PeerError::new))
     }
 
     pub async fn handle_snapshot(&self, data: SnapshotRequestData) -> Response {
@@ -77,7 +77,7 @@ impl Node {
         if result.as_ref().is_ok_and(|response| response.vote_granted) {
             self.gate.lock().vote_granted(candidate, Instant::now());
         }
-        Response::Vote(result.map(Into::into).map_err(|e| e.to_string()))
+        Response::Vote(result.map(Into::into).map_err(PeerError::new))
     }
 
     /// Runs until the member stops.

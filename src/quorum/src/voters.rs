@@ -10,9 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::error::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use strandline_metadata::controller::Command;
 use strandline_types::BrokerId;
+use thiserror::Error;
+use tokio::sync::watch::error::RecvError;
+use tokio::time::error::Elapsed;
 
 use crate::node::Node;
 use crate::rpc::{Request, Response, SubmitFailure, VoterChange, VoterChangeError};
@@ -23,6 +27,31 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_RETRY: Duration = Duration::from_millis(200);
 /// Between attempts to change the voters to the wanted ones.
 const REMOVAL_RETRY: Duration = Duration::from_secs(1);
+
+type WriteError = RaftError<NodeId, ClientWriteError<NodeId, Member>>;
+
+/// Why the leader has not changed the membership.
+#[derive(Debug, Error)]
+pub(crate) enum MembershipError {
+    #[error("not the leader")]
+    NotLeader,
+    #[error("node.id {0} is taken by a running process")]
+    NodeIdTaken(i32),
+    /// The new member has not caught up in time.
+    #[error(transparent)]
+    TimedOut(#[from] Elapsed),
+    #[error(transparent)]
+    Write(Box<WriteError>),
+    /// Raft has stopped.
+    #[error(transparent)]
+    Stopped(#[from] RecvError),
+}
+
+impl From<WriteError> for MembershipError {
+    fn from(error: WriteError) -> Self {
+        Self::Write(Box::new(error))
+    }
+}
 
 impl Node {
     fn should_vote(&self, member: &Member) -> bool {
@@ -47,23 +76,20 @@ impl Node {
     }
 
     /// Makes a process a member, or updates the leader's record of a member. Only on the leader.
-    pub async fn add_member(&self, id: NodeId, member: Member) -> Result<(), String> {
+    pub async fn add_member(&self, id: NodeId, member: Member) -> Result<(), MembershipError> {
         let _guard = self.membership_lock.lock().await;
         if !self.leads_with_majority() {
-            return Err("not the leader".into());
+            return Err(MembershipError::NotLeader);
         }
         let membership = self.raft.metrics().borrow().membership_config.clone();
         let membership = membership.membership();
         let votes = self.should_vote(&member);
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        let failed = |e: &dyn std::fmt::Display| e.to_string();
+
         if let Some(known) = membership.get_node(&id) {
             if *known != member {
                 let changed = ChangeMembers::SetNodes(BTreeMap::from([(id, member)]));
-                self.raft
-                    .change_membership(changed, true)
-                    .await
-                    .map_err(|e| failed(&e))?;
+                self.raft.change_membership(changed, true).await?;
                 return Ok(());
             }
             if voters.contains(&id) || !votes {
@@ -79,32 +105,22 @@ impl Node {
             .iter()
             .any(|f| self.peers.connection_to(*f).is_some())
         {
-            return Err(format!(
-                "node.id {} is taken by a running process",
-                member.node_id
-            ));
+            return Err(MembershipError::NodeIdTaken(member.node_id));
         }
         let node_id = member.node_id;
         let adding = self.raft.add_learner(id, member, votes);
-        tokio::time::timeout(JOIN_TIMEOUT, adding)
-            .await
-            .map_err(|e| failed(&e))?
-            .map_err(|e| failed(&e))?;
+        tokio::time::timeout(JOIN_TIMEOUT, adding).await??;
         if votes {
             let mut next: BTreeSet<NodeId> = voters.difference(&former).copied().collect();
             next.insert(id);
-            self.raft
-                .change_membership(next, false)
-                .await
-                .map_err(|e| failed(&e))?;
+            self.raft.change_membership(next, false).await?;
             tracing::info!(node_id, replaced = ?former, "a voter has joined the quorum");
         }
         let left: BTreeSet<NodeId> = former.difference(&voters).copied().collect();
         if !left.is_empty() {
             self.raft
                 .change_membership(ChangeMembers::RemoveNodes(left), false)
-                .await
-                .map_err(|e| failed(&e))?;
+                .await?;
         }
         Ok(())
     }
@@ -175,7 +191,7 @@ impl Node {
             } else {
                 self.remove_voters(BTreeSet::from([id])).await
             };
-            changed.map_err(VoterChangeError::TimedOut)
+            changed.map_err(|error| VoterChangeError::TimedOut(error.to_string()))
         };
         let timed_out = |_| {
             let reason = format!("not done within {} ms", change.timeout.as_millis());
@@ -248,7 +264,7 @@ impl Node {
 
     /// Takes their votes from members. Members that are connected stay as learners. The leader itself leaves altogether
     /// and comes back as a learner: openraft lets a leader lead for as long as it is a member of any kind.
-    async fn remove_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), String> {
+    async fn remove_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), MembershipError> {
         let _guard = self.membership_lock.lock().await;
         let mut metrics = self.raft.metrics();
         let voters: BTreeSet<NodeId> = {
@@ -266,13 +282,12 @@ impl Node {
             tracing::info!(members = ?ids, "voters leave the quorum");
             self.raft
                 .change_membership(ChangeMembers::RemoveVoters(ids), retain)
-                .await
-                .map_err(|e| e.to_string())?;
+                .await?;
         }
         if leaves {
             // The leader must change no member again until it has stepped down.
             let stepped_down = metrics.wait_for(|m| m.state != ServerState::Leader).await;
-            stepped_down.map_err(|e| e.to_string())?;
+            stepped_down?;
         }
         Ok(())
     }

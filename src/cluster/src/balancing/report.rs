@@ -11,13 +11,14 @@ use strandline_metadata::balancing::Layout;
 use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_types::{BrokerId, TopicIdPartition};
 
-use super::{Balancer, FullPool};
+use super::{Balancer, ClusterHealth, FullPool};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A plan fills at most this percentage of a broker's free space.
 const FILLED_PERCENT: u64 = 80;
-/// Begins a problem that makes requests of clients fail.
-pub(super) const DOES_NOT_SERVE: &str = "does not serve";
+/// A report encodes the severity of a problem in its text. This prefix marks a problem that makes
+/// requests of clients fail. Other releases read it, so it must not change.
+const DOES_NOT_SERVE: &str = "does not serve";
 
 #[derive(Encode, Decode)]
 #[cbor(transparent)]
@@ -64,6 +65,19 @@ pub struct BrokerReport {
     /// `None` from release 0.1.3 or older, which also skips this field when it reads a report.
     #[n(7)]
     pub(super) full_pools: Option<Vec<FullPool>>,
+}
+
+impl BrokerReport {
+    /// Each problem, with its effect on the cluster's health.
+    pub(super) fn decode_problems(&self) -> impl Iterator<Item = (ClusterHealth, &String)> {
+        self.problems.iter().flatten().map(|problem| {
+            if problem.starts_with(DOES_NOT_SERVE) {
+                (ClusterHealth::Unavailable, problem)
+            } else {
+                (ClusterHealth::Degraded, problem)
+            }
+        })
+    }
 }
 
 /// Each live broker's report, or the reason why there is none.

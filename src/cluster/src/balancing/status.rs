@@ -9,7 +9,7 @@ use strandline_metadata::recovery::PointState;
 use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_quorum::QuorumDescription;
 
-use super::report::{DOES_NOT_SERVE, Reports};
+use super::report::Reports;
 use super::{Balancer, ClusterPools, Operations, voters};
 use crate::membership::min_isr_of;
 use strandline_remote::recovery_warning;
@@ -206,12 +206,7 @@ impl ClusterStatus {
                 }
             };
             if let Some(report) = report {
-                for problem in report.problems.iter().flatten() {
-                    let health = if problem.starts_with(DOES_NOT_SERVE) {
-                        ClusterHealth::Unavailable
-                    } else {
-                        ClusterHealth::Degraded
-                    };
+                for (health, problem) in report.decode_problems() {
                     self.note(health, format!("broker {id} {problem}"));
                 }
                 self.copy_lag_bytes = self.copy_lag_bytes.saturating_add(report.copy_lag_bytes);

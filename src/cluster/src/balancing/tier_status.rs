@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strandline_remote::status::PartitionTierStatus;
+use strandline_replica::peer::PeerError;
+use thiserror::Error;
 
 use super::Balancer;
 use super::report::ReportRequest;
-use strandline_remote::status::PartitionTierStatus;
 
 /// The response of `/cluster/tier`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -21,6 +23,17 @@ pub struct ClusterTierStatus {
     pub evictions: Vec<String>,
     #[serde(default)]
     pub scrub: Option<strandline_remote::ScrubCoverage>,
+}
+
+/// Why the tiered partitions of a broker are unknown.
+#[derive(Debug, Error)]
+enum TierReportError {
+    #[error(transparent)]
+    Request(#[from] PeerError),
+    #[error("the broker runs an older release")]
+    OlderRelease,
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
 }
 
 impl Balancer {
@@ -43,15 +56,15 @@ impl Balancer {
         let mut rows = self.own_tier_status();
         let request = ReportRequest { with_tier: true };
         for (broker, report) in self.reports_with(&image, &request).await {
-            let led = report
-                .map_err(|error| error.to_string())
-                .and_then(|report| {
-                    for line in report.evictions.iter().flatten() {
-                        status.evictions.push(format!("broker {broker}, {line}"));
-                    }
-                    let json = report.tier.ok_or("the broker runs an older release")?;
-                    serde_json::from_str::<Vec<_>>(&json).map_err(|error| error.to_string())
-                });
+            let evictions = report
+                .iter()
+                .flat_map(|report| report.evictions.iter().flatten());
+            let evictions = evictions.map(|line| format!("broker {broker}, {line}"));
+            status.evictions.extend(evictions);
+            let led = report.map_err(TierReportError::from).and_then(|report| {
+                let json = report.tier.ok_or(TierReportError::OlderRelease)?;
+                Ok(serde_json::from_str::<Vec<_>>(&json)?)
+            });
             match led {
                 Ok(led) => rows.extend(led),
                 Err(error) => status

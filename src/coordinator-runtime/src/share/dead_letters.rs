@@ -3,10 +3,12 @@
 //! A failure is retried without end. The records stay in the window meanwhile, so the partition
 //! stops when its window is full, and no record is lost.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use strandline_coordinator::share::{DeadRecords, ShareKey};
 use strandline_metadata::ConfigResource;
@@ -16,6 +18,7 @@ use strandline_node::limits::fair_slots::KeyedSlots;
 use strandline_replica::partition::Partition;
 use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
+use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -35,6 +38,20 @@ const PROMPT_PERMITS: usize = 16;
 const OVERDUE_PERMITS: usize = 32;
 const RETRY_PERMITS: usize = 8;
 const PERMITS_PER_TOPIC: usize = 4;
+
+/// Why an attempt to write dead letters has failed.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+enum WriteError {
+    #[error("Other dead letters have held the writers for {DEADLINE:?}.")]
+    NoPermit,
+    #[error("No result within {PROMPT_TIMEOUT:?}, and {OVERDUE_PERMITS} other writes are slow.")]
+    TooManySlowWrites,
+    #[error("No result within {DEADLINE:?}.")]
+    TimedOut,
+    /// The released [`DeadLetterWriter`] returns only a text.
+    #[error("{0}")]
+    Writer(String),
+}
 
 /// The outcome of a share partition's last attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,8 +84,9 @@ impl WriterPermits {
         &self,
         topic: String,
         last: &mut LastAttempt,
-        mut writing: BoxFuture<'_, Result<Offset, String>>,
-    ) -> Result<Offset, String> {
+        writing: impl Future<Output = Result<Offset, WriteError>>,
+    ) -> Result<Offset, WriteError> {
+        let mut writing = pin!(writing);
         let permits = match last {
             LastAttempt::Prompt => &self.prompt,
             LastAttempt::Hung => &self.retries,
@@ -76,19 +94,20 @@ impl WriterPermits {
         let taking = async { (self.topics.take(topic).await, permits.acquire().await.ok()) };
         let (_of_topic, mut permit) = timeout(DEADLINE, taking)
             .await
-            .map_err(|_| format!("Other dead letters have held the writers for {DEADLINE:?}."))?;
+            .map_err(|_| WriteError::NoPermit)?;
         if let Ok(result) = timeout(PROMPT_TIMEOUT, &mut writing).await {
             *last = LastAttempt::Prompt;
             return result;
         }
         if std::mem::replace(last, LastAttempt::Hung) == LastAttempt::Prompt {
-            let overdue = self.overdue.try_acquire().map_err(|_| {
-                format!("No result within {PROMPT_TIMEOUT:?}, and {OVERDUE_PERMITS} other writes are slow.")
-            })?;
+            let overdue = self
+                .overdue
+                .try_acquire()
+                .map_err(|_| WriteError::TooManySlowWrites)?;
             drop(permit.replace(overdue));
         }
         let result = timeout(DEADLINE, writing).await;
-        let end = result.map_err(|_| format!("No result within {DEADLINE:?}."))??;
+        let end = result.map_err(|_| WriteError::TimedOut)??;
         *last = LastAttempt::Prompt;
         Ok(end)
     }
@@ -128,7 +147,7 @@ pub(super) async fn write_all(
     source: &Arc<Partition>,
 ) -> Result<(), ErrorCode> {
     let mut backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
-    let mut logged: Option<(String, Instant)> = None;
+    let mut logged: Option<(WriteError, Instant)> = None;
     let mut last = LastAttempt::Prompt;
     loop {
         let written = led.written.notified();
@@ -162,6 +181,7 @@ pub(super) async fn write_all(
             .get()
             .and_then(std::sync::Weak::upgrade);
         let writing = writer.ok_or(ErrorCode::NotLeaderOrFollower)?.write(letters);
+        let writing = writing.map_err(WriteError::Writer);
         let permits = &service.dead_letter_permits;
         let result = permits.write(name.clone(), &mut last, writing).await;
         led.is_blocked.store(result.is_err(), Ordering::Relaxed);
@@ -185,7 +205,7 @@ pub(super) async fn write_all(
                 if !is_known && service.dead_letter_failures.admit().is_some() {
                     logged = Some((error.clone(), Instant::now()));
                     let partition = &source.topic_partition;
-                    tracing::warn!(group = led.key.group, %partition, topic = name, error, "dead letters cannot be written; their records wait");
+                    tracing::warn!(group = led.key.group, %partition, topic = name, error = error.to_string(), "dead letters cannot be written; their records wait");
                 }
                 tokio::time::sleep(backoff.next_pause()).await;
             }
@@ -212,7 +232,7 @@ mod tests {
                     let mut last = LastAttempt::Prompt;
                     loop {
                         let topic = (partition % topics).to_string();
-                        let _ = permits.write(topic, &mut last, Box::pin(pending())).await;
+                        let _ = permits.write(topic, &mut last, pending()).await;
                     }
                 });
             }
@@ -220,9 +240,14 @@ mod tests {
             // Only the first write waits, while the hung ones are told from the prompt ones.
             let mut limit =
                 PROMPT_TIMEOUT * (topics * PERMITS_PER_TOPIC / PROMPT_PERMITS + 1) as u32;
-            for result in [Ok(1), Err("No leader.".to_owned()), Ok(2), Ok(3)] {
+            for result in [
+                Ok(1),
+                Err(WriteError::Writer("No leader.".into())),
+                Ok(2),
+                Ok(3),
+            ] {
                 tokio::time::sleep(Duration::from_millis(10)).await;
-                let writing = Box::pin(ready(result.clone()));
+                let writing = ready(result.clone());
                 let written = timeout(limit, permits.write("healthy".into(), &mut last, writing));
                 assert_eq!(written.await, Ok(result));
                 limit = Duration::from_millis(1);

@@ -25,10 +25,13 @@ use strandline_coordinator::ProducerMarker;
 use strandline_coordinator::transaction::TransactionStatus;
 use strandline_node::Node;
 use strandline_node::tasks::{Incomplete, Task};
+use strandline_replica::RemoteStateError;
 use strandline_replica::partition::{OpenTransaction, Partition, Trust};
 use strandline_types::TRANSACTIONS_TOPIC;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult;
+use thiserror::Error;
+use tokio::time::error::Elapsed;
 
 use super::TransactionService;
 use super::marker_writer::write_own_marker;
@@ -42,6 +45,15 @@ const REQUEST_TRANSACTIONS: usize = 500;
 /// Reads of side objects, or markers, in flight.
 const CONCURRENCY: usize = 32;
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why the result of a transaction was not read from its remote segments.
+#[derive(Debug, Error)]
+enum RemoteResultError {
+    #[error(transparent)]
+    TimedOut(#[from] Elapsed),
+    #[error(transparent)]
+    Read(#[from] RemoteStateError),
+}
 
 /// An open transaction that may hang.
 struct Suspect {
@@ -150,8 +162,8 @@ async fn check_with_remote_log(
         (Some(tier), Some(log), Some(first_offset)) => {
             let reading = remote_result(tier, log, producer.id, first_offset);
             let read = tokio::time::timeout(STORE_TIMEOUT, reading).await;
-            read.map_err(|elapsed| elapsed.to_string())
-                .and_then(|read| read.map_err(|e| e.to_string()))
+            read.map_err(RemoteResultError::from)
+                .and_then(|read| Ok(read?))
         }
         _ => Ok(None),
     };

@@ -8,7 +8,7 @@ use strandline_metadata::encode_image;
 
 use super::RELEASE;
 use super::image::image;
-use super::postcard::{Parsed, Reader, parse, unknown};
+use super::postcard::{ParseError, Parsed, Reader, parse, unknown};
 use super::records::batch;
 use crate::log_store::{entry_frame, head_frame};
 use crate::raft_data::VoteData;
@@ -23,25 +23,24 @@ pub(super) struct LogBounds {
     pub last: Option<LogId>,
 }
 
-fn corrupt_frame(at: usize) -> String {
-    format!("the frame at byte {at} is corrupt")
-}
-
 /// Leaves out a torn tail, which was never acknowledged. A corrupt entry is an error.
 pub(super) fn log(old: &[u8]) -> Parsed<(Vec<u8>, LogBounds)> {
     let mut found = frames(old);
-    let (header, mut end) = found.next().ok_or_else(|| corrupt_frame(0))?;
+    let (header, mut end) = found.next().ok_or(ParseError::CorruptFrame(0))?;
     let purged = parse(header, |r| r.option(log_id))?;
     let (mut new, mut last) = (head_frame(purged), purged);
     for (payload, frame_end) in found {
         let entry = parse(payload, entry);
-        let entry = entry.map_err(|reason| format!("in the frame at byte {end}, {reason}"))?;
+        let entry = entry.map_err(|cause| ParseError::InFrame {
+            position: end,
+            cause: Box::new(cause),
+        })?;
         new.extend(entry_frame(&entry));
         (end, last) = (frame_end, Some(entry.log_id));
     }
     if end < old.len() {
         if !is_torn(old, end, |payload| parse(payload, entry).is_ok()) {
-            return Err(corrupt_frame(end));
+            return Err(ParseError::CorruptFrame(end));
         }
         tracing::warn!(
             at = end,
@@ -52,7 +51,7 @@ pub(super) fn log(old: &[u8]) -> Parsed<(Vec<u8>, LogBounds)> {
 }
 
 pub(super) fn vote(old: &[u8]) -> Parsed<Vec<u8>> {
-    let (payload, _) = frames(old).next().ok_or_else(|| corrupt_frame(0))?;
+    let (payload, _) = frames(old).next().ok_or(ParseError::CorruptFrame(0))?;
     let vote = parse(payload, |r| {
         let vote = Vote::new(r.u64()?, r.u64()?);
         let committed = r.bool()?;
@@ -64,8 +63,8 @@ pub(super) fn vote(old: &[u8]) -> Parsed<Vec<u8>> {
 /// Also returns the last entry that the snapshot includes.
 pub(super) fn snapshot(old: &[u8]) -> Parsed<(Vec<u8>, Option<LogId>)> {
     let mut found = frames(old);
-    let (meta, end) = found.next().ok_or_else(|| corrupt_frame(0))?;
-    let (data, _) = found.next().ok_or_else(|| corrupt_frame(end))?;
+    let (meta, end) = found.next().ok_or(ParseError::CorruptFrame(0))?;
+    let (data, _) = found.next().ok_or(ParseError::CorruptFrame(end))?;
     let meta = parse(meta, |r| {
         Ok(SnapshotMeta {
             last_log_id: r.option(log_id)?,

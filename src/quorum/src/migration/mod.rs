@@ -26,6 +26,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use self::postcard::ParseError;
 use crate::QuorumError;
 use crate::log_store::{LOG, VOTE};
 use crate::recovery::{MEMBER_ID, has_contents, missing};
@@ -193,7 +194,7 @@ fn convert(directory: &Path) -> io::Result<Vec<ConvertedFile>> {
     Ok(converted)
 }
 
-fn unreadable(path: &Path, reason: &str) -> io::Error {
+fn unreadable(path: &Path, reason: &ParseError) -> io::Error {
     let text = format!(
         "{} is of another format than this release's, and cannot be migrated as a file of release {RELEASE}: {reason}. No \
          file was changed. Restore the file, or start the build that wrote it. Or, if other controllers have a quorum, set the \

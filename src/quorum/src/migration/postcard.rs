@@ -4,10 +4,39 @@
 //! string, a list and a map begin with their length, an enum with the number of its variant, and an
 //! option with 0 or 1. No length allocates memory before its bytes are read.
 
+use std::str::Utf8Error;
+
+use thiserror::Error;
 use uuid::Uuid;
 
-/// A value, or the reason why the bytes are none.
-pub(super) type Parsed<T> = Result<T, String>;
+/// Why bytes are not a value of release 9169f6b.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub(super) enum ParseError {
+    #[error("the bytes end inside a field")]
+    Truncated,
+    #[error("{0} bytes follow the last field")]
+    TrailingBytes(usize),
+    #[error("{kind} has the unknown variant {variant}")]
+    UnknownVariant { kind: &'static str, variant: u64 },
+    #[error("the number {0} is out of range")]
+    OutOfRange(i128),
+    #[error("a number has more than ten bytes")]
+    NumberTooLong,
+    #[error("a flag is {0}")]
+    InvalidFlag(u8),
+    #[error(transparent)]
+    InvalidText(#[from] Utf8Error),
+    #[error(transparent)]
+    InvalidUuid(#[from] uuid::Error),
+    #[error("the records have format {0}")]
+    UnknownFormat(u8),
+    #[error("the frame at byte {0} is corrupt")]
+    CorruptFrame(usize),
+    #[error("in the frame at byte {position}, {cause}")]
+    InFrame { position: usize, cause: Box<Self> },
+}
+
+pub(super) type Parsed<T> = Result<T, ParseError>;
 
 /// The bytes that are not read yet.
 pub(super) struct Reader<'a>(&'a [u8]);
@@ -21,37 +50,35 @@ pub(super) fn parse<'a, T>(
     let value = value(&mut reader)?;
     match reader.0.len() {
         0 => Ok(value),
-        left => Err(format!("{left} bytes follow the last field")),
+        left => Err(ParseError::TrailingBytes(left)),
     }
 }
 
-pub(super) fn unknown<T>(kind: &str, variant: u64) -> Parsed<T> {
-    Err(format!("{kind} has the unknown variant {variant}"))
+pub(super) fn unknown<T>(kind: &'static str, variant: u64) -> Parsed<T> {
+    Err(ParseError::UnknownVariant { kind, variant })
 }
 
-fn narrow<T: TryFrom<U>, U: Copy + std::fmt::Display>(number: U) -> Parsed<T> {
-    T::try_from(number).map_err(|_| format!("the number {number} is out of range"))
+fn narrow<T: TryFrom<U>, U: Copy + Into<i128>>(number: U) -> Parsed<T> {
+    T::try_from(number).map_err(|_| ParseError::OutOfRange(number.into()))
 }
-
-const TRUNCATED: &str = "the bytes end inside a field";
 
 impl<'a> Reader<'a> {
     pub fn byte(&mut self) -> Parsed<u8> {
-        let (first, rest) = self.0.split_first().ok_or(TRUNCATED)?;
+        let (first, rest) = self.0.split_first().ok_or(ParseError::Truncated)?;
         self.0 = rest;
         Ok(*first)
     }
 
     pub fn u64(&mut self) -> Parsed<u64> {
-        let mut number = 0u128;
+        let mut number = 0i128;
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.byte()?;
-            number |= u128::from(byte & 0x7f) << shift;
+            number |= i128::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return narrow(number);
             }
         }
-        Err("a number has more than ten bytes".into())
+        Err(ParseError::NumberTooLong)
     }
 
     pub fn u32(&mut self) -> Parsed<u32> {
@@ -75,24 +102,26 @@ impl<'a> Reader<'a> {
         match self.byte()? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(format!("a flag is {other}")),
+            other => Err(ParseError::InvalidFlag(other)),
         }
     }
 
     pub fn bytes(&mut self) -> Parsed<&'a [u8]> {
         let length = narrow(self.u64()?)?;
-        let (bytes, rest) = self.0.split_at_checked(length).ok_or(TRUNCATED)?;
+        let (bytes, rest) = self
+            .0
+            .split_at_checked(length)
+            .ok_or(ParseError::Truncated)?;
         self.0 = rest;
         Ok(bytes)
     }
 
     pub fn string(&mut self) -> Parsed<String> {
-        let text = str::from_utf8(self.bytes()?);
-        text.map(str::to_owned).map_err(|error| error.to_string())
+        Ok(str::from_utf8(self.bytes()?)?.to_owned())
     }
 
     pub fn uuid(&mut self) -> Parsed<Uuid> {
-        Uuid::from_slice(self.bytes()?).map_err(|error| error.to_string())
+        Ok(Uuid::from_slice(self.bytes()?)?)
     }
 
     pub fn option<T>(&mut self, value: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<Option<T>> {

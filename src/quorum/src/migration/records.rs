@@ -10,7 +10,7 @@ use strandline_types::{
     RemoteLogSegmentMetadata, RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
 
-use super::postcard::{Parsed, Reader, unknown};
+use super::postcard::{ParseError, Parsed, Reader, unknown};
 
 /// The first byte of a proposal's records.
 const FORMAT: u8 = 1;
@@ -28,7 +28,7 @@ const LEVELS: [(&str, i16); 4] = [
 pub(super) fn batch(r: &mut Reader<'_>) -> Parsed<Vec<MetadataRecord>> {
     match r.byte()? {
         FORMAT => Ok(with_levels(r.list(record)?)),
-        other => Err(format!("the records have format {other}")),
+        other => Err(ParseError::UnknownFormat(other)),
     }
 }
 
