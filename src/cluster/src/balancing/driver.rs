@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use strandline_metadata::ClusterImage;
 use strandline_metadata::balancing::{Goal, PlannedMove};
-use strandline_metadata::config::keys;
+use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_metadata::controller::BalancingCommand;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
@@ -44,6 +44,8 @@ pub struct BalanceDriver {
     watch: MoveWatch,
     idle_since: Instant,
     pause: Duration,
+    /// The applied index and the settings with which the internal topics last needed no change.
+    replicated: Option<(u64, Arc<BrokerConfig>)>,
 }
 
 impl Task for BalanceDriver {
@@ -85,11 +87,27 @@ impl BalanceDriver {
             watch: MoveWatch::default(),
             idle_since: Instant::now(),
             pause: Duration::ZERO,
+            replicated: None,
         }
     }
 
-    async fn replicate_internal_topics(&self) -> Result<(), BalancingError> {
+    async fn replicate_internal_topics(&mut self) -> Result<(), BalancingError> {
         let node = &self.balancer.node;
+        let image = node.quorum.image();
+        let config = node.config();
+        let known = self.replicated.as_ref();
+        if known.is_some_and(|(index, known)| {
+            *index == image.applied_index && Arc::ptr_eq(known, &config)
+        }) {
+            return Ok(());
+        }
+        if InternalTopic::ALL
+            .iter()
+            .all(|topic| topic.next_command(&image, &config).is_none())
+        {
+            self.replicated = Some((image.applied_index, config));
+            return Ok(());
+        }
         for topic in InternalTopic::ALL {
             let next = |image: Arc<ClusterImage>| topic.next_command(&image, &node.config());
             // A stale image could undo an operator's reassignment.

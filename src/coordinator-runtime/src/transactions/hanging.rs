@@ -18,22 +18,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 use strandline_coordinator::ProducerMarker;
 use strandline_coordinator::transaction::TransactionStatus;
+use strandline_metadata::ClusterImage;
 use strandline_node::Node;
 use strandline_node::tasks::{Incomplete, Task};
 use strandline_replica::RemoteStateError;
 use strandline_replica::partition::{OpenTransaction, Partition, Trust};
-use strandline_types::TRANSACTIONS_TOPIC;
+use strandline_types::{BrokerId, LeaderEpoch, TRANSACTIONS_TOPIC, TopicPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult;
 use thiserror::Error;
 use tokio::time::error::Elapsed;
 
 use super::TransactionService;
+use super::check_schedule::CheckSchedule;
 use super::marker_writer::write_own_marker;
 use super::remote_result::{remote_end_offset, remote_result};
 use super::status::query_all_coordinators;
@@ -75,12 +77,14 @@ pub struct HangingTransactions {
     /// The coordinators' leader epochs at the last run.
     epochs: Vec<i32>,
     round: usize,
+    schedule: CheckSchedule,
 }
 
 impl HangingTransactions {
     pub fn new(service: Arc<TransactionService>) -> Self {
         Self {
-            epochs: coordinator_epochs(&service),
+            epochs: coordinator_epochs(&service.node.quorum.image()),
+            schedule: CheckSchedule::default(),
             service,
             round: 0,
         }
@@ -96,13 +100,27 @@ impl Task for HangingTransactions {
         let service = &self.service;
         let round = self.round;
         self.round = (round + 1) % WATCH_ROUNDS;
-        let before = std::mem::replace(&mut self.epochs, coordinator_epochs(service));
+        let image = service.node.quorum.image();
+        let before = std::mem::replace(&mut self.epochs, coordinator_epochs(&image));
         let has_moved = before.iter().zip(&self.epochs).any(|(old, new)| old != new);
-        let mut suspects = Vec::new();
-        for partition in checked_partitions(service) {
-            if has_moved {
+        if has_moved {
+            for partition in service.partitions.all().iter().filter(|p| is_checked(p)) {
                 partition.transactions.watch_all();
             }
+        }
+        let local = |tp: &TopicPartition| service.partitions.get(&tp.topic, tp.partition);
+        let own = BrokerId(service.node.id());
+        let candidates = self
+            .schedule
+            .candidates(&image, own, Instant::now(), |tp, epoch| {
+                local(tp).is_some_and(|partition| is_settled(&partition, epoch))
+            });
+        let leaders: Vec<_> = candidates
+            .filter_map(local)
+            .filter(|p| is_checked(p))
+            .collect();
+        let mut suspects = Vec::new();
+        for partition in &leaders {
             let is_due = |t: &OpenTransaction| t.trust != Trust::Watched || round == 0;
             let untrusted = partition.transactions.untrusted().into_iter();
             let due = untrusted.filter(|t| has_moved || is_due(t));
@@ -112,22 +130,27 @@ impl Task for HangingTransactions {
             }));
         }
         check(service, suspects).await;
-        let leaders = checked_partitions(service);
-        let open = leaders.iter().flat_map(|p| p.transactions.untrusted());
+        let open = leaders.iter().filter(|p| is_checked(p));
+        let open = open.flat_map(|p| p.transactions.untrusted());
         let undecided = open.filter(|transaction| transaction.trust != Trust::Watched);
         Incomplete::check(undecided.count(), "transaction(s) may still hang")
     }
 }
 
 /// The markers of a mirror come from its source.
-fn checked_partitions(service: &TransactionService) -> Vec<Arc<Partition>> {
-    let mut leaders = service.partitions.all();
-    leaders.retain(|partition| partition.is_leader() && partition.mirror().is_none());
-    leaders
+fn is_checked(partition: &Partition) -> bool {
+    partition.is_leader() && partition.mirror().is_none()
 }
 
-fn coordinator_epochs(service: &TransactionService) -> Vec<i32> {
-    let image = service.node.quorum.image();
+/// Whether the replica leads in `epoch`, and none of its transactions needs a check. A replica
+/// lists its inherited transactions before it publishes its role, so the role is read first.
+fn is_settled(partition: &Partition, epoch: LeaderEpoch) -> bool {
+    partition.leader_epoch() == epoch
+        && partition.is_leader()
+        && partition.transactions.untrusted().is_empty()
+}
+
+fn coordinator_epochs(image: &ClusterImage) -> Vec<i32> {
     let topic = image.topic(TRANSACTIONS_TOPIC);
     let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
     partitions.map(|p| p.leader_epoch.0).collect()

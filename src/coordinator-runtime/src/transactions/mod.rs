@@ -5,6 +5,7 @@
 //! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `verification.rs` (a leader's requests), `marker_sender.rs` and
 //! `marker_writer.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
 
+mod check_schedule;
 mod coordinator;
 mod find_coordinator;
 mod hanging;
