@@ -2,6 +2,7 @@
 //! `connector`, how it begins a quorum is in `initialization`, and how it joins one is in `voters`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -55,6 +56,8 @@ pub(crate) struct Node {
     pub raft: Raft,
     /// Readable while `raft` waits for a flush.
     pub log: LogStore,
+    /// The directory of `log`.
+    pub directory: PathBuf,
     pub gate: SharedGate,
     pub read_indexes: ReadIndexes,
     /// Cancelled when a founder has met a member of an existing cluster, and founds nothing.
@@ -156,6 +159,9 @@ impl Node {
                         .activity()
                         .writing_since
                         .map(|since| since.elapsed() > STALLED_WRITE),
+                    hung_directory: self
+                        .is_log_hung()
+                        .then(|| self.directory.display().to_string()),
                 }
             }
             Request::Append(data) => self.handle_append(data).await,
@@ -186,9 +192,13 @@ impl Node {
             && !self.is_left_behind()
     }
 
+    pub fn is_log_hung(&self) -> bool {
+        self.slow_disk.borrow().is_some_and(|disk| disk.is_hung)
+    }
+
     /// Whether the quorum continues while this member's log hangs. openraft's metrics are stale then.
     pub fn is_left_behind(&self) -> bool {
-        self.slow_disk.borrow().is_some_and(|disk| disk.is_hung)
+        self.is_log_hung()
             && self
                 .last_working_leader
                 .borrow()
@@ -390,9 +400,15 @@ impl Node {
             .await
         {
             Ok(Response::Heartbeat {
-                leads: true,
+                leads,
                 is_stalled,
-            }) if !self.is_outsider(peer) => {
+                hung_directory,
+            }) => {
+                self.peers.set_hung_directory(peer, hung_directory);
+                if !leads || self.is_outsider(peer) {
+                    return;
+                }
+
                 if is_stalled != Some(true) {
                     self.last_working_leader.send_replace(Some(Instant::now()));
                 }

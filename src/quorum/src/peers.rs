@@ -28,6 +28,8 @@ struct State {
     failures: HashMap<String, String>,
     inbound: HashMap<NodeId, Vec<Connection>>,
     presences: Presences,
+    /// The metadata directories that controllers have reported as hung in their last responses.
+    hung_directories: HashMap<NodeId, String>,
     /// The last introduction of each member that has dialled this process and still has a presence.
     inbound_hellos: HashMap<NodeId, Hello>,
     /// Accepted connections, less the introductions over them.
@@ -263,6 +265,33 @@ impl Peers {
             drop(state);
             self.changed.notify_waiters();
         }
+    }
+
+    pub fn set_hung_directory(&self, id: NodeId, directory: Option<String>) {
+        let mut state = self.state.lock();
+        let Some(directory) = directory else {
+            state.hung_directories.remove(&id);
+            return;
+        };
+        let connected: BTreeSet<NodeId> = state.open_outbound().map(|(id, _)| id).collect();
+        state
+            .hung_directories
+            .retain(|id, _| connected.contains(id));
+        state.hung_directories.insert(id, directory);
+    }
+
+    /// The hung metadata directory of each connected controller that has one, by `node.id`.
+    pub fn hung_directories(&self) -> BTreeMap<i32, String> {
+        let state = self.state.lock();
+        let open = state
+            .outbound
+            .values()
+            .filter(|(_, connection)| !connection.is_closed());
+        let hung = open.filter_map(|(hello, _)| {
+            let directory = state.hung_directories.get(&hello.id)?;
+            Some((hello.member.node_id, directory.clone()))
+        });
+        hung.collect()
     }
 
     pub fn presences(&self) -> Presences {

@@ -92,6 +92,9 @@ pub(crate) enum Response {
         /// The member's log hangs, so it commits nothing. `None` from release 0.1.3 or older.
         #[n(1)]
         is_stalled: Option<bool>,
+        /// The member's metadata directory, while it hangs. Release 0.1.3 or older skips this field.
+        #[n(2)]
+        hung_directory: Option<String>,
     },
     #[n(2)]
     Append(#[n(0)] Result<AppendResponseData, PeerError>),

@@ -34,8 +34,8 @@ use crate::server::metadata_place::{MetadataPlace, note_cluster_id};
 use crate::server::quorum_options::quorum_options;
 use crate::server::start_check::Prepared;
 use crate::server::start_error::StartError;
+use strandline_cluster::membership::{controller, watch_metadata_disk};
 use strandline_remote::cluster_of;
-use strandline_services::cluster::controller;
 
 /// The parts of a process that has started.
 type Started = (Arc<Quorum>, Option<Broker>, MetadataPlace);
@@ -209,12 +209,14 @@ impl Start<'_> {
         if settings.roles.controller {
             let _threads = quorum.threads().enter();
             self.tasks.spawn("controller", |stop| {
-                controller::run(quorum.clone(), file, stop)
+                controller::run(quorum.clone(), file.clone(), stop)
             });
         }
         let Some(log_dirs) = log_dirs else {
             let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
             self.tasks.spawn_until_stop("cluster-id", noting);
+            let watching = watch_metadata_disk(quorum.clone(), file);
+            self.tasks.spawn_until_stop("metadata-disk", watching);
             return Ok(Some((quorum, None, metadata_dir)));
         };
         let parts = BrokerParts {

@@ -8,11 +8,12 @@ use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::recovery::PointState;
 use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_quorum::QuorumDescription;
+use strandline_remote::recovery_warning;
+use strandline_types::BrokerId;
 
 use super::report::Reports;
 use super::{Balancer, ClusterPools, Operations, voters};
 use crate::membership::min_isr_of;
-use strandline_remote::recovery_warning;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.
 const MAX_COPY_LAG_MS: i64 = 900_000;
@@ -105,6 +106,7 @@ impl Balancer {
             ..ClusterStatus::default()
         };
         status.add_quorum(quorum.as_ref());
+        status.add_hung_controllers(&self.node.quorum.hung_controllers(), &reports);
         status.add_brokers(&image, &reports);
         status.add_partitions(&image, &self.node.config());
         let state = &image.recovery().state;
@@ -179,6 +181,16 @@ impl ClusterStatus {
             epoch: quorum.epoch,
             voters,
         });
+    }
+
+    /// A controller that is also a broker names its directory in its report.
+    fn add_hung_controllers(&mut self, hung: &BTreeMap<i32, String>, reports: &Reports) {
+        for (id, directory) in hung {
+            if !reports.get(&BrokerId(*id)).is_some_and(Result::is_ok) {
+                let problem = format!("controller {id} has the hung log directory {directory}");
+                self.note(ClusterHealth::Degraded, problem);
+            }
+        }
     }
 
     fn add_brokers(&mut self, image: &ClusterImage, reports: &Reports) {

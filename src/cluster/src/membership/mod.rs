@@ -7,6 +7,7 @@ pub mod error_codes;
 mod failure_detector;
 mod hung_brokers;
 mod lifecycle;
+mod metadata_disk;
 mod pause_detector;
 pub mod producer_ids;
 mod topic_creator;
@@ -15,6 +16,8 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, topic_value};
 
 pub use lifecycle::{Lifecycle, LifecycleError};
+#[doc(hidden)]
+pub use metadata_disk::watch_metadata_disk;
 pub use topic_creator::TopicCreator;
 
 pub(crate) fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {

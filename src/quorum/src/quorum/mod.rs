@@ -5,8 +5,9 @@ mod start;
 mod submit;
 mod voter_connections;
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -282,6 +283,19 @@ impl Quorum {
     #[doc(hidden)]
     pub fn set_slow_disk(&self, report: Option<SlowDisk>) {
         self.node.slow_disk.send_replace(report);
+    }
+
+    /// The directory of the metadata log.
+    #[doc(hidden)]
+    pub fn directory(&self) -> &Path {
+        &self.node.directory
+    }
+
+    /// The hung metadata directories of other controllers, by `node.id`. Each controller reports its
+    /// own in its responses to this process's heartbeats.
+    #[doc(hidden)]
+    pub fn hung_controllers(&self) -> BTreeMap<i32, String> {
+        self.node.peers.hung_directories()
     }
 
     /// Whether the image is out of date, because the quorum continues while this member's log hangs.

@@ -106,6 +106,7 @@ async fn start(
     let node = Arc::new(Node {
         raft,
         log,
+        directory: options.directory.clone(),
         gate,
         read_indexes: ReadIndexes::default(),
         found_cluster: CancellationToken::new(),

@@ -5,10 +5,22 @@ use std::sync::Arc;
 
 use prometheus::proto::MetricType;
 use strandline_log::DiskSpace;
+use strandline_quorum::Quorum;
 use strandline_replica::partition::Partition;
 
 use super::page::Page;
 use strandline_api::Services;
+
+const HUNG: &str = "strandline_log_dir_hung";
+const HUNG_HELP: &str = "1 while a flush in a log directory, or of the metadata log, hangs.";
+
+/// A controller that is no broker has only the directory of its metadata log.
+pub(super) fn render_controller(page: &mut Page, quorum: &Quorum) {
+    let path = quorum.directory().display().to_string();
+    let is_hung = quorum.slow_disk().is_some_and(|disk| disk.is_hung);
+    page.gauge(HUNG, HUNG_HELP)
+        .sample(&[("dir", &path)], u8::from(is_hung));
+}
 
 pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Partition>]) {
     let dirs = &broker.partitions.log_dirs.dirs;
@@ -41,8 +53,7 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     for dir in &log_dirs.absent {
         family.sample(&[("dir", &dir.path.display().to_string())], 1);
     }
-    let help = "1 while a flush in a log directory, or of the metadata log, hangs.";
-    let family = page.gauge("strandline_log_dir_hung", help);
+    let family = page.gauge(HUNG, HUNG_HELP);
     let hung = log_dirs.hung_paths(&broker.node);
     let paths = dirs.iter().map(|dir| &dir.path);
     for path in paths.chain(&hung).collect::<BTreeSet<_>>() {

@@ -70,6 +70,7 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
 pub fn render_controller(quorum: &Quorum) -> String {
     let mut page = Page::default();
     quorum::render(&mut page, quorum);
+    disks::render_controller(&mut page, quorum);
     process::render(&mut page);
     page.into_text()
 }
