@@ -1,4 +1,8 @@
 //! `Metadata` and `DescribeTopicPartitions`.
+//!
+//! While the quorum continues without this broker, because its metadata log hangs, the image is
+//! stale (ADR 85). A response then names this broker as no leader, and `Metadata` lists only the
+//! other brokers, so that the client sends its next request to one of those.
 
 use std::collections::BTreeSet;
 
@@ -55,12 +59,26 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
     } else {
         operations::NOT_ASKED
     };
+    let mut brokers = brokers(call, &image);
+    let mut controller = m::BrokerId(call.services.node.controller_for_clients());
+    if is_stale(call) {
+        brokers.retain(|broker| broker.node_id.0 != call.services.node.id());
+        if brokers.iter().all(|broker| broker.node_id != controller) {
+            controller = brokers
+                .first()
+                .map_or(m::BrokerId(-1), |broker| broker.node_id);
+        }
+    }
     m::MetadataResponse::default()
-        .with_brokers(brokers(call, &image))
+        .with_brokers(brokers)
         .with_cluster_id(image.cluster_id.clone().map(text))
-        .with_controller_id(m::BrokerId(call.services.node.controller_for_clients()))
+        .with_controller_id(controller)
         .with_topics(topics)
         .with_cluster_authorized_operations(cluster_operations)
+}
+
+fn is_stale(call: &Call) -> bool {
+    call.services.node.quorum.is_left_behind()
 }
 
 /// Whether the response about these topics, or about all, has many entries.
@@ -137,6 +155,10 @@ async fn asked_topic(
         return failed(ErrorCode::InvalidTopicException);
     }
     if call.image().topic(name).is_none() {
+        // The topic may exist by now, and this broker would not see one that it creates.
+        if is_stale(call) {
+            return failed(ErrorCode::LeaderNotAvailable);
+        }
         let config = call.services.node.config();
         if !(may_create && config.is_on(keys::AUTO_CREATE_TOPICS_ENABLE)) {
             return failed(ErrorCode::UnknownTopicOrPartition);
@@ -204,15 +226,13 @@ fn partition_error(
     partition: &PartitionImage,
 ) -> ErrorCode {
     let mine = partition.leader.map(|l| l.0) == Some(call.services.node.id());
-    // This broker should lead, but its disk has failed or it has stepped aside. Its metadata is then old as well, so
-    // answer without a leader: the client asks another broker.
-    let cannot = mine
-        && call
-            .services
-            .partitions
-            .get(&topic.name, index)
-            .is_none_or(|p| p.is_offline() || !p.is_leader());
-    if partition.leader.is_none() || cannot {
+    // The image names this broker, but its disk has failed, it has resigned, or the image is stale.
+    // A response without a leader makes the client ask again.
+    let cannot_lead = || {
+        let replica = call.services.partitions.get(&topic.name, index);
+        is_stale(call) || replica.is_none_or(|p| p.is_offline() || !p.is_leader())
+    };
+    if partition.leader.is_none() || (mine && cannot_lead()) {
         ErrorCode::LeaderNotAvailable
     } else {
         ErrorCode::None
@@ -297,7 +317,7 @@ pub async fn describe_topic_partitions(
     response
 }
 
-/// The answer to a cursor that is not at a partition of the request's topics.
+/// The response to a cursor that is not at a partition of the request's topics.
 fn refused_cursor(
     request: m::DescribeTopicPartitionsRequest,
 ) -> m::DescribeTopicPartitionsResponse {
