@@ -1,6 +1,7 @@
-//! Accepts connections, and closes those whose peer is silent, of another cluster, or not authorized.
+//! Accepts connections, and closes those whose peer is silent, of another cluster, or not
+//! authorized.
 //!
-//! An accepted connection serves nothing before its peer has introduced itself and was admitted.
+//! An accepted connection serves no request before its peer has sent a `Hello` and was admitted.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +22,7 @@ use crate::runtime::spawn;
 
 /// For TLS, SASL and the preface together.
 pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Between checks of an open connection.
+/// The time between checks of an open connection.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection is closed after this many checks without a frame from an admitted peer. Peers send
 /// several a second. Checks are counted, not seconds, so a pause of this process closes nothing.
@@ -45,9 +46,9 @@ enum AccessError {
 /// The other side of a connection.
 pub(crate) struct RemotePeer {
     peer: Arc<dyn AuthenticatedPeer>,
-    /// The first introduction that was admitted.
+    /// The first `Hello` that was admitted.
     hello: OnceLock<Hello>,
-    /// `None` if this node has dialled.
+    /// `None` for an outbound connection.
     pending: Option<Arc<PendingConnection>>,
 }
 
@@ -74,7 +75,7 @@ impl RemotePeer {
 }
 
 impl Node {
-    /// Takes connections of other members until the process stops. `index` is below `listeners`.
+    /// Accepts connections of other members until the process stops. `index` is below `listeners`.
     pub async fn accept(self: Arc<Self>, listener: TcpListener, index: usize, listeners: usize) {
         let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile);
         let mut pending_connections = PendingConnections::new(descriptors.current, listeners);
@@ -142,7 +143,8 @@ impl Node {
         }
     }
 
-    /// Returns when the connection has ended; closes it if its peer falls silent or loses its access.
+    /// Returns when the connection is closed. Closes it if its peer falls silent or loses its
+    /// access.
     pub async fn watch(&self, connection: &Connection, remote: &RemotePeer) {
         let (mut frames, mut silent_checks, mut unidentified_checks) = (0, 0, 0);
         while timeout(CHECK_INTERVAL, connection.closed()).await.is_err() {
@@ -161,7 +163,7 @@ impl Node {
             } else {
                 0
             };
-            // This node may have learnt its cluster id since the introduction.
+            // This node may have learnt its cluster id since the handshake.
             let same_cluster = match hello {
                 _ if unidentified_checks >= MAX_UNIDENTIFIED_CHECKS => Err(Mismatch::Outsider),
                 Some(hello) => self.check_cluster(hello),
@@ -223,7 +225,7 @@ impl Node {
             self.peers.add_inbound(hello.id, connection.clone());
         }
         self.peers.record_hello(hello, connection);
-        // `serve_inbound` may have missed the introduction of a connection that has just ended.
+        // `serve_inbound` may have missed the handshake of a connection that has just closed.
         if connection.is_closed() {
             self.peers.connection_closed(hello);
         }

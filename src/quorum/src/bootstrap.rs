@@ -1,7 +1,7 @@
 //! Writes the files of a new quorum that begins with a given image, as a restore needs it.
 //!
-//! The image is the first snapshot, and the node is the only voter. Other nodes start empty, get the
-//! snapshot, and become voters as after the loss of their disks.
+//! The image is the first snapshot, and the node is the only voter. Other nodes start empty, get
+//! the snapshot, and become voters as after the loss of their disks.
 //!
 //! Crash consistency: none. The caller keeps the node from starting until this has returned.
 

@@ -1,8 +1,9 @@
-//! A connection between two members: either side sends requests, and the other side answers, many at once.
+//! A connection between two members. Either side sends requests, and many can be in flight.
 //!
-//! After a preface of eight bytes that names the protocol, frames of length (u32, little endian) and two CBOR values: a
-//! [`FrameHeader`], and the request or response. A request that this release does not know is refused, an answer that it does not
-//! know counts as a refusal, and the link goes on. A frame's announced length allocates nothing ahead of its bytes.
+//! Each side sends a preface of eight bytes that names the protocol, and then frames. A frame has a
+//! length (u32, little endian) and two CBOR values: a [`FrameHeader`], and the request or response.
+//! A request that this release does not know gets an error, an unknown response counts as an error,
+//! and the connection stays open. A frame's announced length allocates nothing ahead of its bytes.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -28,19 +29,19 @@ use crate::runtime::spawn;
 /// The first bytes of each side, after TLS and SASL.
 pub const PREFACE: &[u8; 8] = b"STRLINE2";
 
-/// Frames that wait to be written; above it callers wait.
+/// The frames that wait to be written. Callers wait while the queue is full.
 const MAX_QUEUED_FRAMES: usize = 256;
-/// Requests of one peer that are answered at once.
+/// The requests of one peer that are handled at a time.
 const MAX_IN_FLIGHT_REQUESTS: usize = 64;
-/// Requests that wait for a decision or a commit, of those: the rest is left to votes, appends and signs of life, which
-/// must never wait behind them.
+/// The part of those requests that may wait for a decision or a commit. The rest is left to votes,
+/// appends and heartbeats, which must never wait behind them.
 const MAX_CONTROLLER_REQUESTS: usize = 48;
-/// Room that is made before a frame's bytes have come.
+/// The buffer that is allocated before a frame's bytes arrive.
 const INITIAL_READ_BYTES: usize = 64 << 10;
 
 #[derive(Encode, Decode)]
 struct FrameHeader {
-    /// Chosen by the one who asks.
+    /// The correlation id, which the sender of the request chooses.
     #[n(0)]
     number: u64,
     #[n(1)]
@@ -54,7 +55,7 @@ enum Frame {
     Response(u64, Response),
 }
 
-/// Why a call has no answer.
+/// Why a call has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
     /// The request never left this process.
@@ -65,7 +66,7 @@ pub(crate) enum CallError {
     NoResponse,
 }
 
-/// Links that this process ends because of what the peer sent. A few of them in each window are in the log.
+/// Logs the connections that this process closes because of their peers, a few in each window.
 pub(crate) struct ClosedConnectionLog(SharedLogWindow);
 
 impl ClosedConnectionLog {
@@ -87,12 +88,13 @@ impl ClosedConnectionLog {
     }
 }
 
-/// Answers the requests of a peer over a link.
+/// Handles the requests of a peer.
 pub(crate) type Handler = Arc<
     dyn Fn(&Connection, Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync,
 >;
 
-/// One side of a connection. Clones share it; it ends when the peer goes away or [`Connection::close`] is called.
+/// One side of a connection, which clones share. The connection ends when the peer closes it or
+/// [`Connection::close`] is called.
 #[derive(Clone)]
 pub(crate) struct Connection {
     outgoing: mpsc::Sender<Vec<u8>>,
@@ -100,9 +102,9 @@ pub(crate) struct Connection {
     next: Arc<AtomicU64>,
     peer: Option<SocketAddr>,
     closed: CancellationToken,
-    /// Turns of requests that wait for a decision.
+    /// Limits the requests that wait for the controller's decision.
     controller_permits: Arc<Semaphore>,
-    /// Of the last request that the peer answers without waiting for anything.
+    /// The round trip of the last request to which the peer responds without waiting.
     round_trip_us: Arc<AtomicU64>,
     frames_received: Arc<AtomicU64>,
 }
@@ -120,7 +122,7 @@ impl Drop for PendingCall<'_> {
 }
 
 impl Connection {
-    /// Starts to speak on a connection; both sides send the preface.
+    /// Starts the tasks that read and write `stream`. Both sides send the preface.
     pub fn start(
         stream: Stream,
         peer: Option<SocketAddr>,
@@ -185,7 +187,7 @@ impl Connection {
             let read = reading.read(preface, reader, handler);
             log_end(closed.run_until_cancelled(read).await.unwrap_or(Ok(())));
             closed.cancel();
-            // Callers that wait for an answer learn that none will come.
+            // Callers that wait for a response learn that none will come.
             reading.waiting.lock().clear();
         });
         connection
@@ -221,12 +223,13 @@ impl Connection {
         Arc::ptr_eq(&self.next, &other.next)
     }
 
-    /// Zero until the peer has answered an introduction or a sign of life.
+    /// Zero until the peer has responded to a `Hello` or a heartbeat.
     pub fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
     }
 
-    /// Asks and waits for the answer. Cancel safe: the peer may still act on the request.
+    /// Sends a request and waits for its response. Cancel safe, but the peer may still act on the
+    /// request.
     pub async fn call(&self, request: Request, limit: Duration) -> Result<Response, CallError> {
         let _permit = if request.waits_for_controller() {
             let permit = tokio::time::timeout(limit, self.controller_permits.acquire()).await;

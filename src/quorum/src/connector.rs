@@ -17,16 +17,18 @@ use crate::rpc::{Hello, Request, Response};
 use crate::runtime::spawn;
 use crate::types::NodeId;
 
-/// For the TCP handshake with one address.
+/// The timeout of the TCP handshake with one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between attempts to reach a controller.
+/// The pause between attempts to reach a controller.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
-/// Between attempts that fail for credentials or ACLs, or reach another process.
+/// The pause after an attempt that fails for credentials or ACLs, or reaches another process.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
-/// Between attempts at a bootstrap address that leads to this process, as one of them usually does.
+/// The pause after an attempt at a bootstrap address that leads to this process, as one of them
+/// usually does.
 const LOOP_BACKOFF: Duration = Duration::from_secs(5);
-/// Between checks that every controller is dialled, and that each address has the right node.
+/// The time between checks that every controller has a connection, and that each address has the
+/// right node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a connection may lead to no member, or a joining node to no leader.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
@@ -112,7 +114,8 @@ impl Node {
                 // The old connection serves its requests until the controller closes it.
                 () = renewal, if renew_at.is_some() => {}
             }
-            // No pause: a controller soon takes a closed connection for the death of this process.
+            // Reconnect at once, because a controller soon takes a closed connection for the exit
+            // of this process.
             self.read_indexes.invalidate();
         }
     }
@@ -128,7 +131,7 @@ impl Node {
         }
     }
 
-    /// Returns when this node is no member yet and hears from no leader.
+    /// Returns when this node is no member yet and no leader responds to its heartbeats.
     async fn until_leaderless(&self) {
         loop {
             sleep(GRACE_PERIOD).await;
@@ -150,8 +153,9 @@ impl Node {
         (first != self.member.node_id && ids.all(|id| id == first)).then_some(first)
     }
 
-    /// Dials the controllers that the configuration does not name: those that were added or have
-    /// moved, and before this node has joined, the leader that a bootstrap server names.
+    /// Connects to the controllers that the configuration does not name. These are controllers that
+    /// were added or have moved, and, before this node has joined, the leader that a bootstrap
+    /// server names.
     pub async fn connect_to_controllers(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         let mut connectors: BTreeMap<NodeId, (String, CancellationToken)> = BTreeMap::new();
@@ -257,7 +261,7 @@ impl Node {
         Ok(connected)
     }
 
-    /// Exchanges introductions, and returns the controller's if both sides accept the other.
+    /// Exchanges `Hello` messages, and returns the controller's if both sides accept the other.
     async fn handshake(
         &self,
         connection: &Connection,
@@ -286,7 +290,7 @@ impl Node {
                 check(&other)?;
                 (self.is_member(other.id), reason)
             }
-            // Release 6b1f8dc does not say who it is.
+            // Release 6b1f8dc does not identify itself in a rejection.
             Ok(Response::Refused(reason)) => (false, reason),
             Ok(Response::Unauthorized(reason)) => {
                 return Err(logged(format!(
@@ -300,7 +304,7 @@ impl Node {
                 ));
             }
         };
-        // A stranger cannot end a node that its own quorum accepts.
+        // A controller outside the quorum must not stop a node that its own quorum accepts.
         let membership = self.raft.metrics().borrow().membership_config.clone();
         if !is_member && self.is_member(self.id) && self.reaches_majority(&membership) {
             return Err(logged(format!(
@@ -311,7 +315,7 @@ impl Node {
         Err(ConnectFailure::new(reason, RECONNECT_BACKOFF))
     }
 
-    /// Serves a controller that this process has dialled.
+    /// Serves the requests that a controller sends over an outbound connection.
     fn outbound_handler(self: &Arc<Self>) -> Handler {
         let node = self.clone();
         Arc::new(move |_: &Connection, request: Request| {

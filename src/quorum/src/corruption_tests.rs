@@ -1,4 +1,5 @@
-//! Invariant 9 for the quorum's directory: whatever bytes its files have, opening is an error or a state, never a panic.
+//! Opening the quorum's directory returns an error or a state, and never panics, whatever bytes its
+//! files have.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -44,7 +44,7 @@ pub(crate) struct Conditions {
 pub(crate) struct ElectionGate {
     /// Appends and snapshot chunks that have arrived and have no response yet.
     leader_requests: usize,
-    /// When the leader was heard last, or this member was last unable to hear it.
+    /// When the leader's last request arrived, or this member was last unable to receive one.
     quiet_since: Option<Instant>,
     checked_at: Option<Instant>,
     /// Voters whose next step decides the current election, each with the end of the wait.

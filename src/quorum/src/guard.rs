@@ -32,7 +32,8 @@ pub enum PeerAccess {
     Expired,
 }
 
-/// The authenticated side of a connection. Asked at the introduction, and then every second.
+/// The authenticated side of a connection. Its access is checked at the handshake, and then every
+/// second.
 pub trait AuthenticatedPeer: Send + Sync {
     fn access(&self, image: &CurrentImage) -> PeerAccess;
 }
@@ -41,7 +42,7 @@ pub trait AuthenticatedPeer: Send + Sync {
 pub struct SecuredConnection {
     pub stream: Stream,
     pub peer: Arc<dyn AuthenticatedPeer>,
-    /// When the dialling side replaces the connection, because its session will expire.
+    /// When the connecting side replaces the connection, because its session will expire.
     pub renew_at: Option<Instant>,
 }
 
@@ -55,7 +56,8 @@ pub trait ConnectionGuard: Send + Sync {
         image: CurrentImage,
     ) -> io::Result<SecuredConnection>;
 
-    /// Secures a connection to a controller. The error kind `InvalidData` means refused credentials.
+    /// Secures a connection to a controller. The error kind `InvalidData` means refused
+    /// credentials.
     async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredConnection>;
 }
 

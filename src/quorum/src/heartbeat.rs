@@ -1,14 +1,15 @@
-//! The message by which a process says, several times a second, that it lives.
+//! The heartbeat that each process sends to each controller several times a second.
 
 use std::collections::BTreeSet;
 
 use minicbor::{Decode, Encode};
 use uuid::Uuid;
 
-/// Brokers that one message suspects at the most.
+/// The most brokers that one heartbeat reports as suspects.
 pub(crate) const MAX_SUSPECTS: usize = 64;
 
-/// A process lives, has applied the metadata up to an index, and hears nothing from some leaders.
+/// Reports that a process is live, how far it has applied the metadata, and which leaders are
+/// silent.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Heartbeat {
     #[n(0)]
@@ -17,10 +18,10 @@ pub(crate) struct Heartbeat {
     pub incarnation: Uuid,
     #[n(2)]
     pub applied_index: u64,
-    /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
+    /// The leaders, by `node.id`, whose response to a fetch of this process is overdue.
     #[n(3)]
     pub suspects: BTreeSet<i32>,
-    /// Milliseconds between two of these messages.
+    /// The time between two heartbeats.
     #[n(4)]
     pub interval_ms: u32,
     /// `None` for a healthy disk, and from release 0.1.3 or older, which also skips this field.
@@ -28,11 +29,11 @@ pub(crate) struct Heartbeat {
     pub slow_disk: Option<SlowDisk>,
 }
 
-/// A broker's report that the disk of its metadata log is slow (ADR 85).
+/// A node's report that the disk of its metadata log is slow (ADR 85).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[doc(hidden)]
 pub struct SlowDisk {
-    /// A write of the log hangs, so the broker learns of no change.
+    /// A write of the log hangs, so the node learns of no change.
     #[n(0)]
     pub is_hung: bool,
 }

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::rpc::Hello;
 use crate::types::NodeId;
 
-/// The destination of a dial to an address whose node is not known.
+/// The expected `node.id` at an address whose node is not known.
 pub(crate) const ANY_NODE: i32 = -1;
 
 /// Why two processes must not use a connection.
@@ -36,8 +36,8 @@ impl Node {
         membership.membership().get_node(&id).is_some()
     }
 
-    /// Whether this node is a member, and `id` is neither a member nor the leader. A legitimate peer
-    /// is that only until it has joined, or until this node has caught up.
+    /// Whether this node is a member, and `id` is neither a member nor the leader. A legitimate
+    /// peer is that only until it has joined, or until this node has caught up.
     pub fn is_outsider(&self, id: NodeId) -> bool {
         let is_leader = self.raft.metrics().borrow().current_leader == Some(id);
         self.is_member(self.id) && !self.is_member(id) && !is_leader

@@ -1,11 +1,13 @@
-//! Begins the history of a quorum, and never a second one beside a cluster that exists.
+//! Initializes a new quorum, and never a second one beside an existing cluster.
 //!
-//! A configured voter whose directory is empty asks all the others who they are. The voter begins a
-//! history only when all of them have answered and none has a history. All begin the same one.
+//! A configured voter whose directory is empty waits for the `Hello` of every other voter. The
+//! voter initializes the quorum only when all of them have responded and none has a Raft history.
+//! All voters write the same first entry.
 //!
 //! A founder that is the only configured voter cannot know whether it has founded a cluster before
-//! and lost its disk. The founder therefore listens first: the members of such a cluster keep dialling
-//! its address. If any process with a history is connected, the founder joins and founds nothing.
+//! and lost its disk. The founder therefore listens first, because the members of such a cluster
+//! keep connecting to its address. If any process with a history is connected, the founder joins
+//! that cluster instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +20,19 @@ use crate::node::Node;
 use crate::rpc::{Hello, Request, Response};
 use crate::types::{Member, NodeId};
 
-/// Between checks of whether all voters are connected.
+/// The time between checks of whether all voters are connected.
 const RETRY: Duration = Duration::from_millis(200);
-/// How long a sole founder listens if its configuration names other controllers. Covers a dial
-/// that has to time out first.
+/// How long a sole founder listens if its configuration names other controllers. The time covers a
+/// connection attempt that has to time out first.
 const LISTEN_FOR_NAMED: Duration = Duration::from_secs(2);
-/// The same if it names none, as on every first start of a single node. Covers three dials.
+/// The same if it names none, as on every first start of a single node. The time covers three
+/// connection attempts.
 const LISTEN_FOR_UNNAMED: Duration = Duration::from_millis(300);
-/// Between checks for another quorum.
+/// The time between checks for another quorum.
 const SECOND_QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Begins the quorum's history together with the other voters, if there is none yet.
+    /// Initializes the quorum together with the other voters, unless it has a history.
     pub async fn initialize_quorum(self: Arc<Self>) {
         let (began, listens_for) = (Instant::now(), self.listens_for());
         while !self.log.has_history() {
@@ -45,7 +48,7 @@ impl Node {
                 self.found_cluster.cancel();
                 return;
             }
-            // A dial that has reached this process gets the time to introduce itself.
+            // A connection that has just been accepted gets the time for its handshake.
             let left = listens_for.saturating_sub(began.elapsed());
             let is_in_handshake =
                 self.peers.has_pending_handshake() && began.elapsed() < LISTEN_FOR_NAMED;
@@ -95,7 +98,8 @@ impl Node {
     }
 
     /// A founder that has started without a cluster id has made one up, so its former cluster looks
-    /// like a foreign one. The difference to a stale name: that cluster dials this node's own name.
+    /// like a foreign one. Unlike a foreign cluster with a stale DNS name, the former cluster
+    /// connects to this node's own `node.id` and address.
     pub fn note_older_cluster(&self, hello: &Hello, mismatch: &Mismatch) {
         let own = (self.member.node_id, self.member.address.clone());
         if let Mismatch::Cluster { found, .. } = mismatch
@@ -108,8 +112,8 @@ impl Node {
     }
 
     /// Returns the reason when this process is the only voter of its quorum, and a connected
-    /// controller leads another quorum in which this `node.id` votes. The founder then has come back
-    /// empty while no member of its cluster could reach it.
+    /// controller leads another quorum in which this `node.id` votes. The founder then has come
+    /// back empty while no member of its cluster could reach it.
     pub async fn second_quorum(&self) -> String {
         loop {
             tokio::time::sleep(SECOND_QUORUM_CHECK_INTERVAL).await;

@@ -1,16 +1,25 @@
-//! The metadata quorum: `openraft` behind an API of our own. No openraft type leaves this crate.
+//! The metadata quorum: `openraft` behind Strandline's own API. No openraft type leaves this crate.
 //!
-//! [`Quorum::submit`] brings a command to the leader, which decides about it against the applied image and makes the
-//! records durable on a majority; [`Quorum::image`] is the applied image of this process, and brokers act on nothing
-//! else.
+//! [`Quorum::submit`] sends a command to the leader. The leader decides it against the applied
+//! image, and makes the records durable on a majority. [`Quorum::image`] is the applied image of
+//! this process, and brokers act on nothing else.
 //!
-//! At first, the voters are the processes named by `controller.quorum.voters`. Later, they are those that an operator
-//! has added and not removed; all other processes follow as learners. `connection` carries the messages between members,
-//! `peers` and `presence` know which of them are connected, `node` answers, `initialization` begins the quorum, `voters` changes it.
-//! `connector` opens connections, `guard` and `admission` authenticate and authorize peers, and `identity` checks their ids.
-//! `runtime`, `election_gate` and `timers` adapt openraft to slow disks and networks.
-//! `recovery` opens the files at a start, and `read_index` confirms that the image is current.
-//! `migration` converts the files of release 9169f6b, and `bootstrap` writes those of a restored cluster.
+//! At first, the voters are the processes that `controller.quorum.voters` names. Later, they are
+//! those that an operator has added and not removed. All other processes follow as observers, which
+//! openraft calls learners.
+//!
+//! | module | job |
+//! |---|---|
+//! | `node` | sends heartbeats, handles requests, and decides commands |
+//! | `initialization`, `voters` | initializes a quorum; changes its members |
+//! | `connection`, `rpc`, `raft_data` | frames; requests and responses; the encodings of Raft's values |
+//! | `connector`, `admission` | opens connections; accepts them |
+//! | `guard`, `identity` | authenticates and authorizes peers; checks their ids |
+//! | `peers`, `presence` | the open connections; the last heartbeats |
+//! | `runtime`, `election_gate`, `timers` | adapt openraft to slow disks and networks |
+//! | `log_store`, `state_machine`, `recovery` | the log; the image and its snapshot; opens both at a start |
+//! | `read_index` | confirms that the image is current |
+//! | `migration`, `bootstrap` | converts the files of release 9169f6b; writes those of a restored cluster |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 

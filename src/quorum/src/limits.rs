@@ -7,9 +7,9 @@ use crate::rpc::SubmitFailure;
 
 /// Every release closes a connection at a larger frame.
 pub(crate) const MAX_FRAME_BYTES: usize = 64 << 20;
-/// An entry travels in one frame.
+/// An entry must fit into one frame.
 pub(crate) const MAX_ENTRY_BYTES: usize = 63 << 20;
-/// Of a chunk of a snapshot, and of an append with more than one entry.
+/// The size of a chunk of a snapshot, and of an append with more than one entry.
 pub(crate) const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// The log is also in memory. Above this size, a snapshot replaces all but its end.
 pub(crate) const MAX_LOG_BYTES: u64 = 64 << 20;

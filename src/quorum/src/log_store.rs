@@ -1,13 +1,15 @@
 //! The raft log and vote on disk.
 //!
-//! `log`: a first frame with the id up to which entries were purged, then one frame an entry. `vote`: one frame. All
-//! entries since the last purge are also in memory; snapshots bound them. A thread of its own writes, in the order of
-//! the requests, so that a slow disk blocks no thread of the runtime; appends that gather meanwhile share a flush.
+//! The file `log` has a first frame with the id up to which entries were purged, and then one frame
+//! for each entry. The file `vote` has one frame. All entries since the last purge are also in
+//! memory, and snapshots bound them. A dedicated thread writes in the order of the requests, so
+//! that a slow disk blocks no thread of the runtime. Appends that gather meanwhile share a flush.
 //!
-//! Crash consistency: an append is acknowledged after `fdatasync`. A torn tail is an entry that was never acknowledged,
-//! and the next start truncates it. A damaged entry may have been acknowledged: nothing is truncated, and the node does
-//! not start. A vote is durable before it is answered. A truncation is durable before anything is appended behind it. A
-//! purge replaces the whole file, after the snapshot that covers the purged entries is durable.
+//! Crash consistency: an append is acknowledged after `fdatasync`. A torn tail is an entry that was
+//! never acknowledged, and the next start truncates it. A corrupt entry may have been acknowledged:
+//! nothing is truncated, and the node does not start. A vote is durable before its response is
+//! sent. A truncation is durable before anything is appended behind it. A purge replaces the whole
+//! file, after the snapshot that covers the purged entries is durable.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -49,7 +51,7 @@ type SharedActivity = Arc<Mutex<DiskActivity>>;
 
 #[derive(Debug)]
 struct Inner {
-    /// Entry and where its frame ends in the file.
+    /// Each entry, with the position at which its frame ends in the file.
     entries: BTreeMap<u64, (Entry, u64)>,
     purged: Option<LogId>,
     /// End of the frame that holds `purged`.
@@ -83,7 +85,7 @@ enum WriteRequest {
 /// The first frame of the log.
 #[derive(Encode, Decode)]
 struct LogHead {
-    /// Entries up to here have been purged.
+    /// The entries up to this one have been purged.
     #[n(0)]
     purged: Option<LogIdData>,
 }
@@ -196,14 +198,15 @@ impl LogStore {
         self.inner.lock().purged
     }
 
-    /// Of the last entry, which may have been purged.
+    /// The index of the last entry, which may have been purged.
     pub fn last_index(&self) -> Option<u64> {
         let inner = self.inner.lock();
         let last = inner.entries.keys().next_back().copied();
         last.or(inner.purged.map(|id| id.index))
     }
 
-    /// If the log has more than `max_bytes`, the last index to purge so that at most `kept_bytes` stay.
+    /// If the log has more than `max_bytes`, the last index to purge so that at most `kept_bytes`
+    /// stay.
     pub fn excess(&self, max_bytes: u64, kept_bytes: u64) -> Option<u64> {
         let inner = self.inner.lock();
         let bytes = Some(inner.end()).filter(|bytes| *bytes > max_bytes)?;
@@ -231,8 +234,8 @@ impl LogStore {
     }
 }
 
-/// The writing thread; ends with the last handle. After a failed write the thread writes nothing any more: the contents
-/// of the disk are then unknown, and the next start reads them.
+/// The writing thread; ends with the last handle. After a failed write the thread writes nothing
+/// any more: the contents of the disk are then unknown, and the next start reads them.
 fn write_all(
     mut file: File,
     path: &Path,
@@ -312,7 +315,7 @@ impl Inner {
             .map_or(self.header_end, |(_, (_, end))| *end)
     }
 
-    /// Adds entries to memory; gives where their bytes go.
+    /// Adds entries to memory. Returns their position in the file, and their bytes.
     fn append(&mut self, entries: impl Iterator<Item = Entry>) -> (u64, Vec<u8>) {
         let at = self.end();
         let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! openraft's transport over links.
+//! openraft's transport over connections.
 // The errors are openraft's own.
 #![allow(clippy::result_large_err)]
 
@@ -21,8 +21,8 @@ use crate::runtime::RPC_TIMEOUT;
 use crate::timers::SharedGate;
 use crate::types::{Member, NodeId, TypeConfig};
 
-/// Between attempts to replicate to a member that is not connected. A voter that has just connected
-/// must get a heartbeat before its election timer expires.
+/// The time between attempts to replicate to a member that is not connected. A voter that has just
+/// connected must get a heartbeat before its election timer expires.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct NetworkFactory {
@@ -30,7 +30,7 @@ pub(crate) struct NetworkFactory {
     pub gate: SharedGate,
 }
 
-/// The way to one member.
+/// Sends Raft's requests to one member.
 pub(crate) struct MemberClient {
     peers: Arc<Peers>,
     gate: SharedGate,
@@ -75,7 +75,7 @@ impl MemberClient {
     }
 }
 
-/// The member cannot do what it was asked, because its raft has ended.
+/// The member has failed the request, because its Raft has stopped.
 fn failed<E: std::error::Error>(error: PeerError) -> Error<E> {
     RPCError::Network(NetworkError::new(&io::Error::other(error)))
 }

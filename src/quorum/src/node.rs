@@ -1,5 +1,6 @@
-//! This process as a member: it says that it lives, and answers what others ask. How it reaches the controllers is in
-//! `connector`, how it begins a quorum is in `initialization`, and how it joins one is in `voters`.
+//! This process as a member of the quorum: it sends heartbeats, handles requests, and decides
+//! commands while it leads. `connector` reaches the controllers, `initialization` begins a quorum,
+//! and `voters` joins one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -34,7 +35,7 @@ use crate::runtime::spawn;
 use crate::timers::{STALLED_WRITE, SharedGate};
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
-/// A link whose peer leaves this unanswered is dialled anew.
+/// A connection is reopened if a heartbeat gets no response within this time.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader whose majority has been silent for longer does not act as leader.
 const QUORUM_ACK_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -42,7 +43,7 @@ const QUORUM_ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 const MAX_FLUSH: Duration = Duration::from_secs(1);
 /// How long a new leader may take to apply the entries that earlier leaders committed.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a majority may take to write an entry before its fate counts as unknown.
+/// How long a majority may take to write an entry before its outcome counts as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a process with this `node.id` is refused.
@@ -60,7 +61,7 @@ pub(crate) struct Node {
     pub directory: PathBuf,
     pub gate: SharedGate,
     pub read_indexes: ReadIndexes,
-    /// Cancelled when a founder has met a member of an existing cluster, and founds nothing.
+    /// Cancelled when a founder has met a member of an existing cluster, and joins that cluster.
     pub found_cluster: CancellationToken,
     /// The id of another cluster that has a controller with this node's `node.id` and address.
     pub older_cluster: OnceLock<String>,
@@ -76,39 +77,40 @@ pub(crate) struct Node {
     pub peers: Arc<Peers>,
     pub image: watch::Receiver<Arc<ClusterImage>>,
     pub context: ArcSwap<ControllerContext>,
-    /// Say at once how far this process has applied.
+    /// Triggers a heartbeat, which reports the applied index.
     pub announce: Notify,
-    /// Decisions are made one after the other, each against the image that the one before led to.
+    /// Serializes decisions, so that each sees the image that the previous one has produced.
     pub decision_lock: AsyncMutex<()>,
     pub membership_lock: AsyncMutex<()>,
     /// Operators change one voter at a time.
     pub voter_change_lock: AsyncMutex<()>,
     pub started_at: Instant,
-    /// When an active controller answered last.
+    /// When an active controller last responded to a heartbeat.
     pub last_contact: Mutex<Option<Instant>>,
     /// The same, for one whose log did not hang.
     pub last_working_leader: watch::Sender<Option<Instant>>,
-    /// The pause between two signs of life.
+    /// The time between two heartbeats.
     pub heartbeat_interval: Duration,
-    /// Leaders, by `node.id`, that leave a fetch of this process unanswered.
+    /// The leaders, by `node.id`, whose response to a fetch of this process is overdue.
     pub suspects: Mutex<BTreeSet<i32>>,
     pub slow_disk: watch::Sender<Option<SlowDisk>>,
-    /// Whether controllers let this process in.
+    /// Tracks whether controllers reject this process.
     pub rejections: Rejections,
     pub closed_connection_log: Arc<ClosedConnectionLog>,
-    /// Its log directories belong to a cluster, though its metadata is new: no quorum is founded with this process.
+    /// The log directories belong to a cluster, although the metadata directory is new. No quorum
+    /// is initialized with this process.
     pub was_member: bool,
     pub guard: Arc<dyn ConnectionGuard>,
     /// The last index of the log at the start.
     pub recovered_index: u64,
     pub stop: CancellationToken,
-    /// The tasks that take links.
+    /// The tasks that accept connections.
     pub listening: TaskTracker,
 }
 
 impl Node {
-    /// The reason why a process stays outside: another one that lives has its `node.id`, or its release does not support the
-    /// cluster's levels.
+    /// The reason to reject a process: another live process has its `node.id`, or its release does
+    /// not support the cluster's feature levels.
     pub fn rejection_reason(&self, hello: &Hello) -> Option<String> {
         let node_id = hello.member.node_id;
         let image = self.image.borrow().clone();
@@ -196,7 +198,8 @@ impl Node {
         self.slow_disk.borrow().is_some_and(|disk| disk.is_hung)
     }
 
-    /// Whether the quorum continues while this member's log hangs. openraft's metrics are stale then.
+    /// Whether the quorum continues while this member's log hangs. openraft's metrics are stale
+    /// then.
     pub fn is_left_behind(&self) -> bool {
         self.is_log_hung()
             && self
@@ -220,7 +223,7 @@ impl Node {
         flushes.saturating_add(self.peers.round_trip())
     }
 
-    /// Decides about a command and commits its records, if this process leads.
+    /// Decides a command and commits its records, if this process leads.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have its records committed.
     pub async fn decide(&self, command: ControllerCommand) -> Result<Committed, SubmitFailure> {
@@ -286,7 +289,8 @@ impl Node {
         })
     }
 
-    /// Whether a member limits the levels of features: voters, registered brokers, and whoever is connected.
+    /// Whether a member limits the levels of features: voters, registered brokers, and connected
+    /// observers do.
     fn limits_levels(&self, id: NodeId, member: &Member, votes: bool) -> bool {
         let is_registered = |id| self.image.borrow().brokers.contains_key(&id);
         votes || is_registered(BrokerId(member.node_id)) || self.peers.connection_to(id).is_some()
@@ -316,7 +320,8 @@ impl Node {
         described.collect()
     }
 
-    /// Waits until the entries that earlier leaders committed are applied; returns the term in which this process leads.
+    /// Waits until the entries that earlier leaders committed are applied; returns the term in
+    /// which this process leads.
     async fn wait_until_active(&self) -> Result<u64, SubmitFailure> {
         let mut metrics = self.raft.metrics();
         let ready = metrics.wait_for(|m| {
@@ -415,8 +420,8 @@ impl Node {
                 *self.last_contact.lock() = Some(Instant::now());
             }
             Ok(_) => {}
-            // A connection that lost packets for a while is tried again by TCP after pauses that grow; a new one is
-            // there as soon as the network is.
+            // TCP retransmits with growing pauses after packet loss, whereas a new connection works
+            // as soon as the network does.
             Err(_) => {
                 if !connection.is_closed() {
                     tracing::info!(peer = connection.peer().map(tracing::field::display), limit = ?HEARTBEAT_TIMEOUT, "a quorum connection timed out and is reopened");
@@ -426,7 +431,7 @@ impl Node {
         }
     }
 
-    /// Reports to every controller that this process lives, at intervals and whenever there is news.
+    /// Sends a heartbeat to every controller, at intervals and after each announcement.
     pub async fn run_heartbeats(self: Arc<Self>) {
         loop {
             for (peer, connection) in self.peers.outbound_connections() {
@@ -441,8 +446,8 @@ impl Node {
         }
     }
 
-    /// Closes every link when raft has ended here, because the process stops or because its disk failed: this process
-    /// learns of no change any more, and the others must not count on it.
+    /// Closes every connection when Raft has stopped, because the process stops or its disk has
+    /// failed. This process then learns of no change, so the others must not count on it.
     pub async fn end_with_raft(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         let _ = metrics.wait_for(|m| m.running_state.is_err()).await;

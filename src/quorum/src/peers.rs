@@ -1,8 +1,9 @@
-//! The processes that are connected, and the processes that have been heard of.
+//! The connections to other processes, and the last heartbeat of each process.
 //!
-//! Every process dials every controller and keeps that link; the controller sends its requests over the same link, so a
-//! broker needs no listener for the quorum. A link that ends is the first sign that a process is gone: every controller
-//! notices at the same moment, no matter which of them leads or becomes the leader.
+//! Every process keeps a connection to every controller. The controller sends its requests over the
+//! same connection, so a broker needs no listener for the quorum. A closed connection is the first
+//! sign that a process is down. Every controller notices it at the same moment, whichever of them
+//! leads or becomes the leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -22,22 +23,23 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct State {
-    /// By address: the process that has answered there last, and the link to it.
+    /// For each address, the process that has responded there last, and the connection to it.
     outbound: BTreeMap<String, (Hello, Connection)>,
-    /// By address: why the last dial has failed, if none has succeeded since.
+    /// For each address, the reason why the last connection attempt has failed, if none has
+    /// succeeded since.
     failures: HashMap<String, String>,
     inbound: HashMap<NodeId, Vec<Connection>>,
     presences: Presences,
     /// The metadata directories that controllers have reported as hung in their last responses.
     hung_directories: HashMap<NodeId, String>,
-    /// The last introduction of each member that has dialled this process and still has a presence.
+    /// The last `Hello` of each member that has connected to this process and still has a presence.
     inbound_hellos: HashMap<NodeId, Hello>,
-    /// Accepted connections, less the introductions over them.
+    /// The number of accepted connections, less the handshakes over them.
     pending_handshakes: usize,
 }
 
 impl State {
-    /// The open links that this process has dialled.
+    /// The open connections that this process has initiated.
     fn open_outbound(&self) -> impl Iterator<Item = (NodeId, &Connection)> {
         let outbound = self
             .outbound
@@ -98,13 +100,13 @@ impl Peers {
         presence.cloned()
     }
 
-    /// Whether a member is connected and has sent a sign of life within `limit`.
+    /// Whether a member is connected and has sent a heartbeat within `limit`.
     pub fn has_recent_heartbeat(&self, id: NodeId, limit: Duration) -> bool {
         let presence = self.presence(id);
         presence.is_some_and(|p| p.gone_since.is_none() && p.last_heard.elapsed() < limit)
     }
 
-    /// The `node.id` of a process that has introduced itself as part of some quorum's history.
+    /// The `node.id` of a process whose `Hello` says that it has a history in some quorum.
     pub fn member_with_history(&self) -> Option<i32> {
         let state = self.state.lock();
         let outbound = state.outbound.values().map(|(hello, _)| hello);
@@ -112,7 +114,7 @@ impl Peers {
         hellos.find(|h| h.initialized).map(|h| h.member.node_id)
     }
 
-    /// The connected controllers, whichever side has dialled.
+    /// The connected controllers, whichever side has opened the connection.
     pub fn controllers(&self) -> Vec<(NodeId, Connection)> {
         let state = self.state.lock();
         let inbound_hellos = state.inbound_hellos.values();
@@ -137,17 +139,17 @@ impl Peers {
         state.pending_handshakes = state.pending_handshakes.saturating_sub(1);
     }
 
-    /// Whether an accepted connection has not introduced itself. A port check never does.
+    /// Whether an accepted connection has sent no `Hello`. A port check never sends one.
     pub fn has_pending_handshake(&self) -> bool {
         self.state.lock().pending_handshakes > 0
     }
 
-    /// Whether this process keeps a link of its own to a member.
+    /// Whether this process has an open outbound connection to a member.
     pub fn has_outbound_to(&self, id: NodeId) -> bool {
         self.state.lock().open_outbound().any(|(to, _)| to == id)
     }
 
-    /// The open links that this process has dialled.
+    /// The open connections that this process has initiated.
     pub fn outbound_connections(&self) -> Vec<(NodeId, Connection)> {
         let state = self.state.lock();
         state
@@ -156,20 +158,20 @@ impl Peers {
             .collect()
     }
 
-    /// The leaders that the dialled controllers named in their last introductions.
+    /// The leaders that the controllers named in the handshakes of the outbound connections.
     pub fn named_leaders(&self) -> BTreeMap<NodeId, Member> {
         let state = self.state.lock();
         let hellos = state.outbound.values().map(|(hello, _)| hello);
         hellos.filter_map(|hello| hello.leader.clone()).collect()
     }
 
-    /// The introduction of the process that answered at `address`, now or before.
+    /// The `Hello` of the process that responded at `address`, now or before.
     pub fn hello_at(&self, address: &str) -> Option<Hello> {
         let state = self.state.lock();
         state.outbound.get(address).map(|(hello, _)| hello.clone())
     }
 
-    /// Whether this process keeps a link to the process that answered at `address`.
+    /// Whether the outbound connection to `address` is open.
     pub fn is_connected(&self, address: &str) -> bool {
         let state = self.state.lock();
         state
@@ -199,7 +201,7 @@ impl Peers {
         self.state.lock().failures.get(address).cloned()
     }
 
-    /// A process has introduced itself over a link that it dialled.
+    /// Records the handshake of an inbound connection.
     pub fn record_hello(&self, hello: &Hello, connection: &Connection) {
         let presence = Presence::new(hello.incarnation, place(hello, connection));
         let mut state = self.state.lock();
@@ -216,7 +218,7 @@ impl Peers {
         self.changed.notify_waiters();
     }
 
-    /// Keeps a link over which a process has introduced itself.
+    /// Keeps an inbound connection after its handshake.
     pub fn add_inbound(&self, id: NodeId, connection: Connection) {
         self.state
             .lock()
@@ -226,8 +228,9 @@ impl Peers {
             .push(connection);
     }
 
-    /// An accepted link has ended. The newest one of a process says that the process is gone, until it is heard over another: of
-    /// two links that were dialled one after the other, the first may be accepted last.
+    /// Handles a closed inbound connection. If it was the newest of its process, the process counts
+    /// as down until a heartbeat arrives over another. Of two connections that a process opens one
+    /// after the other, the first may be accepted last.
     pub fn connection_closed(&self, hello: &Hello) {
         let mut state = self.state.lock();
         let Some(connections) = state.inbound.get_mut(&hello.id) else {
@@ -298,7 +301,7 @@ impl Peers {
         self.state.lock().presences.clone()
     }
 
-    /// Other processes that live and have this `node.id`: their places and introductions.
+    /// The location and the `Hello` of each other live process with this `node.id`.
     pub fn duplicates(&self, node_id: i32, incarnation: Uuid) -> Vec<(String, Option<Hello>)> {
         let state = self.state.lock();
         let hello_of = |duplicate: &Presence| {
@@ -313,7 +316,7 @@ impl Peers {
         duplicates.map(|p| (p.place.clone(), hello_of(p))).collect()
     }
 
-    /// Ends every link.
+    /// Closes every connection.
     pub fn close(&self) {
         let state = self.state.lock();
         state
@@ -324,7 +327,7 @@ impl Peers {
     }
 }
 
-/// Where a process runs, for people.
+/// The location of a process, for messages.
 fn place(hello: &Hello, connection: &Connection) -> String {
     match (&hello.member.address, connection.peer()) {
         (address, _) if !address.is_empty() => format!("the controller at {address}"),
@@ -403,7 +406,7 @@ mod tests {
             slow_disk: None,
         });
         assert!(!is_gone());
-        // Its last link is the newest now.
+        // Its last connection is the newest now.
         second.close();
         peers.connection_closed(&hello);
         assert!(is_gone() && peers.connection_to(hello.id).is_none());

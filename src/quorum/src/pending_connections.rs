@@ -1,4 +1,4 @@
-//! Bounds the connections of a controller listener whose peers have not introduced themselves, so that
+//! Bounds the connections of a controller listener that have not completed their handshake, so that
 //! a misdirected client cannot use up the file descriptors. Members are not counted.
 
 use std::cmp::Reverse;
@@ -13,11 +13,11 @@ const MAX_PENDING_CONNECTIONS: usize = 256;
 /// The other listeners leave one part in so many of the file descriptors to the controllers.
 const DESCRIPTOR_SHARE: u64 = 32;
 
-/// An accepted connection, which counts until it is introduced or dropped.
+/// An accepted connection, which counts until it completes its handshake or is dropped.
 pub(crate) struct PendingConnection {
     address: IpAddr,
     has_handshake: AtomicBool,
-    /// Cancelled if the connection must make room.
+    /// Cancelled if the connection must close in favour of a newer one.
     pub evicted: CancellationToken,
 }
 
@@ -46,7 +46,7 @@ impl PendingConnections {
         }
     }
 
-    /// At the limit, the oldest stranger of the address that has the most makes room.
+    /// At the limit, evicts the oldest pending connection of the address that has the most.
     pub fn add(&mut self, address: IpAddr) -> Arc<PendingConnection> {
         if self.connections.len() >= self.limit {
             self.evict_one();

@@ -1,7 +1,7 @@
-//! The processes that a controller has heard of, each by its `node.id` and incarnation.
+//! The liveness of the processes that have connected to a controller, by `node.id` and incarnation.
 //!
-//! Two processes with one `node.id` are a mistake of an operator. Each has a presence of its own, so the second one cannot
-//! hide the first.
+//! Two processes with one `node.id` are a mistake of an operator. Each has a presence of its own,
+//! so the second one cannot hide the first.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -10,24 +10,24 @@ use uuid::Uuid;
 
 use crate::heartbeat::{Heartbeat, SlowDisk};
 
-/// A process that was heard of within this time lives.
+/// A process is live if its last heartbeat arrived within this time.
 pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Incarnations that are remembered for each `node.id`.
 const MAX_INCARNATIONS: usize = 4;
 
-/// The state of a process as a controller sees it through its link.
+/// The state of a process as a controller sees it through its connection.
 #[derive(Clone, Debug)]
 pub struct Presence {
     pub incarnation: Uuid,
     pub applied_index: u64,
     pub last_heard: Instant,
-    /// When the last link ended; `None` while one is open.
+    /// When the last connection closed; `None` while one is open.
     pub gone_since: Option<Instant>,
-    /// Leaders, by `node.id`, that do not answer this process.
+    /// The leaders, by `node.id`, whose response to a fetch of the process is overdue.
     pub suspects: BTreeSet<i32>,
-    /// The pause between two signs of life; `None` until the process has said so.
+    /// The time between two heartbeats; `None` before the first heartbeat.
     pub speaks_every: Option<Duration>,
-    /// Where the process runs, for people.
+    /// The location of the process, for messages.
     pub place: String,
 }
 
@@ -44,14 +44,14 @@ impl Presence {
         }
     }
 
-    /// Takes a sign of life; returns whether there is news in it beside the sign.
+    /// Returns whether the heartbeat changes anything but the time of the last one.
     pub(crate) fn record_heartbeat(&mut self, heartbeat: &Heartbeat) -> bool {
         let now = Instant::now();
         let has_changed = heartbeat.applied_index > self.applied_index
             || heartbeat.suspects != self.suspects
             || !self.is_live(now);
         self.last_heard = now;
-        // Another link than the one that ended is open.
+        // The heartbeat shows that the process has an open connection.
         self.gone_since = None;
         self.applied_index = self.applied_index.max(heartbeat.applied_index);
         self.suspects.clone_from(&heartbeat.suspects);
@@ -93,7 +93,7 @@ impl Presences {
         all.iter().find(|p| p.incarnation == incarnation)
     }
 
-    /// The process that was heard of last.
+    /// The process with the newest heartbeat.
     pub fn newest(&self, node_id: i32) -> Option<&Presence> {
         self.processes
             .get(&node_id)?
@@ -127,14 +127,14 @@ impl Presences {
         }
     }
 
-    /// Notes a presence as it is.
+    /// Stores a presence unchanged.
     pub(crate) fn replace(&mut self, node_id: i32, presence: Presence) {
         let all = self.processes.entry(node_id).or_default();
         all.retain(|p| p.incarnation != presence.incarnation);
         all.push(presence);
     }
 
-    /// Other processes that live and have this `node.id`.
+    /// The other live processes with this `node.id`.
     pub(crate) fn duplicates(
         &self,
         node_id: i32,
@@ -193,7 +193,7 @@ mod tests {
         };
         assert!(!process.record_heartbeat(&heartbeat));
         process.gone_since = Some(Instant::now());
-        assert!(process.record_heartbeat(&heartbeat), "its return is news");
+        assert!(process.record_heartbeat(&heartbeat), "its return is a change");
         assert!(process.gone_since.is_none());
     }
 

@@ -1,5 +1,5 @@
-//! openraft's values as they are written to disk and sent over links. The forms are ours, so they stay as they are when
-//! openraft's own change.
+//! The encodings of openraft's values on disk and between nodes. Strandline defines them, so they
+//! do not change with openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -214,10 +214,10 @@ impl From<AppendRequestData> for AppendEntriesRequest<TypeConfig> {
 pub(crate) enum AppendResponseData {
     #[n(0)]
     Success,
-    /// The entries up to here are written.
+    /// The member has written the entries up to this one.
     #[n(1)]
     PartialSuccess(#[n(0)] Option<LogIdData>),
-    /// The entry before the first one is not this member's.
+    /// The member's log does not have the entry before the first one.
     #[n(2)]
     Conflict,
     #[n(3)]
@@ -302,7 +302,7 @@ impl From<VoteResponseData> for VoteResponse<NodeId> {
     }
 }
 
-/// A piece of a snapshot.
+/// A chunk of a snapshot.
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct SnapshotRequestData {
     #[n(0)]
@@ -341,7 +341,7 @@ impl From<SnapshotRequestData> for InstallSnapshotRequest<TypeConfig> {
     }
 }
 
-/// Where a piece of a snapshot belongs.
+/// The position of a chunk in a snapshot.
 #[derive(Debug, Encode, Decode)]
 pub(crate) struct SnapshotPosition {
     #[n(0)]
@@ -372,7 +372,7 @@ impl From<SnapshotPosition> for SnapshotSegmentId {
 pub(crate) enum SnapshotResponseData {
     #[n(0)]
     Accepted(#[n(0)] VoteData),
-    /// Another piece is next.
+    /// The member expects another chunk.
     #[n(1)]
     Mismatch {
         #[n(0)]
@@ -386,7 +386,7 @@ type SnapshotResult =
     Result<InstallSnapshotResponse<NodeId>, RaftError<NodeId, InstallSnapshotError>>;
 
 impl SnapshotResponseData {
-    /// The answer to a piece, or the reason why this member cannot take any.
+    /// The response to a chunk, or the reason why this member cannot accept any.
     pub fn new(result: SnapshotResult) -> Result<Self, PeerError> {
         match result {
             Ok(response) => Ok(Self::Accepted(response.vote.into())),

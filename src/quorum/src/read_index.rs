@@ -62,7 +62,7 @@ impl ReadIndexes {
 }
 
 impl Node {
-    /// Makes the attempts that callers want, until the member stops.
+    /// Requests a read index whenever a caller needs one, until the member stops.
     pub async fn run_read_indexes(self: Arc<Self>) {
         let ReadIndexes { attempts, wanted } = &self.read_indexes;
         while let Some(()) = self.stop.run_until_cancelled(wanted.notified()).await {

@@ -1,16 +1,18 @@
-//! Whether the controllers let this process in. A controller refuses a process whose `node.id` another one has
-//! that lives, and one whose release does not support the cluster's levels.
+//! Tracks whether the controllers reject this process. A controller rejects a process whose
+//! `node.id` another live process has, and one whose release does not support the cluster's feature
+//! levels.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a process asks again before it gives up: its predecessor may have died without a sign, and counts as alive for
-/// a while.
+/// How long a rejected process retries. Its predecessor may have crashed without closing its
+/// connections, and counts as live for a while.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The refusals since a controller last let this process in.
+/// The time of the first rejection since a controller last admitted this process, and the last
+/// reason.
 pub(crate) struct Rejections(watch::Sender<Option<(Instant, String)>>);
 
 impl Rejections {

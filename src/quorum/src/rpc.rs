@@ -16,7 +16,7 @@ use crate::raft_data::{
 };
 use crate::types::{Member, NodeId};
 
-/// A process that introduces itself. The first request on every link.
+/// The handshake, which is the first request on every connection.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Hello {
     #[n(0)]
@@ -32,11 +32,11 @@ pub(crate) struct Hello {
     /// `None` until the process knows its cluster.
     #[n(4)]
     pub cluster_id: Option<String>,
-    /// The `node.id` that the dialling side expects, or -1 for any, and the address that it has
-    /// dialled. Present in every request of a release that knows [`Response::Rejected`].
+    /// The `node.id` that the connecting side expects, or -1 for any, and the address that it has
+    /// used. Present in every request of a release that knows [`Response::Rejected`].
     #[n(5)]
     pub destination: Option<(i32, String)>,
-    /// The leader that the process knows. A node that is no member yet dials it.
+    /// The leader that the process knows. A node that is no member yet connects to it.
     #[n(6)]
     pub leader: Option<(NodeId, Member)>,
 }
@@ -53,7 +53,8 @@ pub(crate) enum Request {
     Vote(#[n(0)] VoteRequestData),
     #[n(4)]
     Snapshot(#[n(0)] SnapshotRequestData),
-    /// To the leader: make this member part of the quorum, as a voter if the leader's configuration names it.
+    /// To the leader: make this member part of the quorum, as a voter if the leader's configuration
+    /// names it.
     #[n(5)]
     Join(#[n(0)] NodeId, #[n(1)] Member),
     /// To the leader: decide and commit.
@@ -71,7 +72,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// Whether the answer comes only when a majority has written something, or the leader has made up its mind.
+    /// Whether the response waits for a commit or for a decision of the leader.
     pub fn waits_for_controller(&self) -> bool {
         matches!(
             self,
@@ -84,7 +85,7 @@ impl Request {
 pub(crate) enum Response {
     #[n(0)]
     Hello(#[n(0)] Hello),
-    /// Whether the answering member leads, with a majority behind it.
+    /// `leads` says whether the responding member leads and has a majority.
     #[n(1)]
     Heartbeat {
         #[n(0)]
@@ -92,7 +93,8 @@ pub(crate) enum Response {
         /// The member's log hangs, so it commits nothing. `None` from release 0.1.3 or older.
         #[n(1)]
         is_stalled: Option<bool>,
-        /// The member's metadata directory, while it hangs. Release 0.1.3 or older skips this field.
+        /// The member's metadata directory, while it hangs. Release 0.1.3 or older skips this
+        /// field.
         #[n(2)]
         hung_directory: Option<String>,
     },
@@ -110,16 +112,17 @@ pub(crate) enum Response {
     Describe(#[n(0)] Option<QuorumDescription>),
     #[n(8)]
     ChangeVoter(#[n(0)] Result<(), VoterChangeError>),
-    /// The request makes no sense here, or now.
+    /// The member cannot serve the request, or cannot serve it now.
     #[n(9)]
     Refused(#[n(0)] String),
     /// `None` if the member does not lead or has no majority.
     #[n(10)]
     ReadIndex(#[n(0)] Option<u64>),
-    /// The peer's principal may not join. Unlike `Refused`, this does not end the peer: an ACL may follow.
+    /// The peer's principal may not join. Unlike `Refused`, this does not stop the peer, because an
+    /// ACL may follow.
     #[n(11)]
     Unauthorized(#[n(0)] String),
-    /// A refused introduction: the process that refuses, and its reason.
+    /// A rejected handshake: the process that rejects it, and its reason.
     #[n(12)]
     Rejected(#[n(0)] Hello, #[n(1)] String),
 }
@@ -139,7 +142,7 @@ impl PeerError {
 /// The result of a committed command.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Committed {
-    /// Applying the metadata up to here shows it.
+    /// An image with this applied index shows the command's records.
     #[n(0)]
     pub index: u64,
     #[n(1)]
@@ -168,12 +171,12 @@ pub struct VoterChange {
     pub directory_id: Uuid,
     #[n(2)]
     pub votes: bool,
-    /// How long a controller that is to be added may take to come and to catch up.
+    /// How long a controller that is to be added may take to connect and to catch up.
     #[n(3)]
     pub timeout: Duration,
 }
 
-/// Why the voters stay as they are.
+/// Why the voters were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Encode, Decode)]
 pub enum VoterChangeError {
     #[error("{0}")]
@@ -194,7 +197,7 @@ pub enum VoterChangeError {
     NotLeader,
 }
 
-/// Where the members of the quorum stand, as its leader sees it (`DescribeQuorum`).
+/// The progress of the quorum's members, as its leader sees it (`DescribeQuorum`).
 #[derive(Clone, Debug, Default, Encode, Decode)]
 pub struct QuorumDescription {
     /// `node.id` of the leader.
@@ -223,7 +226,7 @@ pub struct MemberProgress {
     /// Exclusive.
     #[n(3)]
     pub log_end_offset: i64,
-    /// Milliseconds since the leader last heard from the member; `None` if it has not yet.
+    /// The time since the member's last heartbeat reached the leader; `None` before the first.
     #[n(4)]
     pub silent_ms: Option<i64>,
     /// The release that the member runs, and the levels that it supports.

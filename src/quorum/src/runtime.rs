@@ -1,9 +1,9 @@
-//! Tokio as openraft's runtime, with a lower bound on time-outs.
+//! Tokio as openraft's runtime, with a lower bound on timeouts.
 //!
-//! openraft 0.9 has no setting for the time-outs of its RPCs. An append and a leadership check get
-//! one heartbeat interval, and a vote gets the shortest election time-out. A response that needs a
-//! flush and a round trip misses both on cloud disks and networks, and a longer election time-out
-//! would delay every failover. openraft applies each of these time-outs through
+//! openraft 0.9 has no setting for the timeouts of its RPCs. An append and a leadership check get
+//! one heartbeat interval, and a vote gets the shortest election timeout. A response that needs a
+//! flush and a round trip misses both on cloud disks and networks, and a longer election timeout
+//! would delay every failover. openraft applies each of these timeouts through
 //! [`AsyncRuntime::timeout`], and its election and heartbeat timers do not use that function.
 
 use std::time::Duration;

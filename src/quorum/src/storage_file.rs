@@ -1,7 +1,7 @@
 //! Frames of length, CRC-32C and payload, and files replaced atomically.
 //!
-//! Every file of the quorum is a sequence of frames, so a torn or damaged tail is recognised as one. The payloads are CBOR, and the
-//! first one of a file begins with [`MAGIC`].
+//! Every file of the quorum is a sequence of frames, so a torn or corrupt tail is recognised as
+//! one. The payloads are CBOR, and the first one of a file begins with [`MAGIC`].
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -52,8 +52,9 @@ pub(crate) fn frame(payload: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The whole frames at the front of `bytes`: payload and where each ends. Stops at the first that does not check. No frame is
-/// empty: bytes that the file system never wrote are zeros, which would be one.
+/// The whole frames at the front of `bytes`, each with its payload and its end position. Stops at
+/// the first invalid frame. No frame is empty, because the zeros that a file system leaves in
+/// unwritten bytes would look like one.
 pub(crate) fn frames(bytes: &[u8]) -> impl Iterator<Item = (&[u8], usize)> {
     let mut position = 0;
     std::iter::from_fn(move || {
@@ -69,11 +70,12 @@ pub(crate) fn frames(bytes: &[u8]) -> impl Iterator<Item = (&[u8], usize)> {
     })
 }
 
-/// Whether the bytes behind the last whole frame, at `end`, are a write that a crash interrupted. Otherwise a frame
-/// that was once whole is damaged.
+/// Whether the bytes behind the last whole frame, at `end`, are a write that a crash interrupted.
+/// Otherwise a frame that was once whole is corrupt.
 ///
-/// A crash leaves an incomplete frame or, where the disk wrote the pages of several frames in another order, sectors of
-/// zeros in front of whole frames. A damaged frame has whole frames behind it and no such sector.
+/// A crash leaves an incomplete frame or, where the disk wrote the pages of several frames in
+/// another order, sectors of zeros in front of whole frames. A corrupt frame has whole frames
+/// behind it and no such sector.
 pub(crate) fn is_torn(bytes: &[u8], end: usize, is_whole: impl Fn(&[u8]) -> bool) -> bool {
     let rest = bytes.get(end..).unwrap_or_default();
     let starts_whole_frame = |at: &usize| {
@@ -83,7 +85,8 @@ pub(crate) fn is_torn(bytes: &[u8], end: usize, is_whole: impl Fn(&[u8]) -> bool
     let Some(whole) = (1..rest.len()).find(starts_whole_frame) else {
         return true;
     };
-    // The write may have begun inside a sector. No frame has the length 0, so four bytes of zeros are no frame.
+    // The write may have begun inside a sector. No frame has the length 0, so four bytes of zeros
+    // are no frame.
     let first = bytes.get(end..end.next_multiple_of(SECTOR));
     if first.is_some_and(|first| first.len() >= size_of::<u32>() && first.iter().all(|b| *b == 0)) {
         return true;
@@ -109,7 +112,7 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// A file's bytes; absent is empty.
+/// The bytes of a file. A missing file is empty.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     match fs::read(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -158,7 +161,7 @@ mod tests {
             corrupt[at] ^= 0x10;
             assert!(!torn(&corrupt), "byte {at}");
         }
-        // The last frame may be torn or damaged: no bytes behind it show which.
+        // The last frame may be torn or corrupt: no bytes behind it show which.
         let mut corrupt = whole.clone();
         corrupt[2 * one.len() + 100] ^= 0x10;
         assert!(torn(&corrupt));

@@ -1,8 +1,8 @@
 //! Adapts openraft's fixed timers to slow disks and networks.
 //!
-//! One task enables and disables elections as the [`ElectionGate`] says. The same task sends the
+//! One task enables and disables elections as the [`ElectionGate`] decides. The same task sends the
 //! leader's heartbeats while openraft waits for a flush, because openraft sends none then. The
-//! handlers of Raft's RPCs are here too, because they feed the gate.
+//! handlers of Raft's RPCs are in this module too, because they feed the gate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,8 +10,9 @@ use uuid::Uuid;
 
 use crate::runtime::RaftRuntime;
 
-/// Names a member by its metadata directory, not by `node.id`: a node whose disk was replaced is another member, which
-/// has forgotten the old member's promises and must not vote in its name.
+/// Identifies a member by its metadata directory, not by `node.id`. A node whose disk was replaced
+/// is another member. Such a node has lost the old member's votes and entries, and must not vote in
+/// its name.
 pub(crate) type NodeId = u64;
 
 /// A member as the others see it.
@@ -48,12 +49,13 @@ impl Member {
 /// One entry's payload: encoded metadata records, all applied or none.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Proposal {
-    /// Index of the last change that the decision knew. If another change came in between (an entry of an older leader,
-    /// or one that timed out and was committed all the same), this entry changes nothing.
+    /// Index of the last change that the decision knew. If another change came in between (an entry
+    /// of an older leader, or one that timed out and was committed all the same), this entry
+    /// changes nothing.
     #[n(0)]
     pub based_on: u64,
-    /// The term of the leader that decided. The decision is void in the log of any other term: the leader may have lost its
-    /// office and won it again between the decision and the write.
+    /// The term of the leader that decided. The decision is void in the log of any other term: the
+    /// leader may have lost the leadership and won it again between the decision and the write.
     #[n(1)]
     pub term: u64,
     #[cbor(n(2), with = "minicbor::bytes")]

@@ -1,10 +1,11 @@
 //! The members of the quorum, and which of them vote.
 //!
-//! A process that is no member asks the leader to become one. The member votes if `controller.quorum.voters` names it
-//! or an operator has added it, or if its `node.id` is a voter's, unless an operator has removed it. The operator's decision is a committed record, so
-//! every later leader works towards the same voters. A new voter catches up before it votes, and takes the place of the
-//! member that had its `node.id` before. A voter with an empty disk is a new member, so nobody relies on the promises
-//! that it has forgotten.
+//! A process that is no member asks the leader to become one. The member votes if
+//! `controller.quorum.voters` names it or an operator has added it, or if its `node.id` is a
+//! voter's, unless an operator has removed it. The operator's decision is a committed record, so
+//! every later leader works towards the same voters. A new voter catches up before it votes, and
+//! takes the place of the member that had its `node.id` before. A voter with an empty disk is a new
+//! member, so nobody relies on the votes and entries that it has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::types::{Member, NodeId};
 /// How long a joining member may take to catch up before the attempt fails and is repeated.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_RETRY: Duration = Duration::from_millis(200);
-/// Between attempts to change the voters to the wanted ones.
+/// The time between attempts to change the voters to the wanted ones.
 const REMOVAL_RETRY: Duration = Duration::from_secs(1);
 
 type WriteError = RaftError<NodeId, ClientWriteError<NodeId, Member>>;
@@ -125,8 +126,8 @@ impl Node {
         Ok(())
     }
 
-    /// Asks for membership as long as this process is no member, the recorded member differs from it, or it should vote
-    /// and does not.
+    /// Asks for membership as long as this process is no member, the recorded member differs from
+    /// it, or it should vote and does not.
     pub async fn join(self: Arc<Self>) {
         loop {
             tokio::select! {
@@ -147,7 +148,7 @@ impl Node {
                 continue;
             }
             for (id, connection) in self.peers.controllers() {
-                // Another cluster would give this node a seat, and overwrite its log.
+                // Another cluster would make this node a member, and overwrite its log.
                 if self.is_outsider(id) {
                     continue;
                 }
@@ -201,7 +202,7 @@ impl Node {
         done.map_err(timed_out)?
     }
 
-    /// The controller that is to vote, once it has come.
+    /// Waits until the controller that is to vote is a member.
     async fn wait_for_member(
         &self,
         change: VoterChange,
@@ -215,7 +216,7 @@ impl Node {
                 .nodes()
                 .any(|(_, member)| is_requested(member))
         });
-        // The whole waits no longer than the caller does.
+        // The caller's timeout limits this wait.
         let metrics_with_member = metrics_with_member
             .await
             .map_err(|_| VoterChangeError::NotLeader)?;
@@ -262,8 +263,9 @@ impl Node {
         Ok(found.clone())
     }
 
-    /// Takes their votes from members. Members that are connected stay as learners. The leader itself leaves altogether
-    /// and comes back as a learner: openraft lets a leader lead for as long as it is a member of any kind.
+    /// Removes the votes of members. Connected members stay as observers. The leader leaves the
+    /// membership and joins again as an observer, because openraft lets a leader lead for as long
+    /// as it is a member of any kind.
     async fn remove_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), MembershipError> {
         let _guard = self.membership_lock.lock().await;
         let mut metrics = self.raft.metrics();
@@ -285,14 +287,15 @@ impl Node {
                 .await?;
         }
         if leaves {
-            // The leader must change no member again until it has stepped down.
+            // The leader must change no member again until it has resigned.
             let stepped_down = metrics.wait_for(|m| m.state != ServerState::Leader).await;
             stepped_down?;
         }
         Ok(())
     }
 
-    /// On the leader: finishes removals that an earlier leader began. Removed members lose their vote.
+    /// On the leader: finishes removals that an earlier leader began. Removed members lose their
+    /// vote.
     pub async fn finish_voter_removals(self: Arc<Self>) {
         let mut images = self.image.clone();
         loop {

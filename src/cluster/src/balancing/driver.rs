@@ -24,7 +24,7 @@ use super::{Balancer, BalancingError, voters};
 /// The pause between steps while an operation runs, and while none does.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
-/// The least time between two plans on the same premises, also as a multiple of a plan's time.
+/// The least time between two plans with the same inputs, also as a multiple of a plan's time.
 const REPLAN_PAUSE: Duration = Duration::from_secs(2);
 const REPLAN_FACTOR: u32 = 5;
 const VOTER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -23,7 +23,8 @@ const BYTES: &str = "bytes";
 #[non_exhaustive]
 pub struct ClusterPools {
     pub full: Vec<FullPool>,
-    /// Brokers whose pools are unknown: they are down, do not respond, or run release 0.1.3 or older.
+    /// Brokers whose pools are unknown: they are down, do not respond, or run release 0.1.3 or
+    /// older.
     pub unreported: Vec<i32>,
 }
 
@@ -101,7 +102,8 @@ impl FullPool {
     }
 }
 
-/// One line that is safe for a terminal. The client's name comes last, so that no name can imitate another part.
+/// One line that is safe for a terminal. The client's name comes last, so that no name can imitate
+/// another part.
 impl Display for FullPool {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = format!("broker {}, pool {}", self.broker, self.pool);

@@ -6,7 +6,7 @@
 //! | `driver` | the first active broker's task, which starts moves and finishes the operations |
 //! | `schedule` | decides which moves of a plan start or end now |
 //! | `requests` | an operator starts, cancels or previews an operation |
-//! | `progress` | how far the operations have come, and what they wait for |
+//! | `progress` | the progress of the operations, and what they wait for |
 //! | `report` | the sizes and the upload lag that each broker reports |
 //! | `status`, `tier_status` | the whole cluster's status |
 //! | `full_pools` | the pools that are full, and their largest users |

@@ -1,4 +1,4 @@
-//! How far the decommissions and the balance have come. Any broker can tell from its image.
+//! The progress of the decommissions and the balance, which any broker derives from its image.
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
@@ -12,7 +12,8 @@ use super::{Balancer, voters};
 /// The response of `/cluster/operations`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operations {
-    /// The position of the responding broker in the metadata log. A lower one is older news.
+    /// The position of the responding broker in the metadata log. A response with a lower one is
+    /// older.
     pub metadata_index: u64,
     pub balancing: bool,
     /// The reassignments in flight, of a balance or a decommission.

@@ -45,7 +45,8 @@ pub struct BrokerReport {
     /// The local bytes of each replica.
     #[n(0)]
     pub replicas: Vec<(TopicIdPartition, u64)>,
-    /// Of the usable log directory with the most, because directories may share a file system.
+    /// The free space of the usable log directory with the most, because directories may share a
+    /// file system.
     #[n(1)]
     pub free_bytes: u64,
     /// Sealed bytes that wait for their upload, in the partitions that the broker leads.

@@ -85,7 +85,8 @@ impl Balancer {
         self.commit(command).await.map(drop)
     }
 
-    /// The moves that a decommission would begin with now, or the error with which it would not start.
+    /// The moves that a decommission would begin with now, or the error with which it would not
+    /// start.
     pub async fn preview_decommission(
         &self,
         broker: BrokerId,
@@ -107,7 +108,8 @@ impl Balancer {
         broker: BrokerId,
     ) -> Result<Arc<ClusterImage>, BalancingError> {
         self.check_level()?;
-        // A leader that has just lost its majority would append the command, and commit it much later.
+        // A leader that has just lost its majority would append the command, and commit it much
+        // later.
         let image = self.confirmed_image().await?;
         let quorum = self.describe_quorum().await?;
         let is_new = !image.balancing().decommissions.contains_key(&broker);

@@ -11,7 +11,7 @@ use strandline_types::{BrokerId, TopicIdPartition};
 const COPIES_PER_BROKER: usize = 32;
 /// Keeps the entries of the metadata log small.
 const MOVES_PER_COMMAND: usize = 500;
-/// A move waits so long for an added replica that is down, which covers a restart.
+/// How long a move waits for an added replica that is down. The time covers a restart.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The facts that a plan depends on. A change of them needs a new plan.

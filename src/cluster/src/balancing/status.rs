@@ -49,7 +49,7 @@ pub struct ClusterStatus {
     /// Sealed bytes that wait for their upload, and the age of the oldest.
     pub copy_lag_bytes: u64,
     pub copy_lag_ms: i64,
-    /// Of the newest complete restore point; `None` if there is none.
+    /// The age of the newest complete restore point; `None` if there is none.
     pub restore_point_age_ms: Option<i64>,
     pub operations: Operations,
 }

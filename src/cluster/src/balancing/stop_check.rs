@@ -1,7 +1,7 @@
 //! Whether a node can stop now: the quorum keeps its majority, and every partition keeps as many
 //! in-sync replicas as it needs and its other replicas could give it.
 //!
-//! The check reserves nothing. Two callers that ask at once may both get a yes.
+//! The check reserves nothing. Two concurrent checks may both pass.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -70,8 +70,8 @@ impl Balancer {
         }
     }
 
-    /// Every member that is reachable in the result has spoken since the call. So a node that died
-    /// a moment ago does not count, although the ISR still has it.
+    /// Every member that is reachable in the result has sent a heartbeat since the call. So a node
+    /// that crashed a moment ago does not count, although the ISR still has it.
     async fn describe_after_heartbeats(&self) -> Result<QuorumDescription, BalancingError> {
         let began = Instant::now();
         loop {

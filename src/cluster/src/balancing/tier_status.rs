@@ -15,7 +15,8 @@ use super::report::ReportRequest;
 #[non_exhaustive]
 pub struct ClusterTierStatus {
     pub partitions: Vec<PartitionTierStatus>,
-    /// By topic, the partitions that no leader has reported. `partitions` may have a follower's view of them.
+    /// By topic, the partitions that no leader has reported. `partitions` may have a follower's
+    /// view of them.
     pub unreported: BTreeMap<String, Vec<i32>>,
     pub warnings: Vec<String>,
     /// The log directories that evict segments.

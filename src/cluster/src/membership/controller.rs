@@ -1,8 +1,9 @@
-//! The duties of the active controller: brokers that are gone are fenced, brokers that are well are unfenced, leaders
-//! go back to where they are preferred.
+//! The duties of the active controller: it fences brokers that are down, unfences healthy ones,
+//! elects preferred leaders and removes expired delegation tokens.
 //!
-//! A broker whose process dies is missed when its link ends, within a blink; silence is for processes and networks that
-//! hang. `failure_detector.rs` decides, `pause_detector.rs` tells how well this process can judge.
+//! A broker whose process exits is detected at once, because its connection closes. Heartbeat
+//! timeouts detect processes and networks that hang. `failure_detector.rs` decides, and
+//! `pause_detector.rs` reports whether this process has missed heartbeats itself.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,10 +22,10 @@ use super::failure_detector::{
 use super::hung_brokers::resign_hung_brokers;
 use super::pause_detector::PauseDetector;
 
-/// How often deadlines are looked at where nothing happens.
+/// The time between two checks of the timeouts, unless an event comes earlier.
 const TICK: Duration = Duration::from_millis(20);
 
-/// A broker was heard of within this time: this controller's own links work.
+/// A heartbeat within this time shows that this controller's own connections work.
 const RECENT_HEARTBEAT: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(4);
 
 fn timeouts(config: &BrokerConfig) -> Timeouts {
@@ -36,7 +37,8 @@ fn timeouts(config: &BrokerConfig) -> Timeouts {
     }
 }
 
-/// The signs of a registered process. Suspicions count while their reporters live themselves.
+/// The liveness of a registered process. Another broker's suspicion counts only while that broker
+/// is live.
 fn liveness(
     broker: &BrokerImage,
     presences: &Presences,
@@ -54,7 +56,8 @@ fn liveness(
     })
 }
 
-/// Runs while the process does; acts while it leads the quorum. Each decision is bound to the term in which it was made.
+/// Runs until `stop`, and acts while this process leads the quorum. Each decision is bound to the
+/// term in which it was made.
 pub async fn run(quorum: Arc<Quorum>, config: BrokerConfig, stop: CancellationToken) {
     let pause_detector = PauseDetector::new();
     tokio::select! {
@@ -141,11 +144,11 @@ async fn update_fencing(
             tracing::info!(broker = %id, silent_ms, "fencing a broker");
         }
         let decided = quorum.submit_as_controller(term, command).await;
-        // The decision took its time, in which others may have spoken.
+        // More heartbeats may have arrived during the commit.
         presences = quorum.presences();
         match decided {
             Ok(_) => {}
-            // The broker has registered again in between: the next tick looks at the new incarnation.
+            // The broker has registered again meanwhile. The next check sees the new incarnation.
             Err(SubmitError::Refused(error)) => {
                 tracing::debug!(broker = %id, %error, "the controller refused to fence or unfence a broker");
             }
@@ -184,7 +187,7 @@ async fn balance_leaders(quorum: &Quorum, term: u64, config: &BrokerConfig, last
     }
 }
 
-/// Removes delegation tokens that have ended. Nobody can log in with them any more.
+/// Removes expired delegation tokens, which already fail authentication.
 async fn remove_expired_tokens(
     quorum: &Quorum,
     term: u64,

@@ -1,10 +1,10 @@
-//! Kafka's codes for commands that the controller has refused or that were not committed.
+//! Kafka's error codes for commands that the controller has rejected or has not committed.
 
 use strandline_metadata::controller::Refusal;
 use strandline_quorum::SubmitError;
 use strandline_wire::ErrorCode;
 
-/// Kafka's code for a controller's refusal.
+/// Kafka's error code for a command that the controller has rejected.
 pub fn controller_error_code(error: &Refusal) -> ErrorCode {
     match error {
         Refusal::InvalidTopic(_) => ErrorCode::InvalidTopicException,
@@ -37,7 +37,7 @@ pub fn controller_error_code(error: &Refusal) -> ErrorCode {
     }
 }
 
-/// Code and text for a command that was not committed.
+/// The error code and message for a command that was not committed.
 pub fn submit_error(error: &SubmitError) -> (ErrorCode, String) {
     match error {
         SubmitError::Refused(cause) => (controller_error_code(cause), cause.to_string()),

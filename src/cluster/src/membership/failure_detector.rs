@@ -1,16 +1,19 @@
-//! The active controller's decision about one broker: fence it, unfence it, or leave it.
+//! Decides whether the active controller fences or unfences a broker. Pure.
 //!
-//! A link that ends is a death. Silence is a suspicion: a process may be paused, cut off, or only slow. A broker that is
-//! silent for the whole time-out is fenced; so is one that is silent for five eighths of it (longer than a pause of one
-//! second) if a follower waits in vain for an answer to its fetch, too. A controller that was itself late, or that hears of nobody else, suspects nobody.
+//! A broker whose connection closes is down. A broker without heartbeats may be paused, partitioned
+//! or only slow, and is fenced after the silence timeout. If a follower's fetch from that broker is
+//! also overdue, five eighths of the timeout suffice, which is still longer than a pause of one
+//! second. The controller counts that silence only from its own last delay, and only while it gets
+//! another broker's heartbeats. The session timeout applies in any case.
 //!
-//! Fencing too early costs a change of leaders and never a record: the leader epoch protects.
+//! Fencing too early costs a change of leaders but never a record, because the leader epoch fences
+//! the old leader.
 
 use std::time::Duration;
 
-/// A link may end and come back this fast without the process having died.
+/// A live process may reconnect within this time.
 pub(super) const RECONNECT_GRACE: Duration = Duration::from_millis(50);
-/// Links that ended while this process was paused have this long to come back after it.
+/// After a pause of this process, brokers have this long to reconnect.
 pub(super) const RECONNECT_GRACE_AFTER_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,17 +23,17 @@ pub(super) enum FencingDecision {
     Keep,
 }
 
-/// The signs of a registered process, as this controller has them.
+/// The liveness of a registered process, as this controller sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BrokerLiveness {
     pub silence: Duration,
-    /// Time since its last link ended.
+    /// The time since the process's last connection closed.
     pub disconnected: Option<Duration>,
-    /// The process says several times a second that it lives; `false` before its first sign of life.
+    /// The process sends several heartbeats a second; `false` before its first.
     pub sends_heartbeats: bool,
-    /// A live follower waits in vain for an answer of the broker.
+    /// A live follower reports that the broker's response to its fetch is overdue.
     pub is_suspected: bool,
-    /// The process knows its registration.
+    /// The process has applied the metadata up to its registration.
     pub has_caught_up: bool,
 }
 
@@ -38,24 +41,24 @@ pub(super) struct BrokerLiveness {
 pub(super) struct Timeouts {
     /// `broker.session.timeout.ms`
     pub session: Duration,
-    /// `strandline.broker.silence.timeout.ms`; `None` where only the session counts.
+    /// `strandline.broker.silence.timeout.ms`; `None` if only the session timeout applies.
     pub silence: Option<Duration>,
 }
 
-/// How well this controller can judge.
+/// The controller's own state, which decides whether a missing heartbeat is the broker's fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DetectorState {
-    /// Time since it became the active one.
+    /// The time since this controller became active.
     pub active_for: Duration,
-    /// Time since it was paused for a second or longer.
+    /// The time since this process was paused for a second or longer.
     pub since_pause: Duration,
-    /// Time since it was late by a few hundred milliseconds.
+    /// The time since this process was delayed by a few hundred milliseconds.
     pub since_delay: Duration,
-    /// Another broker has been heard of just now.
+    /// A heartbeat of another broker has just arrived.
     pub has_other_heartbeats: bool,
 }
 
-/// Decides about a broker; `None` for `liveness`: the registered process has not connected to this controller.
+/// `liveness` is `None` if the registered process has not connected to this controller.
 pub(super) fn decide_fencing(
     is_fenced: bool,
     liveness: Option<BrokerLiveness>,
@@ -94,12 +97,12 @@ pub(super) fn decide_fencing(
     }
 }
 
-/// The time-out of silence, where it counts.
+/// The silence timeout, if it applies to the broker.
 fn silence_timeout(liveness: BrokerLiveness, timeouts: Timeouts) -> Option<Duration> {
     timeouts.silence.filter(|_| liveness.sends_heartbeats)
 }
 
-/// The silence that is believed when a follower hears nothing either.
+/// The shorter timeout for a broker that a follower suspects too.
 fn suspected_timeout(limit: Duration) -> Duration {
     limit.saturating_mul(5) / 8
 }
@@ -183,7 +186,7 @@ mod tests {
             (suspected(0), FencingDecision::Keep),
             (suspected(1200), FencingDecision::Keep),
             (suspected(1300), FencingDecision::Fence),
-            // A process that has not said yet how often it speaks has the whole session.
+            // A process without a first heartbeat has the whole session timeout.
             (without_heartbeats(suspected(5000)), FencingDecision::Keep),
             (without_heartbeats(silent(9100)), FencingDecision::Fence),
         ] {
@@ -211,7 +214,7 @@ mod tests {
             (suspected(8000), late(1200), FencingDecision::Keep),
             (suspected(8000), late(1300), FencingDecision::Fence),
             (suspected(8000), isolated, FencingDecision::Keep),
-            // The session counts at last.
+            // The session timeout still applies.
             (silent(9100), isolated, FencingDecision::Fence),
             (silent(9100), late(10), FencingDecision::Fence),
         ] {
@@ -290,7 +293,7 @@ mod tests {
                 "{liveness:?}"
             );
         }
-        // A controller that has just woken has heard nobody: its own pause makes no silent broker well.
+        // A controller's own pause does not make a silent broker healthy.
         let resumed = DetectorState {
             since_pause: Duration::ZERO,
             since_delay: Duration::ZERO,

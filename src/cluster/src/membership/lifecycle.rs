@@ -1,7 +1,8 @@
-//! A broker's way into the cluster and out of it.
+//! A broker's registration and its controlled shutdown.
 //!
-//! In: the broker registers, fenced; reads the metadata up to its registration; the controller unfences it. Out: the
-//! broker asks the controller to move its leaderships, waits until all brokers know the change, and only then stops.
+//! A broker registers as fenced, and reads the metadata up to its registration. The controller then
+//! unfences it. Before a stop, the broker asks the controller to move its leaderships, and waits
+//! until all brokers know the change.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ use uuid::Uuid;
 const RETRY: Duration = Duration::from_millis(200);
 /// How often a waiting broker logs that it waits.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// How long another process may seem to live that has this broker's `node.id`, before this one gives up.
+/// How long a registration is retried while another process with this `node.id` seems to be live.
 const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a stopping broker waits for the others to learn of its shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,14 +34,14 @@ pub enum LifecycleError {
     Cluster { found: String, wanted: String },
     #[error("the broker could not register: {0}")]
     Register(String),
-    /// Another process that lives has the `node.id`.
+    /// Another live process has the `node.id`.
     #[error("{0}")]
     Duplicate(String),
     #[error(transparent)]
     LogDir(#[from] LogDirError),
 }
 
-/// The metadata about this process.
+/// The state of this process's registration in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RegistrationState {
     Unfenced,
@@ -64,7 +65,7 @@ fn registration_state(
                 RegistrationState::Unfenced
             }
         }
-        // This process has registered later than the image that it looks at.
+        // The image is older than this process's registration.
         Some(broker) if broker.epoch < epoch => RegistrationState::Fenced,
         _ => RegistrationState::Missing,
     }
@@ -75,7 +76,8 @@ fn epoch_in(image: &ClusterImage, id: BrokerId) -> BrokerEpoch {
     broker.map_or(BrokerEpoch(-1), |broker| broker.epoch)
 }
 
-/// Registers; waits for a controller as long as it takes. Takes the cluster's id where none is `known`.
+/// Registers, and waits for a controller without a deadline. Adopts the cluster's id unless one is
+/// `known`.
 async fn submit_registration(
     quorum: &Quorum,
     registration: &mut Registration,
@@ -100,7 +102,7 @@ async fn submit_registration(
                 registration.cluster_id = found;
             }
             Err(SubmitError::Refused(Refusal::DuplicateBroker(reason))) => {
-                // The predecessor may have died without a sign.
+                // The predecessor may have crashed without closing its connections.
                 if duplicate_since.get_or_insert_with(Instant::now).elapsed() > DUPLICATE_TIMEOUT {
                     return Err(LifecycleError::Duplicate(reason));
                 }
@@ -130,7 +132,7 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Registers; waits for a controller as long as it takes.
+    /// Registers, and waits for a controller without a deadline.
     pub async fn register(
         node: Arc<Node>,
         incarnation: Uuid,
@@ -174,8 +176,9 @@ impl Lifecycle {
         })
     }
 
-    /// Follows this broker's registration until `stop`: registers again when the registration is gone or belongs to another
-    /// process that does not live. If another process lives that has the `node.id`, this broker is lost.
+    /// Watches this broker's registration until `stop`. Registers again if the registration is
+    /// missing or belongs to a process that is down. If another live process has the `node.id`,
+    /// [`Self::lost`] returns.
     pub async fn keep_registered(
         self: Arc<Self>,
         partitions: Arc<PartitionManager>,
@@ -279,8 +282,8 @@ impl Lifecycle {
         }
     }
 
-    /// Hands over the leaderships that others can take. Returns when all live brokers have the change, or when no
-    /// controller answers.
+    /// Moves the leaderships that other brokers can take. Returns when all live brokers have the
+    /// change, or when no controller responds.
     #[doc(hidden)]
     pub async fn controlled_shutdown(&self) {
         let image = self.node.quorum.image();

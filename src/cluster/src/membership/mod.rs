@@ -1,5 +1,6 @@
-//! This broker as a member of its cluster: it registers, hands over at a stop, reserves producer
-//! ids and creates internal topics. The active controller also fences brokers and balances leaders.
+//! This broker as a member of its cluster: it registers, shuts down in a controlled way, reserves
+//! producer ids and creates internal topics. The active controller also fences brokers and balances
+//! leaders.
 
 pub mod controller;
 pub mod cordon;

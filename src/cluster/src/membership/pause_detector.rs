@@ -1,14 +1,15 @@
-//! When this process was late or paused last, as far as its looks at the clock tell.
+//! Detects pauses and scheduling delays of this process, from the gaps between its checks of the
+//! clock.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A controller that looks at nothing for so long was paused, or its machine was.
+/// A gap of this length means that the process or its machine was paused.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A look that is late by so much comes from a machine that is busy: signs of life may be waiting unread.
+/// A gap of this length means that the machine is busy, so heartbeats may be waiting unread.
 const DELAY: Duration = Duration::from_millis(300);
-/// How often the process looks at the clock.
+/// The time between two checks of the clock.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +31,7 @@ impl ClockChecks {
     }
 }
 
-/// How long this process has not been paused, and not been late. Looks at the clock also while a decision is committed.
+/// Runs beside the controller's duties, so that a slow commit does not count as a pause.
 pub(super) struct PauseDetector(Mutex<ClockChecks>);
 
 impl PauseDetector {
@@ -43,7 +44,7 @@ impl PauseDetector {
         }))
     }
 
-    /// Time since the last pause, and since the last look that was late.
+    /// The time since the last pause, and the time since the last delay.
     pub fn times(&self) -> (Duration, Duration) {
         let mut checks = self.0.lock();
         let now = Instant::now();

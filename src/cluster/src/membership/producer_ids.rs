@@ -1,5 +1,5 @@
-//! Producer ids from blocks that the quorum reserves. One request reserves a block at a time; the others wait for the
-//! outcome, and no longer than it takes.
+//! Assigns producer ids from blocks that the quorum reserves. One request at a time reserves a
+//! block. The others share its outcome, so none waits for more than one failed reservation.
 
 use std::future::Future;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub enum ProducerIdError {
     Cancelled,
 }
 
-/// Hands out producer ids; none is ever handed out twice in a cluster.
+/// Assigns producer ids. No id is assigned twice in a cluster.
 pub struct ProducerIds {
     block: Mutex<Block>,
     /// The outcome of the last reservation.
@@ -34,7 +34,7 @@ struct Block {
     is_being_reserved: bool,
 }
 
-/// The part of a request that finds no id in the block.
+/// The next step of a request that finds no id in the block.
 enum NextStep {
     Reserve,
     Wait(watch::Receiver<Result<(), ProducerIdError>>),
@@ -49,7 +49,7 @@ impl Default for ProducerIds {
     }
 }
 
-/// Ends a reservation, also where its request has gone away.
+/// Ends a reservation, also if its request was cancelled.
 struct Reservation<'a> {
     ids: &'a ProducerIds,
     outcome: Result<i64, ProducerIdError>,
@@ -82,7 +82,7 @@ impl ProducerIds {
         .await
     }
 
-    /// `reserve` gives the first id of a new block.
+    /// `reserve` returns the first id of a new block.
     async fn next_by<F>(&self, reserve: impl Fn() -> F) -> Result<i64, ProducerIdError>
     where
         F: Future<Output = Result<i64, ProducerIdError>>,

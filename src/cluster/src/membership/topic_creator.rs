@@ -1,4 +1,4 @@
-//! Topics that a broker creates by itself: those that coordinators keep their state in, and those whose metadata a client asked for.
+//! Creates the coordinators' internal topics, and the topics whose metadata a client has requested.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,19 +45,19 @@ impl TopicCreator {
         self.create(name, -1, -1, configs.into()).await
     }
 
-    /// Makes sure that groups have a home.
+    /// Creates `__consumer_offsets` if it is missing.
     pub async fn ensure_offsets_topic(&self) -> Result<(), ErrorCode> {
         self.ensure(InternalTopic::OFFSETS, &[("compression.type", "producer")])
             .await
     }
 
-    /// Makes sure that transactional ids have a home.
+    /// Creates `__transaction_state` if it is missing.
     pub async fn ensure_transactions_topic(&self) -> Result<(), ErrorCode> {
         let configs = [("compression.type", "uncompressed"), ONLY_CLEAN_ELECTIONS];
         self.ensure(InternalTopic::TRANSACTIONS, &configs).await
     }
 
-    /// Makes sure that share partitions have a home, if the cluster has share groups.
+    /// Creates `__share_group_state` if it is missing and the cluster has share groups.
     pub async fn ensure_share_state_topic(&self) -> Result<(), ErrorCode> {
         if self.node.quorum.image().feature_level(SHARE_VERSION) < 1 {
             return Err(ErrorCode::UnknownTopicOrPartition);
@@ -66,8 +66,8 @@ impl TopicCreator {
         self.ensure(InternalTopic::SHARE_GROUPS, &configs).await
     }
 
-    /// Creates an internal topic that is not there. A cluster smaller than the factor gets as many
-    /// replicas as it has brokers, and the balancer adds the others later.
+    /// Creates an internal topic if it is missing. A cluster smaller than the replication factor
+    /// gets as many replicas as it has brokers, and the balancer adds the others later.
     async fn ensure(
         &self,
         topic: InternalTopic,

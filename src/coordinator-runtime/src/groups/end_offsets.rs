@@ -18,8 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 type PartitionsByTopic = BTreeMap<Arc<str>, Vec<PartitionId>>;
 
-/// High watermarks: at once for partitions led here, for the rest from their leaders. Leaves out
-/// those that cannot be learnt in time.
+/// The high watermarks of partitions. Other brokers are asked for the partitions that they lead.
+/// Leaves out the partitions whose leaders do not respond in time.
 pub async fn end_offsets(
     node: &Node,
     partitions: &PartitionManager,
@@ -29,7 +29,7 @@ pub async fn end_offsets(
     offsets_at(LATEST, node, partitions, connections, wanted).await
 }
 
-/// Log start offsets, on the terms of [`end_offsets`].
+/// The log start offsets, with the same limits as [`end_offsets`].
 pub async fn start_offsets(
     node: &Node,
     partitions: &PartitionManager,
@@ -92,7 +92,8 @@ async fn offsets_of(
             .with_name(m::TopicName(text(&*name)))
             .with_partitions(indexes.into_iter().map(partition).collect())
     });
-    // With a replica id, `ClusterAction` suffices. A consumer's request needs `Describe` on the topic.
+    // With a replica id, `ClusterAction` suffices. A consumer's request needs `Describe` on the
+    // topic.
     let request = m::ListOffsetsRequest::default()
         .with_replica_id(m::BrokerId(node.id()))
         .with_topics(topics.collect());

@@ -137,8 +137,8 @@ impl GroupCluster {
         }
     }
 
-    /// Checks that the cluster and this broker have groups of a type. As in Kafka, the feature alone
-    /// decides about share groups.
+    /// Checks that the cluster and this broker have groups of a type. As in Kafka, the feature
+    /// alone decides about share groups.
     pub fn check_enabled(&self, kind: GroupType) -> Result<(), GroupError> {
         let feature = match kind {
             GroupType::Consumer => GROUP_VERSION,

@@ -1,4 +1,4 @@
-//! Tells the operator that the memory of groups or of transactional ids is full.
+//! Warns that the memory of groups or of transactional ids is full.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn named(groups: &Arc<GroupMemory>) -> [(&'static str, &Arc<GroupMemory>); 2] {
     ]
 }
 
-/// Tells once a minute of requests that found no room.
+/// Logs once a minute how many requests were rejected for lack of memory.
 pub struct GroupMemoryWarning {
     pools: [WatchedPool; 2],
 }

@@ -57,7 +57,7 @@ impl Groups {
         self.cluster.load_full()
     }
 
-    /// Starts and ends coordinators for the partitions that the metadata gives this broker to lead. Does not wait.
+    /// Starts and stops coordinators, so that the `led` partitions have one each. Does not wait.
     pub fn follow_partitions(
         &self,
         led: &[Arc<Partition>],
@@ -90,13 +90,15 @@ impl Groups {
         }
     }
 
-    /// Runs a command on the coordinator of `partition` and waits for its response, however long the group takes.
+    /// Runs a command on the coordinator of `partition` and waits for its response, however long
+    /// the group takes.
     pub async fn command(
         &self,
         partition: i32,
         command: impl FnOnce(&mut GroupCoordinator, Token, Now) -> Outcome + Send + 'static,
     ) -> Result<Response, ErrorCode> {
-        // The coordinator reads the metadata in its turn, so that it never goes back to an older image.
+        // The command reads the metadata when it runs, so that the coordinator never goes back to
+        // an older image.
         let cluster = self.cluster.clone();
         let command = move |groups: &mut GroupCoordinator, token, now| {
             groups.follow_cluster(cluster.load_full());

@@ -1,4 +1,4 @@
-//! Which coordinators of one kind run here, and the way to them.
+//! The coordinators of one kind that run on this broker, and the requests to them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -20,16 +20,17 @@ use super::event_loop::{Inputs, Message, Query};
 use super::machine::{Machine, Token, Turn};
 use super::task::CoordinatorTask;
 
-/// Requests that wait for one coordinator. The bytes of the requests count in `memory::RequestMemory`.
+/// Requests that wait for one coordinator. The bytes of the requests count in
+/// `memory::RequestMemory`.
 const MAILBOX_CAPACITY: usize = 1024;
-/// How long a request waits for a place in a full mailbox; then its client asks again.
+/// How long a request waits for a slot in a full mailbox. The client then retries.
 const FULL_MAILBOX_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Resolves to whether this broker still leads a partition in a leader epoch.
 type Confirm = Box<dyn Fn(Arc<Partition>, LeaderEpoch) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// A running coordinator. A new leader epoch gets a new coordinator, which reads the records that others wrote in
-/// between.
+/// A running coordinator. A new leader epoch gets a new coordinator, which reads the records that
+/// others wrote in between.
 struct CoordinatorHandle<M: Machine> {
     leader_epoch: LeaderEpoch,
     /// Weak, because the coordinator's task owns the partition.
@@ -38,7 +39,7 @@ struct CoordinatorHandle<M: Machine> {
     deleted_topics: Arc<DeletedTopics>,
 }
 
-/// A place in a coordinator's mailbox, and the leadership under which that coordinator runs.
+/// A slot in a coordinator's mailbox, and the leadership under which that coordinator runs.
 struct MailboxSlot<M: Machine> {
     permit: mpsc::OwnedPermit<Message<M>>,
     partition: Weak<Partition>,
@@ -79,7 +80,8 @@ impl<M: Machine> Coordinators<M> {
         self.confirm.get_or_init(|| Box::new(confirm));
     }
 
-    /// Starts coordinators for partitions that have come and ends those whose partition or epoch is gone. Does not wait.
+    /// Starts a coordinator for each new partition in `led`, and stops those whose partition or
+    /// leader epoch is gone. Does not wait.
     pub fn follow(
         &self,
         led: &[Arc<Partition>],
@@ -120,7 +122,7 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// Waits for a place in the mailbox of the coordinator of `partition`.
+    /// Waits for a slot in the mailbox of the coordinator of `partition`.
     async fn reserve(&self, partition: i32) -> Result<MailboxSlot<M>, ErrorCode> {
         let (sender, partition, leader_epoch) = {
             let running = self.running.lock();
@@ -158,7 +160,8 @@ impl<M: Machine> Coordinators<M> {
         leads.then_some(response).ok_or(ErrorCode::NotCoordinator)
     }
 
-    /// Runs a command on the coordinator of `partition` and waits for its answer, however long the command takes.
+    /// Runs a command on the coordinator of `partition` and waits for its response, however long
+    /// the command takes.
     pub async fn command(
         &self,
         partition: i32,
@@ -169,7 +172,8 @@ impl<M: Machine> Coordinators<M> {
         self.request(partition, message, response).await
     }
 
-    /// Tells the coordinator of `partition` something. Nobody repeats news, so it waits for a place as long as a coordinator runs.
+    /// Sends an event to the coordinator of `partition`. Nobody repeats an event, so the call waits
+    /// for a slot for as long as a coordinator runs.
     pub async fn tell(
         &self,
         partition: i32,
@@ -185,7 +189,7 @@ impl<M: Machine> Coordinators<M> {
         Ok(())
     }
 
-    /// Looks at the coordinator of `partition`.
+    /// Reads the state of the coordinator of `partition`.
     pub async fn query<T: Send + 'static>(
         &self,
         partition: i32,
@@ -199,13 +203,13 @@ impl<M: Machine> Coordinators<M> {
             .await
     }
 
-    /// Tells every coordinator of a deleted topic. Does not wait.
+    /// Reports a deleted topic to every coordinator. Does not wait.
     pub fn topic_deleted(&self, topic: &str) {
         let running = self.running.lock();
         running.values().for_each(|c| c.deleted_topics.add(topic));
     }
 
-    /// Partitions whose coordinators run here.
+    /// The partitions whose coordinators run on this broker.
     pub fn partitions(&self) -> Vec<i32> {
         let running = self.running.lock();
         running.keys().copied().collect()

@@ -1,12 +1,13 @@
-//! Deleted topics that a coordinator has not heard of yet. The task that follows the metadata leaves them
-//! here and never waits for a coordinator, which may itself wait for the next change of the metadata.
+//! The deleted topics that a coordinator has yet to handle. The metadata publisher adds them
+//! without waiting, because the coordinator may itself wait for the next change of the metadata.
 
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Names of deleted topics: at most one for each topic that was deleted while the coordinator was busy.
+/// Names of deleted topics: at most one for each topic that was deleted while the coordinator was
+/// busy.
 #[derive(Default)]
 pub(super) struct DeletedTopics {
     topics: Mutex<BTreeSet<String>>,
@@ -20,7 +21,7 @@ impl DeletedTopics {
         self.added.notify_one();
     }
 
-    /// Returns when notices have been left since this returned last.
+    /// Returns when a topic has been added since the last return.
     pub async fn added(&self) {
         self.added.notified().await;
     }

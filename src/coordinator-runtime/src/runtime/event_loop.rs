@@ -1,4 +1,5 @@
-//! A coordinator that answers requests: one loop over its mailbox, its appends, its deadlines and its notices.
+//! The event loop of a loaded coordinator, over its mailbox, its appends, its deadlines and the
+//! deleted topics.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -17,12 +18,12 @@ use super::deleted_topics::DeletedTopics;
 use super::machine::{Machine, Token, Turn};
 use super::pipeline::{Append, CompletedAppends, Pipeline};
 
-/// Requests that share a turn of the loop.
+/// The messages that one iteration of the loop handles.
 const MAX_MESSAGES_PER_TURN: usize = 128;
 pub(super) type Command<M> = Box<dyn FnOnce(&mut M, Token, Now) -> Turn<M> + Send>;
-/// Looks at the machine, or learns why there is none.
+/// Reads the state machine, or gets the reason why there is none.
 pub(super) type Query<M> = Box<dyn FnOnce(Result<&M, ErrorCode>) + Send>;
-/// A change that nobody waits for.
+/// A change without a response.
 pub(super) type Event<M> = Box<dyn FnOnce(&mut M, Now) -> Turn<M> + Send>;
 
 pub(super) enum Message<M: Machine> {
@@ -38,7 +39,7 @@ impl<M: Machine> Message<M> {
                 let _ = reply.send(Err(error));
             }
             Self::Query(query) => query(Err(error)),
-            // The next machine learns from the log.
+            // The next coordinator loads its state from the log.
             Self::Event(_) => {}
         }
     }
@@ -52,7 +53,7 @@ pub(super) struct Inputs<M: Machine> {
     pub stop: CancellationToken,
 }
 
-/// Why a phase of the loop ended.
+/// Why the event loop has returned.
 pub(super) enum Exit {
     /// The broker stops, or has another coordinator for the partition.
     Stopped,
@@ -60,7 +61,7 @@ pub(super) enum Exit {
     NotLeader,
 }
 
-/// A coordinator that answers.
+/// A loaded coordinator.
 pub(super) struct EventLoop<M: Machine> {
     machine: M,
     waiting: HashMap<Token, oneshot::Sender<Result<M::Reply, ErrorCode>>>,
@@ -78,14 +79,15 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Serves as long as `leads` says so. Requests without an answer are dropped, so their clients ask again.
+    /// Serves requests while `leads` holds. Requests without a response are dropped, so their
+    /// clients retry.
     pub async fn run(mut self, inputs: &mut Inputs<M>, leads: impl Fn() -> bool) -> Exit {
         let begun = self.machine.finish_load(now());
         self.finish_turn(begun);
         let mut upkeep = tokio::time::interval(inputs.upkeep_interval);
         upkeep.tick().await;
         let mut closing: Option<Instant> = None;
-        // These outlive a turn, because registering them costs more than a heartbeat.
+        // These futures outlive an iteration, because registering them costs more than a heartbeat.
         let mut stopped = pin!(inputs.stop.cancelled());
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let mut armed_for = None;
@@ -102,7 +104,8 @@ impl<M: Machine> EventLoop<M> {
             armed_for = deadline;
             let takes_requests = closing.is_none() && !self.pipeline.is_full();
             let turn = tokio::select! {
-                // Commits that wait for followers must not delay the end; their clients ask the next coordinator.
+                // Commits that wait for followers must not delay the stop. Their clients retry at
+                // the next coordinator.
                 () = sleep_until(closing) => return Exit::Stopped,
                 () = &mut stopped, if closing.is_none() => {
                     closing = Some(Instant::now() + stop::COMMITS);
@@ -130,8 +133,9 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Handles a message and the messages that are queued behind it. A client that sends a request after its commit was
-    /// answered sees its commit; messages that are handled together here were not answered before.
+    /// Handles a message and the messages that are queued behind it. A client that sends a request
+    /// after the response to its commit sees that commit, because no message of this iteration has
+    /// had a response yet.
     fn handle_messages(
         &mut self,
         first: Message<M>,
@@ -278,7 +282,8 @@ pub(super) mod tests {
         response
     }
 
-    /// One append that hangs stopped every request of all groups of the coordinator, and the follower of the metadata with it.
+    /// An append that hangs must stop neither the coordinator's other requests nor the metadata
+    /// publisher.
     #[tokio::test(start_paused = true)]
     async fn requests_and_deleted_topics_are_handled_while_appends_are_in_flight() {
         let (sender, mailbox) = mpsc::channel(8);
@@ -314,7 +319,7 @@ pub(super) mod tests {
             log_start_offset: 0,
         };
         let gone = || Err(strandline_replica::partition::PartitionError::Gone);
-        // The second one is settled in the log first, and takes effect in order.
+        // The second one completes in the log first, and takes effect in order.
         let _ = two.1.send(reply(gone()));
         let early = tokio::time::timeout(Duration::from_secs(5), &mut second).await;
         assert!(early.is_err());

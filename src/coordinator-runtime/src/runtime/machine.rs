@@ -1,4 +1,4 @@
-//! The decisions of a kind of coordinator, without I/O.
+//! The interface of a coordinator's state machine, which decides and does no I/O.
 
 use strandline_coordinator::BatchKind;
 use strandline_coordinator::RecordDecodeError;
@@ -8,10 +8,11 @@ use strandline_wire::ErrorCode;
 use strandline_wire::batch::{Record, RecordToWrite, TransactionResult};
 use thiserror::Error;
 
-/// Names a request that waits for its answer.
+/// Identifies a request that waits for its response.
 pub type Token = u64;
 
-/// Answers that may be sent now, and records that must be committed first.
+/// The result of one step: responses that may be sent now, and records that must be committed
+/// first.
 pub struct Turn<M: Machine> {
     pub replies: Vec<(Token, M::Reply)>,
     pub appends: Vec<M::Append>,
@@ -33,33 +34,33 @@ impl<M: Machine> Turn<M> {
     }
 }
 
-/// The state of one partition of a coordinator's topic. A change that a restart must remember is a record first;
+/// The state of one partition of a coordinator's topic. A durable change is first a record, and
 /// [`Machine::committed`] replays the record as [`Machine::load`] does.
 pub trait Machine: Sized + Send + 'static {
     type Reply: Send + 'static;
     /// Records, and what follows when they are committed.
     type Append: Send + 'static;
 
-    /// Replays one record, which the transaction of `producer` wrote if there is one; an error names a record that is not
-    /// understood, and is skipped.
+    /// Replays one record. `producer` is set if a transaction wrote the record. After an error, the
+    /// record is skipped.
     fn load(&mut self, record: &Record, producer: Option<i64>, now: Now) -> Result<(), LoadError>;
     /// Replays the end of a producer's transaction.
     fn load_end(&mut self, _producer_id: i64, _result: TransactionResult, _now: Now) {}
-    /// The whole log has been replayed.
+    /// Called when the whole log has been replayed.
     fn finish_load(&mut self, now: Now) -> Turn<Self>;
     /// The records of an append. Their timestamps are set when they are written.
     fn records(append: &Self::Append) -> Vec<RecordToWrite>;
-    /// The kind of batch that the records belong to; those of one kind may share a batch.
+    /// The kind of batch for the records. Appends of one kind may share a batch.
     fn kind(_append: &Self::Append) -> BatchKind {
         BatchKind::Plain
     }
     fn committed(&mut self, append: Self::Append, now: Now) -> Turn<Self>;
-    /// The log has refused the records.
+    /// Called when the log has rejected the records.
     fn failed(&mut self, append: Self::Append, error: ErrorCode, now: Now) -> Turn<Self>;
     /// When [`Machine::tick`] has something to do next.
     fn next_deadline(&self) -> Option<MonotonicMs>;
     fn tick(&mut self, now: Now) -> Turn<Self>;
-    /// Work that is done at intervals.
+    /// Periodic work, such as expiration.
     fn upkeep(&mut self, now: Now) -> Turn<Self>;
     fn topic_deleted(&mut self, topic: &str) -> Turn<Self>;
 }

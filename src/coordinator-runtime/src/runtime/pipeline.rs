@@ -1,7 +1,8 @@
-//! The appends of one coordinator that are under way, in the order of the log.
+//! The appends of one coordinator that are in flight, in the order of the log.
 //!
-//! Records wait while [`MAX_IN_FLIGHT`] shipments are under way, and share the next one. Neither a full mailbox of the
-//! partition's shard nor a slow commit holds up the coordinator, which waits for the pipeline together with everything else.
+//! Appends are sent to the partition in groups. While [`MAX_IN_FLIGHT`] groups are in flight, new
+//! appends wait and share the next group. Neither a full mailbox of the partition nor a slow commit
+//! blocks the coordinator, which waits for the pipeline together with its other inputs.
 
 use std::collections::VecDeque;
 
@@ -16,11 +17,11 @@ use tokio::sync::oneshot;
 
 use super::machine::Machine;
 
-/// Shipments of one coordinator that wait for their commit.
+/// The groups of one coordinator that wait for their commit.
 const MAX_IN_FLIGHT: usize = 16;
-/// Appends that may share a shipment.
+/// The appends that may share a group.
 const MAX_GROUP_APPENDS: usize = 128;
-/// Appends that may wait; above that the coordinator takes no more requests.
+/// While this many appends wait, the coordinator takes no more requests.
 const MAX_WAITING: usize = 1024;
 
 type Committing = oneshot::Receiver<AppendReply>;
@@ -29,16 +30,16 @@ type Sending = BoxFuture<'static, Result<Committing, PartitionError>>;
 /// Appends batches to the coordinator's partition; the results come when they are committed.
 pub(super) type Append = Box<dyn Fn(Vec<ValidatedBatch>) -> Sending + Send>;
 
-/// Appends, and whether the log has them.
+/// Appends, each with its result.
 pub(super) type CompletedAppends<M> = Vec<(<M as Machine>::Append, Result<(), ErrorCode>)>;
 
-/// The appends of each batch.
+/// The appends that are sent together, by batch.
 type AppendGroup<M> = Vec<Vec<<M as Machine>::Append>>;
 
 pub(super) struct Pipeline<M: Machine> {
     append: Append,
     waiting: VecDeque<M::Append>,
-    /// The shipment that is being handed to the partition's owner.
+    /// The group that waits for space in the partition's mailbox.
     sending: Option<(AppendGroup<M>, Sending)>,
     committing: VecDeque<(AppendGroup<M>, Committing)>,
 }
@@ -63,7 +64,7 @@ impl<M: Machine> Pipeline<M> {
         self.waiting.len() >= MAX_WAITING
     }
 
-    /// Whether no append is under way.
+    /// Whether no append is in flight.
     pub fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.sending.is_none() && self.committing.is_empty()
     }
@@ -80,8 +81,7 @@ impl<M: Machine> Pipeline<M> {
         self.sending = Some((group, (self.append)(batches)));
     }
 
-    /// The next appends whose fate is known, in their order; waits for ever while there are none. A caller that stops
-    /// waiting loses nothing.
+    /// The next completed appends, in their order. Waits while there are none. Cancel safe.
     pub async fn completed(&mut self) -> CompletedAppends<M> {
         loop {
             tokio::select! {
@@ -94,7 +94,7 @@ impl<M: Machine> Pipeline<M> {
                             return results_of::<M>(group, &failed_reply(error));
                         }
                         Err(error) => {
-                            // Told behind those that were sent before.
+                            // The error is reported after the results of the earlier groups.
                             let (sender, reply) = oneshot::channel();
                             let _ = sender.send(failed_reply(error));
                             self.committing.push_back((group, reply));
@@ -119,7 +119,7 @@ fn failed_reply(error: PartitionError) -> AppendReply {
     }
 }
 
-/// Gives each append the result of its batch. One result for all is an error.
+/// Gives each append the result of its batch. A single error applies to all batches.
 fn results_of<M: Machine>(group: AppendGroup<M>, reply: &AppendReply) -> CompletedAppends<M> {
     let all = reply.results.first().filter(|r| r.is_err());
     let mut completed = Vec::new();
@@ -148,7 +148,7 @@ async fn first<A>(committing: &mut VecDeque<(A, Committing)>) -> Option<AppendRe
     }
 }
 
-/// Makes batches of appends: neighbours of one kind share a batch.
+/// Builds the batches. Consecutive appends of one kind share a batch.
 fn build_batches<M: Machine>(
     appends: impl Iterator<Item = M::Append>,
 ) -> (AppendGroup<M>, Vec<ValidatedBatch>) {

@@ -1,4 +1,4 @@
-//! Replaying a partition of a coordinator's topic.
+//! Loads a coordinator's state from its partition.
 
 use strandline_log::{LogError, ReadError};
 use strandline_node::runtime::clock::now;
@@ -28,8 +28,9 @@ pub(super) enum ReplayError {
     Truncated,
 }
 
-/// Waits until this broker leads the partition and every record that a new leader found in its log is committed: a
-/// coordinator must neither answer from records that may still be lost, nor miss records that will stay.
+/// Waits until this broker leads the partition, and every record that it found in the log is
+/// committed. A coordinator must neither respond from records that may still be lost, nor miss
+/// records that will stay.
 pub(super) async fn wait_until_committed(partition: &Partition) {
     let watch = Watch::new(Interest::Committed);
     partition.watch(&watch, 0);
@@ -80,8 +81,8 @@ pub(super) async fn replay<M: Machine>(
     Ok(())
 }
 
-/// Sessions begin at the load of the last record. If a lost cluster wrote that record, they have expired:
-/// a surviving member could otherwise commit offsets of records that were not restored.
+/// Sessions begin at the load of the last record. If a lost cluster wrote that record, they have
+/// expired: a surviving member could otherwise commit offsets of records that were not restored.
 fn load_time(partition: &Partition, header: &BatchHeader) -> Now {
     let mut now = now();
     if partition

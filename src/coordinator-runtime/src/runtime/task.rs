@@ -1,8 +1,9 @@
-//! The loop of one coordinator: wait for the leadership, replay, serve; again, when the leadership was lost or the replay
-//! has failed.
+//! The life cycle of one coordinator: it waits for the leadership, replays the log, and serves
+//! requests. The cycle repeats after a lost leadership or a failed replay.
 //!
-//! A coordinator belongs to one leader epoch. A reassignment can begin the next epoch on the same broker, and the
-//! successor would not see a record that this coordinator appended after the successor's replay. The log rejects such a record.
+//! A coordinator belongs to one leader epoch. A reassignment can begin the next epoch on the same
+//! broker, and the successor would not see a record that this coordinator appended after the
+//! successor's replay. The log rejects such a record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +19,13 @@ use super::machine::Machine;
 use super::pipeline::Append;
 use super::replay::{ReplayError, replay, wait_until_committed};
 
-/// Requests wait so long for a replay; then they are refused, and their clients ask again.
+/// How long requests wait for a replay. They are then rejected, and their clients retry.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
-/// Between attempts to replay a partition that cannot be read.
+/// The pause between attempts to replay a partition that cannot be read.
 const FIRST_BACK_OFF: Duration = Duration::from_millis(200);
 const LAST_BACK_OFF: Duration = Duration::from_secs(30);
 
-/// A task's own things.
+/// The task of one coordinator.
 pub(super) struct CoordinatorTask<M: Machine> {
     pub partition: Arc<Partition>,
     pub leader_epoch: LeaderEpoch,
@@ -80,7 +81,8 @@ impl<M: Machine> CoordinatorTask<M> {
         self.rejecting_requests(LOAD_WAIT, loading).await
     }
 
-    /// Waits for `work`; refuses requests that come or wait meanwhile, after `reject_after`. `Err` ends the task.
+    /// Waits for `work`. From `reject_after` on, rejects the requests that are queued or arrive.
+    /// `Err` ends the task.
     async fn rejecting_requests<T>(
         &mut self,
         reject_after: Duration,
@@ -89,7 +91,8 @@ impl<M: Machine> CoordinatorTask<M> {
         let mut work = std::pin::pin!(work);
         let reject_after = Instant::now() + reject_after;
         loop {
-            // Without the leadership, clients learn at once that they should look elsewhere.
+            // Without the leadership, clients learn at once that they must find the coordinator
+            // again.
             let reject_after = if self.leads() {
                 reject_after
             } else {
@@ -220,7 +223,7 @@ mod tests {
         let _ = sender.send(Message::Command(Box::new(append), reply)).await;
         assert!(response.await.is_err());
         running.await.unwrap();
-        // The first of these appends was on its way when the epoch changed.
+        // The first of these appends was in flight when the epoch changed.
         for (epoch, expected) in [(1, Err(ErrorCode::NotCoordinator)), (2, Ok(()))] {
             let mut pipeline =
                 Pipeline::<Counter>::new(log_of(partition.clone(), LeaderEpoch(epoch)));

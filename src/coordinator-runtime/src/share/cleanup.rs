@@ -1,4 +1,4 @@
-//! Deletes the share state of deleted topics, and has new leaders write the dead letters that wait.
+//! Deletes the share state of deleted topics, and makes new leaders write pending dead letters.
 //!
 //! A coordinator initializes state only for a topic in its own metadata. So a topic is deleted, and
 //! not merely new, if it is missing in an image that was loaded after its state was read.

@@ -1,4 +1,4 @@
-//! Has the dead letters of one share partition written, and then archives their records.
+//! Writes the dead letters of one share partition, and then archives their records.
 //!
 //! A failure is retried without end. The records stay in the window meanwhile, so the partition
 //! stops when its window is full, and no record is lost.
@@ -27,10 +27,10 @@ use super::{LedShare, ShareService};
 const FIRST_BACK_OFF: Duration = Duration::from_millis(100);
 const LAST_BACK_OFF: Duration = Duration::from_secs(5);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
-/// For the wait for a turn, and again for the attempt with its read of either tier.
+/// The timeout of the wait for a permit, and again of the attempt with its local or remote read.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// An attempt that takes longer leaves its turn to the others.
+/// An attempt that takes longer releases its prompt permit.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Attempts of one broker at a time, by their state. Each holds a batch and a connection.
@@ -61,7 +61,7 @@ enum LastAttempt {
     Hung,
 }
 
-/// No attempt holds a prompt turn for longer than [`PROMPT_TIMEOUT`], however many topics hang.
+/// No attempt holds a prompt permit for longer than [`PROMPT_TIMEOUT`], however many topics hang.
 pub(super) struct WriterPermits {
     topics: KeyedSlots<String>,
     prompt: Semaphore,
@@ -79,7 +79,7 @@ impl WriterPermits {
         }
     }
 
-    /// Runs `writing` in its turn, and updates `last`. Cancel safe.
+    /// Runs `writing` with a permit, and updates `last`. Cancel safe.
     async fn write(
         &self,
         topic: String,
@@ -198,7 +198,7 @@ pub(super) async fn write_all(
                 backoff = Backoff::new(FIRST_BACK_OFF, LAST_BACK_OFF);
             }
             Err(error) => {
-                // A partition that repeats its reason must not use up the lines of the others.
+                // A partition that repeats its reason must not use up the log lines of the others.
                 let is_known = logged
                     .as_ref()
                     .is_some_and(|(known, at)| *known == error && at.elapsed() < REPEAT_INTERVAL);

@@ -1,4 +1,4 @@
-//! A member has one record at its last attempt at a time, on all brokers together.
+//! Limits a member to one record at its last delivery attempt, on all brokers together.
 //!
 //! A client merges the responses of several brokers, and fails on all their records if it fails on
 //! one. So a leader claims the member at the group's coordinator before it delivers a last attempt.
@@ -16,9 +16,9 @@ use super::ShareService;
 use super::peer::{ShareRequest, ShareResponse};
 use crate::runtime::partition_for;
 
-/// For a claim, with the wait for its turn.
+/// The timeout of a claim, including the wait for its permit.
 const DEADLINE: Duration = Duration::from_secs(1);
-/// To one coordinator. Each takes a connection.
+/// The claims in flight to one coordinator. Each takes a connection.
 pub(super) const CLAIMS_IN_FLIGHT: usize = 4;
 /// After a denial, the member's fetches neither read the record nor claim again for this time.
 const DENIAL_MS: i64 = 500;

@@ -21,7 +21,7 @@ use tokio::sync::futures::OwnedNotified;
 use super::lineage::lineage;
 use super::{ShareService, dead_letters};
 
-/// Between checks that the broker still leads and that the share partition is still used.
+/// The time between checks that the broker still leads and that the share partition is still used.
 const CHECK_INTERVAL_MS: i64 = 5000;
 /// An idle share partition leaves the memory when no request has used it for this long.
 const UNUSED_MS: i64 = 60_000;
@@ -51,7 +51,8 @@ struct State {
 impl LedShare {
     /// The error of a share partition whose state must be read again.
     pub const STALE: ErrorCode = ErrorCode::FencedStateEpoch;
-    /// The error after an administrator's change. The group is empty, so a waiting fetch has no member.
+    /// The error after an administrator's change. The group is empty, so a waiting fetch has no
+    /// member.
     pub const RESET: ErrorCode = ErrorCode::UnknownMemberId;
     pub const LOADING: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 
@@ -71,7 +72,7 @@ impl LedShare {
         }
     }
 
-    /// Runs a request's step, and wakes whoever its change concerns.
+    /// Runs a request's step, and wakes the waiters that the change concerns.
     pub fn change<T>(
         &self,
         config: &DeliveryConfig,
@@ -104,7 +105,7 @@ impl LedShare {
     }
 
     /// Makes the next fetch read the stored state, if that loses nothing. Below level 4, a leader
-    /// is not told of an administrator's change.
+    /// is not notified of an administrator's change.
     pub fn close_if_idle(&self) {
         let mut state = self.state.lock();
         let share = state.partition.as_ref();

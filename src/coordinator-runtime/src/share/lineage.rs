@@ -1,8 +1,10 @@
-//! Tells a share coordinator how far the log of an earlier leader agrees with this leader's (ADR 65).
+//! Tells a share coordinator how far the log of an earlier leader agrees with this leader's (ADR
+//! 65).
 //!
-//! For a leader epoch, the logs agree below the first entry with a greater epoch. The rule holds for the
-//! log's own entries, unless the log lacks the epoch and an unclean election has followed it. Nothing
-//! tells where such a leader's log has diverged, so an added entry names the log start offset.
+//! For a leader epoch, the logs agree below the first entry with a greater epoch. The rule holds
+//! for the log's own entries, unless the log lacks the epoch and an unclean election has followed
+//! it. Nothing tells where such a leader's log has diverged, so an added entry names the log start
+//! offset.
 
 use strandline_metadata::ClusterImage;
 use strandline_replica::partition::Partition;

@@ -54,9 +54,9 @@ type Led = HashMap<String, BTreeMap<TopicIdPartition, Arc<LedShare>>>;
 
 pub struct ShareService {
     pub states: ShareStates,
-    /// Offsets by the code of their acknowledge type.
+    /// The number of acknowledged offsets, by the code of their acknowledge type.
     pub acknowledged: [AtomicU64; 5],
-    /// Records whose dead letters this broker has had written.
+    /// Records whose dead letters this broker has written.
     pub dead_letters: AtomicU64,
     pub dead_letter_writer: OnceLock<Weak<dyn DeadLetterWriter>>,
     dead_letter_permits: dead_letters::WriterPermits,

@@ -105,7 +105,8 @@ impl ShareRequest {
 }
 
 impl ShareService {
-    /// Makes the leaders read the group's state again. Returns the partitions whose leaders did not respond.
+    /// Makes the leaders read the group's state again. Returns the partitions whose leaders did not
+    /// respond.
     pub async fn announce_reset(
         &self,
         group: &str,

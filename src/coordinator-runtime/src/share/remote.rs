@@ -1,7 +1,8 @@
 //! Commands to the share coordinators of other brokers.
 //!
-//! A few requests are in flight to each broker. Commands that wait meanwhile share the next request,
-//! if they have the same group and kind. Each has a caller with a deadline, which bounds the queue.
+//! A few requests are in flight to each broker. Commands that wait meanwhile share the next
+//! request, if they have the same group and kind. Each has a caller with a deadline, which bounds
+//! the queue.
 
 use std::collections::HashMap;
 use std::mem::discriminant;

@@ -69,7 +69,7 @@ impl ShareStates {
         }
     }
 
-    /// Starts and ends coordinators for the partitions that this broker leads. Does not wait.
+    /// Starts and stops coordinators for the partitions that this broker leads. Does not wait.
     pub fn follow(&self, led: &[Arc<Partition>], memory: &Arc<GroupMemory>) {
         let memory = memory.clone();
         self.running.follow(led, UPKEEP_INTERVAL, move |_| {

@@ -1,9 +1,9 @@
 //! Selects the partitions whose open transactions `hanging` checks, so that idle ones cost nothing.
 //!
-//! A transaction needs a check when a leadership begins or a coordinator moves. Both follow a change
-//! of the metadata, so only such a change causes a scan of all partitions. A replica may begin to
-//! lead long after the change, and stays a candidate until it does. A replica may also resume its
-//! leadership without a change, which the scan after [`RESCAN_INTERVAL`] covers.
+//! A transaction needs a check when a leadership begins or a coordinator moves. Both follow a
+//! change of the metadata, so only such a change causes a scan of all partitions. A replica may
+//! begin to lead long after the change, and stays a candidate until it does. A replica may also
+//! resume its leadership without a change, which the scan after [`RESCAN_INTERVAL`] covers.
 
 use std::time::{Duration, Instant};
 

@@ -25,13 +25,15 @@ use crate::runtime::{Coordinators, LoadError, Machine, Token, Turn};
 use strandline_cluster::membership::producer_ids::ProducerIds;
 use strandline_remote::Tier;
 
-/// The partition of a coordinator, as long as that coordinator lives. One that loads the log anew may have the same epoch.
+/// Identifies a running coordinator, and holds the index of its partition. The leader epoch cannot
+/// identify it, because a coordinator that loads the log again may have the same epoch.
 pub type Origin = Weak<i32>;
 
-/// The effects that coordinators ask for. As many entries as there are transactional ids at most.
+/// The queue of the coordinators' effects. The queue has at most one entry for each transactional
+/// id.
 pub type Outbox = mpsc::UnboundedSender<(Origin, Effect)>;
 
-/// A coordinator, and the way out for its effects.
+/// A transaction coordinator with the queue for its effects.
 pub struct TransactionMachine {
     pub state: TransactionCoordinator,
     /// See [`Origin`].
@@ -77,8 +79,8 @@ impl TransactionService {
         }
     }
 
-    /// Starts and ends coordinators for the partitions that the metadata gives this broker to lead. Does not wait.
-    /// `memory` is that of the groups, beside which the transactional ids have a pool of their own.
+    /// Starts and stops coordinators, so that the `led` partitions have one each. Does not wait.
+    /// `memory` is the groups' pool, beside which the transactional ids have their own.
     pub fn follow(
         &self,
         led: &[Arc<Partition>],
@@ -110,7 +112,7 @@ impl TransactionService {
             .follow(led, Duration::from_millis(interval), make);
     }
 
-    /// Runs a command on the coordinator of `partition`, and waits for its answer.
+    /// Runs a command on the coordinator of `partition`, and waits for its response.
     pub async fn ask(
         &self,
         partition: i32,
@@ -122,7 +124,8 @@ impl TransactionService {
         self.running.command(partition, command).await
     }
 
-    /// Tells a coordinator what became of its effect. Its successor hears nothing, and asks for the same effect again.
+    /// Reports the result of an effect to its coordinator. A successor gets no report, and requests
+    /// the same effect again.
     pub async fn tell(
         &self,
         origin: Origin,
@@ -161,7 +164,7 @@ impl TransactionMachine {
 
 impl Machine for TransactionMachine {
     type Reply = Reply;
-    /// With the `transaction.version` that its record is written in.
+    /// The append, with the `transaction.version` in which its record is written.
     type Append = (PendingTransaction, i16);
 
     fn load(&mut self, record: &Record, _: Option<i64>, _: Now) -> Result<(), LoadError> {

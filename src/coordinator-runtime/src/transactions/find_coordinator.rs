@@ -1,4 +1,4 @@
-//! The coordinator of a transactional id.
+//! Finds the coordinator of a transactional id.
 
 use strandline_node::Node;
 use strandline_types::{BrokerId, TRANSACTIONS_TOPIC};
@@ -6,7 +6,7 @@ use strandline_wire::ErrorCode;
 
 use crate::runtime::partition_for;
 
-/// The partition of `__transaction_state` that keeps an id, and the broker that leads it.
+/// The partition of `__transaction_state` that stores an id, and the broker that leads it.
 pub(super) fn find_coordinator(
     node: &Node,
     id: &str,
@@ -19,8 +19,9 @@ pub(super) fn find_coordinator(
     Ok((partition, leader))
 }
 
-/// The partition that keeps an id, if the newest metadata has this broker as its leader. A coordinator may run a little longer, and
-/// must not take a partition then that its successor does not know yet.
+/// The partition that stores an id, if the newest metadata name this broker as its leader. A
+/// replaced coordinator may run a little longer. Such a coordinator must not add a partition to a
+/// transaction, because its successor may not know that partition yet.
 pub fn local_coordinator_partition(node: &Node, id: &str) -> Result<i32, ErrorCode> {
     let (partition, leader) = find_coordinator(node, id)?;
     let is_local = leader == Some(BrokerId(node.id()));

@@ -2,7 +2,7 @@
 //!
 //! A response comes when the request's slowest partition has committed or timed out. Normally one
 //! request is in flight, and markers that come meanwhile share the next one. So that a partition
-//! which hangs does not delay the transactions of other partitions, markers travel in lanes.
+//! which hangs does not delay the transactions of other partitions, markers are queued in lanes.
 //! Only the markers that share the first request with such a partition wait for its timeout.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Destination;
 use super::coordinator::Origin;
 
-/// Markers of one request.
+/// The most markers in one request.
 const MAX_MARKERS_PER_REQUEST: usize = 1024;
 /// A request that takes longer is overdue, and the next one does not wait for it.
 const OVERDUE_AFTER: Duration = Duration::from_millis(100);
@@ -35,7 +35,8 @@ pub(super) struct PendingMarker {
 }
 
 impl PendingMarker {
-    /// The next coordinator sends its own markers. Behind those, this one could end the producer's next transaction.
+    /// The next coordinator sends its own markers. Behind those, this one could end the producer's
+    /// next transaction.
     pub fn is_wanted(&self) -> bool {
         self.from.strong_count() > 0
     }

@@ -1,8 +1,9 @@
-//! Markers on their way from a coordinator to the leaders of partitions.
+//! Sends transaction markers from the coordinators to the leaders of partitions.
 //!
-//! `marker_queue.rs` decides which markers share a request to a broker. A marker is sent until its partition has
-//! it, until the partition is deleted, or until the coordinator is another one. The coordinator is told of every partition that is
-//! done. Crash consistency: nothing here is durable; the next coordinator sends the markers of every transaction that is prepared.
+//! `marker_queue.rs` decides which markers share a request to a broker. A marker is sent until its
+//! partition has it, until the partition is deleted, or until the coordinator is replaced. Every
+//! completed partition is reported to the coordinator. Crash consistency: nothing here is durable;
+//! the next coordinator sends the markers of every transaction that is prepared.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -31,10 +32,11 @@ use super::marker_queue::{MarkerBatch, MarkerQueue, PendingMarker};
 use super::{Destination, write_markers};
 use crate::runtime::sleep_until;
 
-/// The version in which brokers send markers to each other; the transaction's version is a tagged field.
+/// The version in which brokers send markers to each other; the transaction's version is a tagged
+/// field.
 const VERSION: i16 = 1;
 const TIMEOUT: Duration = Duration::from_secs(6);
-/// Before a marker is sent again whose partition could not take it.
+/// The pause before a rejected marker is sent again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// One of the markers of a transaction, and the partitions that have its marker.
@@ -46,16 +48,16 @@ type Delivery = (BrokerId, MarkerBatch, Vec<ErrorCode>);
 struct TransactionMarkerSender {
     /// Markers that coordinators have just asked for.
     fresh: Vec<PendingMarker>,
-    /// Markers without a leader yet, or that wait for their next turn.
+    /// Markers without a leader yet, or that wait for their retry.
     waiting: Vec<PendingMarker>,
     retry_at: Option<Instant>,
     queues: HashMap<BrokerId, MarkerQueue>,
     in_flight: FuturesUnordered<BoxFuture<'static, Delivery>>,
-    /// News for coordinators. Markers wait neither for the quorum nor for a full mailbox.
+    /// Events for coordinators. Markers wait neither for the quorum nor for a full mailbox.
     reports: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
-/// Does what coordinators want done.
+/// Executes the coordinators' effects until `stop`: sends markers, and reserves producer ids.
 pub async fn send_markers(
     service: Arc<TransactionService>,
     mut effects: mpsc::UnboundedReceiver<(Origin, Effect)>,
@@ -116,7 +118,7 @@ async fn supply_producer_id(service: Arc<TransactionService>, coordinator: Origi
     }
 }
 
-/// Tells a coordinator of partitions that need no marker any more.
+/// Reports to a coordinator the partitions that need no marker any more.
 async fn report(service: Arc<TransactionService>, (pending, partitions): MarkedPartitions) {
     let id = pending.transactional_id;
     let marker = pending.destination.marker;
@@ -154,7 +156,7 @@ impl TransactionMarkerSender {
         }
     }
 
-    /// Gives markers to the leaders of their partitions.
+    /// Queues markers for the leaders of their partitions.
     fn route(&mut self, service: &Arc<TransactionService>, markers: Vec<PendingMarker>) {
         let image = service.node.quorum.image();
         let coordinators = image.topic(TRANSACTIONS_TOPIC);
@@ -204,7 +206,8 @@ impl TransactionMarkerSender {
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Returns the markers that are written, by transaction; the others are sent again, where that helps.
+    /// Returns the markers that are written, by transaction; the others are sent again, where that
+    /// helps.
     fn delivered(&mut self, results: Vec<(PendingMarker, ErrorCode)>) -> Vec<MarkedPartitions> {
         let mut done = BTreeMap::<_, MarkedPartitions>::new();
         let results = results.into_iter();
@@ -244,7 +247,7 @@ async fn deliver(
             .map(|pending| pending.destination.clone());
         return write_markers(service, destinations.collect()).await;
     }
-    // One marker of the request for each marker: the answers have the same order.
+    // Each pending marker is one entry of the request, and the response has the same order.
     let markers = pending_markers.iter().map(|pending| {
         let Destination { marker, partition } = &pending.destination;
         let topic = WritableTxnMarkerTopic::default()

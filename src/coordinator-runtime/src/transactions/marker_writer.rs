@@ -1,4 +1,4 @@
-//! Markers at the leaders of partitions: appended, and answered when they are committed.
+//! Appends transaction markers on the leader of a partition, and responds when they are committed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct Destination {
     pub partition: TopicPartition,
 }
 
-/// A partition, and its markers with their places in the answer.
+/// A partition, and its markers with their indexes in the response.
 type Markers = (Arc<Partition>, Vec<(usize, ProducerMarker)>);
 
 /// Appends each marker to its partition. One code for each, in their order.
@@ -151,7 +151,8 @@ async fn append(
     codes.collect()
 }
 
-/// The coordinator of the groups of a partition appends the marker, because it has the positions that the transaction commits.
+/// The group coordinator of the partition appends the marker, because it holds the offsets that the
+/// transaction commits.
 async fn mark_group_partition(
     service: &TransactionService,
     partition: i32,

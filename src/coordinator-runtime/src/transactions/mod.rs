@@ -1,9 +1,10 @@
-//! Transactions at run time (KIP-98, KIP-890): the coordinators of transactional ids, what leaders ask them, and the markers that end
-//! transactions.
+//! Transactions at run time (KIP-98, KIP-890): the coordinators of transactional ids, the
+//! verification by partition leaders, and the markers that end transactions.
 //!
-//! A coordinator is a machine of the runtime that groups use ([`crate::runtime`]); its decisions are
-//! `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine), `verification.rs` (a leader's requests), `marker_sender.rs` and
-//! `marker_writer.rs` (markers, from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
+//! A coordinator is a machine of the runtime that groups use ([`crate::runtime`]); its decisions
+//! are `strandline_coordinator::transaction`. Read next: `coordinator.rs` (the machine),
+//! `verification.rs` (a leader's requests), `marker_sender.rs` and `marker_writer.rs` (markers,
+//! from the coordinator to the partitions), `hanging.rs` (transactions whose markers are lost).
 
 mod check_schedule;
 mod coordinator;

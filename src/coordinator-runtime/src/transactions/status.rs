@@ -1,4 +1,5 @@
-//! A leader's request to all coordinators for the status of its open transactions, and the response.
+//! A leader's request to all coordinators for the status of its open transactions, and the
+//! response.
 //!
 //! A log does not know transactional ids, so every coordinator is asked. ListTransactions cannot
 //! serve: its response omits, without an error, the coordinators that have moved and the ids that
@@ -22,7 +23,7 @@ use super::TransactionMachine;
 use super::TransactionService;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A status travels as its index.
+/// A status is encoded as its index.
 const STATUSES: [TransactionStatus; 5] = [
     TransactionStatus::UnknownProducer,
     TransactionStatus::Ended(None),

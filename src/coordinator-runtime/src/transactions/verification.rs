@@ -1,5 +1,5 @@
-//! The question of a partition's leader, before it appends the first batch of a transaction: is the partition in the transaction?
-//! Since `transaction.version` 2 the question itself adds the partition (KIP-890).
+//! A leader verifies that its partition is in a transaction before it appends the transaction's
+//! first batch. Since `transaction.version` 2, the same request adds the partition (KIP-890).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,14 +19,14 @@ use tokio::time::Instant;
 use super::TransactionService;
 use super::find_coordinator::{find_coordinator, local_coordinator_partition};
 
-/// The version in which brokers ask each other.
+/// The version of `AddPartitionsToTxn` between brokers.
 const VERSION: i16 = 5;
-/// A coordinator answers when its record is committed.
+/// A coordinator responds when its record is committed.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Markers are written within a few milliseconds, mostly.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 
-/// A question about one transaction.
+/// The request to verify the partitions of one transaction.
 #[derive(Clone, Debug)]
 pub struct VerificationRequest {
     pub transactional_id: String,
@@ -36,10 +36,12 @@ pub struct VerificationRequest {
     pub adds: bool,
 }
 
-/// Asks the coordinator, wherever it is. The answer has one code for each partition, or one for all.
+/// Sends the request to the coordinator, on this broker or another. The response has one code for
+/// each partition, or one for all.
 ///
-/// While the markers of the last transaction are on their way, its producer may begin the next one: the question is asked again for a
-/// moment (`add.partitions.to.txn.retry.backoff.*`), because the client would wait longer.
+/// A producer may begin its next transaction while the markers of the last one are in flight. The
+/// request is then retried for a moment (`add.partitions.to.txn.retry.backoff.*`), because the
+/// client would wait longer.
 pub async fn verify_transaction(
     service: &TransactionService,
     request: VerificationRequest,
@@ -119,7 +121,7 @@ async fn verify_once(
         .collect())
 }
 
-/// Answers a question at the coordinator of `partition`, which must be here.
+/// Serves a request at the coordinator of `partition`, which must run on this broker.
 pub async fn verify_locally(
     service: &TransactionService,
     partition: i32,
@@ -137,7 +139,8 @@ pub async fn verify_locally(
         };
         return service.running.query(partition, verify).await?;
     }
-    // A partition that a coordinator does not know counts as deleted, and gets no marker. The leader's metadata may be ahead.
+    // A partition that a coordinator does not know counts as deleted, and gets no marker. The
+    // leader's metadata may be ahead.
     let image = service.node.quorum.image();
     let exists = |tp: &TopicPartition| {
         image

@@ -1,4 +1,5 @@
-//! The handle that the rest of the process holds: `start.rs` opens it, `submit.rs` brings commands to the leader.
+//! The handle that the rest of the process holds. `start.rs` opens it, and `submit.rs` sends
+//! commands to the leader.
 
 mod options;
 mod start;
@@ -35,7 +36,7 @@ pub use self::voter_connections::VoterConnection;
 
 /// How long a quorum of one may take to lead and apply its log.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Covers an election.
+/// A leader counts as active for this time after its last response, which covers an election.
 const LEADER_SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
@@ -46,8 +47,8 @@ pub enum QuorumError {
     Raft(String),
 }
 
-/// This process's member of the quorum. Raft, its disk and its links have threads of their own, so that load on the
-/// listeners for clients delays no heartbeat.
+/// This process's member of the quorum. Raft, its disk and its connections have threads of their
+/// own, so that load on the listeners for clients delays no heartbeat.
 pub struct Quorum {
     node: Arc<Node>,
     handle: Handle,
@@ -66,14 +67,16 @@ impl Drop for QuorumRuntime {
 }
 
 impl Quorum {
-    /// Opens the metadata log, replays it, and begins to find the other members. A quorum of one leads when this returns.
+    /// Opens the metadata log, replays it, and begins to find the other members. A quorum of one
+    /// leads when this returns.
     pub async fn open(options: QuorumOptions) -> Result<Self, QuorumError> {
         let guard = options.security.clone();
         Self::open_guarded(options, guard, Vec::new(), None).await
     }
 
     /// The same with `guard` in place of `options.security`. The guard knows `options.listener` by
-    /// the index 0, and `further_listeners` by the following ones. `cluster_id` counts until the metadata has one.
+    /// the index 0, and `further_listeners` by the following ones. `cluster_id` counts until the
+    /// metadata has one.
     pub async fn open_guarded(
         options: QuorumOptions,
         guard: Arc<dyn ConnectionGuard>,
@@ -107,7 +110,8 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Waits until this node leads and has applied its log, unless the quorum turns out to have other voters.
+    /// Waits until this node leads and has applied its log, unless the quorum turns out to have
+    /// other voters.
     async fn wait_until_leading(&self) -> Result<(), QuorumError> {
         let wait = self.node.raft.wait(Some(START_TIMEOUT));
         let id = self.node.id;
@@ -131,17 +135,17 @@ impl Quorum {
         self.node.image.borrow().clone()
     }
 
-    /// Whether [`Quorum::image`] has every change that was committed before `since`. Asks the leader
-    /// unless it has confirmed that already. `false` if no leader with a majority responds, or if
-    /// the leader runs a release that does not know the request.
+    /// Whether [`Quorum::image`] has every change that was committed before `since`. Asks the
+    /// leader unless it has confirmed that already. `false` if no leader with a majority responds,
+    /// or if the leader runs a release that does not know the request.
     ///
     /// Cancel safe. The caller sets the deadline: a stopped member never responds.
     pub async fn confirm_image(&self, since: Instant) -> bool {
         self.node.read_indexes.confirm(since).await.is_some()
     }
 
-    /// An image with all that was committed before the call. Waits for an election; `None` if no leader
-    /// has confirmed the image within `timeout`.
+    /// An image with all that was committed before the call. Waits for an election; `None` if no
+    /// leader has confirmed the image within `timeout`.
     pub async fn current_image(&self, timeout: Duration) -> Option<Arc<ClusterImage>> {
         let confirming = async {
             while !self.confirm_image(Instant::now()).await {
@@ -182,7 +186,7 @@ impl Quorum {
         self.node.leads()
     }
 
-    /// Where all members stand, asked of the leader.
+    /// The leader's description of all members.
     pub async fn describe(&self) -> Option<QuorumDescription> {
         if let Some(own) = self.node.describe() {
             return Some(own);
@@ -198,7 +202,7 @@ impl Quorum {
         }
     }
 
-    /// Adds or removes a voter, asked of the leader. Returns when the quorum works with the change.
+    /// Has the leader add or remove a voter. Returns when the change is in effect.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have the voters changed.
     pub async fn change_voter(&self, change: VoterChange) -> Result<(), VoterChangeError> {
@@ -224,7 +228,8 @@ impl Quorum {
         }
     }
 
-    /// The leader's answer is lost, perhaps because the leader has left: waits until the voters are the wanted ones.
+    /// Waits until the membership shows the change. The leader's response was lost, perhaps because
+    /// the leader has left.
     async fn wait_for_voter_change(
         &self,
         change: VoterChange,
@@ -250,7 +255,7 @@ impl Quorum {
         Err(VoterChangeError::TimedOut(reason.into()))
     }
 
-    /// Processes whose links or reports this controller has seen, itself included.
+    /// The processes whose connections or heartbeats this controller has seen, itself included.
     pub fn presences(&self) -> Presences {
         let mut presences = self.node.peers.presences();
         let own = Presence {
@@ -291,20 +296,22 @@ impl Quorum {
         &self.node.directory
     }
 
-    /// The hung metadata directories of other controllers, by `node.id`. Each controller reports its
-    /// own in its responses to this process's heartbeats.
+    /// The hung metadata directories of other controllers, by `node.id`. Each controller reports
+    /// its own in its responses to this process's heartbeats.
     #[doc(hidden)]
     pub fn hung_controllers(&self) -> BTreeMap<i32, String> {
         self.node.peers.hung_directories()
     }
 
-    /// Whether the image is out of date, because the quorum continues while this member's log hangs.
+    /// Whether the image is out of date, because the quorum continues while this member's log
+    /// hangs.
     #[doc(hidden)]
     pub fn is_left_behind(&self) -> bool {
         self.node.is_left_behind()
     }
 
-    /// Notes whether a leader leaves a fetch of this process unanswered; the controllers are told at once of a new suspicion.
+    /// Records whether a leader's response to a fetch is overdue. A new suspect triggers a
+    /// heartbeat.
     pub fn suspect(&self, leader: BrokerId, is_silent: bool) {
         let mut suspects = self.node.suspects.lock();
         let changed = if is_silent {
@@ -318,8 +325,8 @@ impl Quorum {
         }
     }
 
-    /// Returns the reason when the controllers refuse this process: another one that lives has its `node.id`, or its release
-    /// does not support the cluster's levels.
+    /// Returns the reason when the controllers reject this process: another live process has its
+    /// `node.id`, or its release does not support the cluster's feature levels.
     pub async fn refused(&self) -> String {
         self.node.rejections.exhausted().await
     }
@@ -329,7 +336,7 @@ impl Quorum {
         self.node.peers.changed.notified().await;
     }
 
-    /// Reports to the controllers now that this process lives, and its applied index.
+    /// Sends a heartbeat with the applied index now.
     pub fn announce(&self) {
         self.node.announce.notify_one();
         self.node.peers.changed.notify_waiters();
@@ -346,7 +353,7 @@ impl Quorum {
         self.node.commit_latency()
     }
 
-    /// How long ago an active controller answered this process.
+    /// The time since an active controller last responded to this process.
     pub fn controller_silence(&self) -> Duration {
         let silence = self.node.leader_silence();
         silence.unwrap_or_else(|| self.node.started_at.elapsed())
@@ -376,9 +383,9 @@ impl Quorum {
         &self.node.raft
     }
 
-    /// Returns when this member must stop: its disk has failed, its log or snapshot is damaged, another process has
-    /// taken its `node.id`, or it has founded a second quorum beside its cluster's. From then on the
-    /// member is part of no quorum, and the process should end.
+    /// Returns when this member must stop: its disk has failed, its log or snapshot is corrupt,
+    /// another process has taken its `node.id`, or it has founded a second quorum beside its
+    /// cluster's. From then on the member is part of no quorum, and the process should exit.
     pub async fn failed(&self) -> String {
         let mut metrics = self.node.raft.metrics();
         let ended = async {
@@ -396,7 +403,8 @@ impl Quorum {
         }
     }
 
-    /// Leaves the quorum and ends every link. The address of the listener is free when this returns.
+    /// Leaves the quorum and closes every connection. The address of the listener is free when this
+    /// returns.
     pub async fn shutdown(&self) {
         self.node.stop.cancel();
         self.node.listening.close();

@@ -1,4 +1,4 @@
-//! The identity, place and settings of a member of the quorum.
+//! The identity, directory and settings of a member of the quorum.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,10 +9,10 @@ use strandline_security::LinkSecurity;
 use strandline_types::BrokerId;
 use uuid::Uuid;
 
-/// The longest pause between two signs of life. Silence is believed after a few of them are missing.
+/// The longest time between two heartbeats. A process counts as silent after a few are missing.
 pub const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The address and socket on which a controller accepts links of other members.
+/// The address and socket on which a controller accepts connections of other members.
 #[derive(Debug)]
 pub struct ControllerListener {
     pub listener: std::net::TcpListener,
@@ -20,7 +20,7 @@ pub struct ControllerListener {
     pub address: String,
 }
 
-/// The identity, place and settings of this process as a member of the quorum.
+/// The identity, directory and settings of this process as a member of the quorum.
 pub struct QuorumOptions {
     pub directory: PathBuf,
     pub node_id: BrokerId,
@@ -28,9 +28,10 @@ pub struct QuorumOptions {
     pub incarnation: Uuid,
     /// `directory.id` of the directory that holds the metadata.
     pub directory_id: Uuid,
-    /// Begins the quorum's history, together with `voters`, if there is none yet.
+    /// Whether this node initializes the quorum, together with `voters`, if it has no history yet.
     pub founds: bool,
-    /// This node was a member of a cluster, whatever its metadata directory holds: it joins a quorum and founds none.
+    /// This node was a member of a cluster, whatever its metadata directory holds. The node joins a
+    /// quorum and initializes none.
     pub remembers: bool,
     /// A quorum of one needs none.
     pub listener: Option<ControllerListener>,
@@ -38,8 +39,9 @@ pub struct QuorumOptions {
     pub voters: BTreeMap<i32, String>,
     /// Further addresses of controllers (`controller.quorum.bootstrap.servers`).
     pub contacts: Vec<String>,
-    /// The demands of members on each other.
+    /// The TLS settings of the connections between members.
     pub security: Arc<LinkSecurity>,
-    /// `broker.heartbeat.interval.ms`; signs of life are sent at least every [`MAX_HEARTBEAT_INTERVAL`].
+    /// `broker.heartbeat.interval.ms`; heartbeats are sent at least every
+    /// [`MAX_HEARTBEAT_INTERVAL`].
     pub heartbeat_interval: Duration,
 }

@@ -1,4 +1,4 @@
-//! Opens the log, the snapshot and the links, and begins the tasks of a member.
+//! Opens the log, the snapshot and the listeners, and starts the tasks of a member.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -36,11 +36,12 @@ use crate::types::{Member, Raft};
 
 /// Entries between snapshots.
 const SNAPSHOT_EVERY: u64 = 5000;
-/// Milliseconds. A follower stands for election when the longest election time-out has passed since the last heartbeat,
-/// and after it another, random one: here after 350 to 500 ms. `election_gate.rs` extends that on slow disks and networks.
+/// A follower starts an election when the longest election timeout and another, random one have
+/// passed since the last heartbeat. With these values, that takes 350 to 500 ms. `election_gate.rs`
+/// extends the time on slow disks and networks.
 const HEARTBEAT_MS: u64 = 50;
 const ELECTION_MS: std::ops::Range<u64> = 100..250;
-/// Milliseconds for a chunk of a snapshot. The last one is answered after up to six flushes.
+/// The timeout of a chunk of a snapshot. The response to the last chunk follows up to six flushes.
 const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 
 /// Starts the node on the quorum's threads. In an `async fn`, this spawn would generate all of
@@ -170,7 +171,8 @@ async fn start(
     Ok(node)
 }
 
-/// Whether a directory holds nothing of a quorum's history: no vote, no entry, no snapshot. One that does not exist is new.
+/// Whether a directory holds nothing of a quorum's history: no vote, no entry, no snapshot. One
+/// that does not exist is new.
 pub fn is_new(directory: &Path) -> Result<bool, QuorumError> {
     let io = |source| QuorumError::Io {
         path: directory.to_path_buf(),

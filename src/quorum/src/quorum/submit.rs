@@ -1,4 +1,4 @@
-//! Commands on their way to the active controller, and the decisions of this process as the active controller.
+//! Sends commands to the active controller, or commits them as the active controller.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,16 +16,16 @@ use crate::types::NodeId;
 
 const ITEMS_PER_COMMAND: usize = 1000;
 
-/// How long a command may wait for a leader, and its effect for being applied here.
+/// How long a command may wait for a leader, and then for this node to apply its records.
 pub(super) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(20);
-/// How long a controller that was replaced may still take to answer.
+/// How long a controller that was replaced may still take to respond.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Why a command was not committed.
 #[derive(Debug, Error)]
 pub enum SubmitError {
-    /// The decision itself refused; nothing was proposed.
+    /// The controller has rejected the command, and has proposed nothing.
     #[error("{0}")]
     Refused(Refusal),
     /// Whether the records were committed is not known.
@@ -33,7 +33,7 @@ pub enum SubmitError {
     Unavailable(String),
 }
 
-/// A committed command: the image that shows it, and the answer.
+/// A committed command: the image that shows it, and the controller's response.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub image: Arc<ClusterImage>,
@@ -41,7 +41,7 @@ pub struct Change {
 }
 
 impl Quorum {
-    /// Brings a command to the leader, wherever it is, and waits until its effect is applied here.
+    /// Sends a command to the leader, and waits until this node has applied its records.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have its command committed.
     pub async fn submit(&self, command: Command) -> Result<Change, SubmitError> {
@@ -86,8 +86,8 @@ impl Quorum {
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 
-    /// Commits a decision that this process has made as the active controller of `term`. Fails where it is that no longer:
-    /// the decision is handed to nobody, because the next controller may know better.
+    /// Commits a decision that this process has made as the active controller of `term`. Fails
+    /// after that term. The command is not forwarded, because the next controller may know better.
     ///
     /// Not cancel safe in effect: a caller that goes away may still have its command committed.
     pub async fn submit_as_controller(

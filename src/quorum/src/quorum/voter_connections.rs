@@ -23,7 +23,8 @@ impl fmt::Display for VoterConnection {
 }
 
 impl Quorum {
-    /// Every voter but this process: those of the membership, or without one those of the configuration.
+    /// Every voter but this process: those of the membership, or without one those of the
+    /// configuration.
     pub fn voter_connections(&self) -> Vec<VoterConnection> {
         let (node, peers) = (&self.node, &self.node.peers);
         let connection = |node_id, address: &String, is_open: bool| VoterConnection {

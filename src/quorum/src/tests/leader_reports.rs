@@ -1,4 +1,5 @@
-//! The leader's reports to other members are true: its description of the voters, and its read index.
+//! The leader's reports to other members are true: its description of the voters, and its read
+//! index.
 
 use super::*;
 

@@ -54,7 +54,8 @@ fn set(key: &str, value: &str) -> Command {
     }
 }
 
-/// Written once, however often it is asked for: while leaders change, an answer may be lost.
+/// Sets a key, and retries, because a response may be lost while leaders change. The command is
+/// idempotent.
 pub(crate) async fn write(quorum: &Quorum, key: &str) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -236,7 +237,7 @@ impl Cluster {
         self.wait_for_members(voters, |d| &d.voters).await;
     }
 
-    /// Waits until those of the description are these, by `node.id`.
+    /// Waits until `of` selects exactly the `wanted` members, by `node.id`.
     async fn wait_for_members(
         &self,
         wanted: &[i32],
@@ -387,7 +388,7 @@ async fn a_broker_that_does_not_vote_follows_and_submits() {
     assert_eq!(description.observers[0].node_id, 9);
 }
 
-/// Asks until a leader answers: on a busy machine an election may come between.
+/// Retries until a leader responds, because an election may come between on a busy machine.
 async fn change_voter(member: &Quorum, request: VoterChange) -> Result<(), VoterChangeError> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -457,7 +458,8 @@ async fn a_controller_is_added_by_name_and_the_leader_removed_and_both_stay_so()
     assert_eq!(configs(&by_the_new_one), 3);
 }
 
-/// The removed leader leaves, and with it the links to it: its answer may be lost, the outcome is not.
+/// The removed leader leaves and its connections close. Its response may be lost, but the caller
+/// still learns the outcome.
 #[tokio::test]
 async fn a_removal_of_the_leader_succeeds_although_the_connection_to_it_closes() {
     let mut cluster = Cluster::start().await;
@@ -511,8 +513,9 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
     let other = cluster.running[&other].clone();
     let depose = async |by: &Quorum, whom: &Quorum| {
         let deadline = Instant::now() + PATIENCE;
-        // Votes are refused while a leader speaks, and a member that has seen a longer log waits longer than others before
-        // it stands for election: without this, one of the others may win for ever.
+        // Votes are refused while a leader sends heartbeats, and a member that has seen a longer
+        // log waits longer than others before it stands for election: without this, one of the
+        // others may win forever.
         let let_others_lead = |may: bool| {
             let all = cluster.running.values();
             for quorum in all.filter(|q| !std::ptr::eq(q.raft(), by.raft())) {
@@ -528,7 +531,8 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
         let is_done =
             || by.active_controller_term().is_some() && whom.active_controller_term().is_none();
         while !is_done() {
-            // A commit needs only two members. The third gets no vote until a leader has sent it the entry.
+            // A commit needs only two members. The third gets no vote until a leader has sent it
+            // the entry.
             while is_behind() {
                 let_others_lead(true);
                 assert!(Instant::now() < deadline, "the candidate stays behind");
@@ -551,7 +555,7 @@ async fn the_decision_of_a_deposed_controller_dies_with_its_term() {
         matches!(stale, Err(SubmitError::Unavailable(_))),
         "{stale:?}"
     );
-    // In office again, it decides anew.
+    // The old controller leads again, in another term.
     depose(&old, &other).await;
     let stale = old.submit_as_controller(term, set("stale", "v")).await;
     assert!(
