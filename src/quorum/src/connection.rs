@@ -164,7 +164,7 @@ impl Connection {
         let log_end = move |result: io::Result<()>| match result {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                closed_log.note(peer, &error)
+                closed_log.note(peer, &error);
             }
             Err(error) => {
                 tracing::debug!(peer = peer.map(tracing::field::display), %error, "a quorum connection was closed");
