@@ -193,7 +193,10 @@ mod tests {
         };
         assert!(!process.record_heartbeat(&heartbeat));
         process.gone_since = Some(Instant::now());
-        assert!(process.record_heartbeat(&heartbeat), "its return is a change");
+        assert!(
+            process.record_heartbeat(&heartbeat),
+            "its return is a change"
+        );
         assert!(process.gone_since.is_none());
     }
 
