@@ -13,15 +13,16 @@ use object_store::path::Path;
 use strandline_types::{ObjectName, TopicId};
 use thiserror::Error;
 
-pub use crate::orphans::{
-    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
-};
+use crate::keys::RELAY;
 use crate::store::{RemoteStore, describe};
 pub(crate) use delete::delete_all;
 pub use delete::{delete_entries, delete_objects};
 pub use schedule::{Collector, Garbage, LINGER_MS, collecting_broker};
 
-pub use crate::released::delete_bundle;
+pub use crate::released::{
+    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, delete_bundle, find_orphans,
+    remove_orphans,
+};
 
 /// The keys of a deleted topic that are in memory at a time.
 const LISTED_AT_ONCE: usize = 10_000;
@@ -97,7 +98,8 @@ pub async fn delete_relay_objects<E: From<PurgeError>>(
     limit: SystemTime,
     confirm: impl Future<Output = Result<(), E>>,
 ) -> Result<bool, E> {
-    let mut pages = store.relay_objects().try_chunks(LISTED_AT_ONCE);
+    let objects = store.reads.list(Some(&store.keys.named(RELAY)));
+    let mut pages = objects.try_chunks(LISTED_AT_ONCE);
     let (mut had_any, mut confirm) = (false, Some(confirm));
     while let Some(page) = pages
         .try_next()

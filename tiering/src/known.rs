@@ -10,7 +10,7 @@ use strandline_types::{
     TopicId, TopicIdPartition,
 };
 
-use crate::cache::{ChunkCache, FetchError};
+use crate::read::cache::{ChunkCache, FetchError};
 
 /// Made from an image of the metadata.
 #[derive(Debug, Default)]

@@ -1,22 +1,41 @@
-//! Tiered storage: the state machine of a partition ([`machine`]), the upload of segments ([`upload`]), reads ([`reader`],
-//! [`cache`]), pages that hold the metadata of old segments ([`manifest`]), and the garbage collector ([`collector`]).
+//! The operations of tiered storage that need only a store and a metadata image. An operation that
+//! also needs a replica's log, the quorum or the running node is in `strandline-remote`.
 //!
-//! An object is readable if and only if the quorum says `CopySegmentFinished`. This crate knows the quorum's metadata, but
-//! neither talks to the quorum nor opens a log: callers pass paths, offsets and images, and get bytes, checksums and effects.
+//! An object is readable if and only if the quorum has committed `CopySegmentFinished`. Callers pass
+//! paths, offsets and images, and get bytes, checksums and effects.
+//!
+//! | core module | job |
+//! |---|---|
+//! | [`machine`], [`planner`] | decide a partition's uploads, retention, eviction and takeover |
+//! | [`lineage`], [`reconciliation`] | compare a log with its remote segments by leader epoch |
+//! | [`upload`], `remote_copies` | upload a segment, and check its objects before an eviction |
+//! | `read` | the remote read path: [`streams`], [`reader`], [`cache`], [`governor`] |
+//! | [`compaction`], [`merge`] | decide which remote segments are rewritten |
+//! | [`side`], [`manifest`], [`bundle`], [`keys`] | the formats and the keys of objects |
+//! | [`collector`], [`known`] | delete released objects, and know the objects that must stay |
+//! | [`ownership`], [`marker`] | decide which cluster owns a prefix |
+//! | [`store`], `credentials`, [`throttle`] | the clients of the object stores |
+//! | [`meter`], [`cost`] | count the requests, and price them |
+//!
+//! The core does not import the modules beside it, which `tests/tidy/layers.rs` enforces:
+//!
+//! | module | job |
+//! |---|---|
+//! | `backup` | [`restore_point`] and [`restore`] |
+//! | [`orphans`] | finds the objects that neither the metadata nor a restore point names |
+//! | `relay` | writes and reads the objects that carry batches to followers |
 
 mod address;
+mod backup;
 pub mod bundle;
-pub mod cache;
 mod chunk_checksums;
 pub mod collector;
 pub mod compaction;
 pub mod cost;
 mod credentials;
-pub mod governor;
 pub mod keys;
 pub mod known;
 pub mod lineage;
-mod listed_sizes;
 pub mod machine;
 pub mod manifest;
 pub mod marker;
@@ -25,17 +44,19 @@ pub mod meter;
 pub mod orphans;
 pub mod ownership;
 pub mod planner;
-pub mod reader;
+mod read;
 pub mod reconciliation;
+mod relay;
 mod released;
-pub mod restore;
-pub mod restore_point;
-mod scheduler;
+#[doc(hidden)]
+pub mod remote_copies;
 pub mod side;
 pub mod store;
-pub mod streams;
 pub mod throttle;
 pub mod upload;
+
+pub use backup::{restore, restore_point};
+pub use read::{cache, governor, reader, streams};
 
 /// CRC-32C, as it stands in metadata, side objects and the disk cache.
 pub fn crc32c(bytes: &[u8]) -> u32 {

@@ -18,8 +18,8 @@ use strandline_types::{Generation, ObjectKey};
 use thiserror::Error;
 use uuid::Uuid;
 
-use crate::restore::{RestoreHistory, branch_of};
-use crate::restore_point::list_points;
+use crate::keys::{POINTS, PointKey};
+use crate::ownership::restore_history::{RestoreHistory, branch_of};
 use crate::store::{RemoteStore, describe, is_transient, one_line};
 use futures::TryStreamExt;
 
@@ -238,7 +238,7 @@ pub async fn list_prefix(
             note(key.id.upload_number());
         }
     }
-    for point in list_points(store).await? {
+    for point in list_folder(store, POINTS, PointKey::parse).await? {
         note(point.id);
     }
     // The uploads of a restore that was undone are no sign of a rollback.
@@ -248,6 +248,26 @@ pub async fn list_prefix(
     }
     listing.newest_upload = newest.into_values().max().unwrap_or(0);
     Ok(listing)
+}
+
+/// The objects of a folder whose keys `parse` accepts, sorted.
+pub(crate) async fn list_folder<T: Ord>(
+    store: &RemoteStore,
+    folder: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Vec<T>, MarkerError> {
+    let (prefix, mut found) = (store.keys.named(folder), Vec::new());
+    let mut objects = store.reads.list(Some(&prefix));
+    while let Some(object) = objects.try_next().await.map_err(|e| failed(&prefix, e))? {
+        found.extend(
+            store
+                .keys
+                .key_of(&object.location)
+                .and_then(|key| parse(&key)),
+        );
+    }
+    found.sort_unstable();
+    Ok(found)
 }
 
 pub(crate) async fn read_json<T: DeserializeOwned>(

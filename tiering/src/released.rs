@@ -10,20 +10,24 @@ use strandline_types::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::cache::{ChunkCache, DiskCache};
+use crate::backup::restore_point::{
+    MERGED_BYTES, Rewrites, Run, TailBundleId, TailPlan, delete_in_folder,
+};
 use crate::collector::delete_objects;
+use crate::keys::BUNDLES;
 use crate::lineage::LocalLog;
 use crate::marker::{MarkerError, Unmarked, list_prefix};
-use crate::restore_point::{
-    BUNDLES, MERGED_BYTES, ObjectError, Rewrites, Run, TailBundleId, TailPlan, delete_in_folder,
-};
+use crate::read::cache::{ChunkCache, DiskCache};
+use crate::read::streams::{RemoteFetch, RemoteStreams};
 use crate::side::{ChunkRange, SectionKind, SideObject, partition_point, u32_at};
-use crate::store::{RemoteStore, RemoteStoreConfig, StoreError};
-use crate::streams::{RemoteFetch, RemoteStreams};
+use crate::store::{ObjectError, RemoteStore, RemoteStoreConfig, StoreError};
 
-pub use crate::restore_point::{
+pub use crate::backup::restore_point::{
     TailBundleId as BundleId, list_tail_bundles as list_bundles,
     unneeded_tail_bundles as unneeded_bundles,
+};
+pub use crate::orphans::{
+    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
 };
 
 impl RemoteStreams {

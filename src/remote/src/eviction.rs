@@ -20,9 +20,9 @@ use strandline_node::Node;
 use strandline_node::config::reserve_bytes;
 use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{DiskUse, LogChange, Observation, plan_eviction};
+use strandline_tiering::remote_copies::check_copies;
 use strandline_types::Offset;
 
-use crate::scrub::verify::check_copies;
 use crate::upload::replica::observe_replica;
 use crate::{RemoteLogError, RemoteLogManager, lock};
 
@@ -245,7 +245,14 @@ impl Evictor<'_> {
             .map(|(partition, seen, request)| async move {
                 let began = Instant::now();
                 let offsets = seen.replica.local_start_offset..request.end_offset;
-                let checked = check_copies(tier, &seen.image, seen.partition, offsets).await;
+                let checked = check_copies(
+                    &tier.store,
+                    &tier.reader.cache,
+                    &seen.image,
+                    seen.partition,
+                    offsets,
+                )
+                .await;
                 (partition, seen, checked.map(|()| request), began.elapsed())
             })
             .collect();

@@ -1,79 +1,83 @@
-//! Tiered storage at run time. The decisions and the formats are in `strandline-tiering`.
+//! The operations of tiered storage that need a replica's log, the quorum or the running node. An
+//! operation that needs only a store and a metadata image is in `strandline-tiering`.
+//!
+//! | core module | job |
+//! |---|---|
+//! | `upload` | runs each partition's state machine: uploads, bundles, retention, a takeover |
+//! | `read` | connects the remote read path to the broker, and names the file of each step |
+//! | `eviction` | frees a filling log directory |
+//! | `compaction` | compacts and merges remote segments |
+//! | `garbage_collection` | deletes the objects that the quorum has released |
+//! | `opening`, `ownership`, `prefix_keeper` | open the stores, and keep their prefixes |
+//! | `tier`, [`status`], `layout`, `relay_stats` | the shared state, as operators see it |
+//!
+//! The core does not import the modules beside it, which `tests/tidy/layers.rs` enforces:
 //!
 //! | module | job |
 //! |---|---|
-//! | `upload` | runs each partition's state machine: uploads, segment bundles, retention, a new leader's takeover |
-//! | `read` | manifest pages, the state behind remote segments, the size of the disk cache |
-//! | `eviction` | frees a filling log directory |
-//! | `compaction` | compacts and merges remote segments |
-//! | `garbage` | deletes released objects, expired restore points and bundles, and finds orphans |
+//! | `backup` | restore points, [`restore`], clones and scrubs |
 //! | [`relay`] | carries batches to followers in other racks through the bucket |
-//! | `restore_point` | takes restore points |
-//! | [`restore`] | prepares a new cluster from the bucket |
-//! | `clone` | clone and undelete |
-//! | `scrub` | checks and repairs objects and local segments |
+//! | `orphans` | reports and removes the objects that nothing names |
 //! | [`usage`] | measures each topic's bytes and requests |
-//! | `opening`, `ownership`, `prefix_keeper` | open the stores, and keep their prefixes |
+//! | `reconciler` | connects the takeovers with the download of restored logs |
 //!
 //! This crate is internal to the server. Programs use what `strandline-broker` exports.
 
-mod clone;
+mod backup;
 mod compaction;
 mod error;
 mod eviction;
-mod garbage;
+mod garbage_collection;
 mod layout;
 mod opening;
+mod orphans;
 mod ownership;
-mod peer;
 mod prefix_keeper;
 mod read;
-mod recovery;
-mod recovery_error;
+mod reconciler;
 pub mod relay;
-pub mod restore;
-mod restore_point;
-mod scrub;
+mod relay_stats;
 pub mod status;
 mod switched_off;
 mod tier;
 mod upload;
 pub mod usage;
 
-pub use clone::cloning::{CloneReport, CloneRequest};
+pub use backup::clone::cloning::{CloneReport, CloneRequest};
+pub use backup::error::RecoveryError;
+pub use backup::peer::Request as RecoveryRequest;
+pub use backup::recovery::Recovery;
+pub use backup::restore;
+pub use backup::restore::progress::RestoreProgress;
+pub use backup::restore::tails::TailRestorer;
+pub use backup::restore_point::expiry::PointExpiry;
+pub use backup::restore_point::requests::{Branch, ListedPoint, PointList, SupersededPoint};
+pub use backup::restore_point::schedule::{RestorePoints, recovery_warning};
+pub use backup::scrub::background::BackgroundScrub;
+pub use backup::scrub::schedule::ScrubCoverage;
+pub use backup::scrub::segment_repair::SegmentRepairer;
+pub use backup::scrub::verify::PartitionVerification;
+pub use backup::scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
 pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
-pub use garbage::collecting::GarbageCollection;
-pub use garbage::orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
-pub use garbage::restore_points::PointExpiry;
+pub use garbage_collection::GarbageCollection;
 pub use layout::PartitionLayout;
 pub use opening::{OpenTierError, open_tier};
+pub use orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
 pub use ownership::cluster_of;
-pub use peer::Request as RecoveryRequest;
 pub use read::cache_reserve::CacheReserve;
 pub use read::state::RemoteStateReader;
-pub use recovery::Recovery;
-pub use recovery_error::RecoveryError;
-pub use restore::progress::RestoreProgress;
-pub use restore::tails::TailRestorer;
-pub use restore_point::requests::{Branch, ListedPoint, PointList, SupersededPoint};
-pub use restore_point::schedule::{RestorePoints, recovery_warning};
-pub use scrub::background::BackgroundScrub;
-pub use scrub::schedule::ScrubCoverage;
-pub use scrub::segment_repair::SegmentRepairer;
-pub use scrub::verify::PartitionVerification;
-pub use scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
+pub use reconciler::{Reconciler, take_over_partitions};
 pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
-pub use upload::takeover::{Reconciler, take_over_partitions};
 pub use usage::history::UsageHistory;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use backup::scrub::verify::verify_tier;
 use error::{RemoteLogError, ensure};
 use ownership::{OwnershipError, recheck};
 use read::state::state_at;
-use scrub::verify::verify_tier;
 use tier::uploader;
 use upload::bundle_writer::{SegmentBundleWriter, member_id};
 use upload::scratch::{Scratch, ScratchUse};

@@ -4,29 +4,23 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::Bytes;
-use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, keys};
-use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache, FetchError};
+use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache};
 use strandline_tiering::governor::Governor;
-use strandline_tiering::lineage::holder;
-use strandline_tiering::reader::{BatchOutline, RemoteReader, RemoteRecords};
+use strandline_tiering::reader::{BatchOutline, RemoteReader};
 use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_tiering::streams::RemoteStreams;
 use strandline_tiering::throttle::Throttle;
 use strandline_tiering::upload::{CopyMemory, Uploader};
-use strandline_types::{
-    EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition,
-};
+use strandline_types::{RemoteLogSegmentId, TopicIdPartition};
 use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
-use crate::relay::RelayStats;
+use crate::relay_stats::RelayStats;
 use crate::status::TierStatus;
 use crate::upload::copy_slots::CopySlots;
-use crate::{compaction, eviction, lock};
+use crate::{compaction, eviction};
 use strandline_node::runtime::background_threads::BackgroundThreads;
-use strandline_node::runtime::clock::monotonic;
 use strandline_node::telemetry::log_limit::LogLimit;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
@@ -55,7 +49,7 @@ pub struct Tier {
     pub(crate) bundle_turn: tokio::sync::Mutex<()>,
     read_throttle: Arc<Throttle>,
     pub(crate) copy_slots: CopySlots,
-    read_lines: Mutex<LogLimit<TopicIdPartition>>,
+    pub(crate) read_lines: Mutex<LogLimit<TopicIdPartition>>,
     /// A scrub waits for a lost manifest page.
     pub(crate) page_is_wanted: Notify,
 }
@@ -178,60 +172,11 @@ impl Tier {
         }
     }
 
-    /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
-    pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
-        self.failed_reads.fetch_add(1, Ordering::Relaxed);
-        lock(&self.read_lines).line(partition, monotonic())
-    }
-
     pub(crate) fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
         self.reader.cache.lost_pages()
     }
 
     pub(crate) fn count_failed_step(&self) {
         self.failed_steps.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Whole batches from `offset` on; `None` if no readable segment of the log's `lineage` holds it.
-    pub async fn read(
-        &self,
-        image: &ClusterImage,
-        partition: TopicIdPartition,
-        lineage: &[EpochStart],
-        offset: Offset,
-        max_bytes: usize,
-    ) -> Result<Option<RemoteRecords>, FetchError> {
-        let Some(log) = image.remote_log(partition) else {
-            return Ok(None);
-        };
-        self.reader.read_log(log, lineage, offset, max_bytes).await
-    }
-
-    /// The first offset from `offset` on that the cold tier does not answer for.
-    pub fn end_of_answers(
-        image: &ClusterImage,
-        partition: TopicIdPartition,
-        lineage: &[EpochStart],
-        offset: Offset,
-    ) -> Offset {
-        let mut at = offset;
-        if let Some(log) = image.remote_log(partition) {
-            while let Some((_, until)) = holder(log.readable_around(at), at, lineage) {
-                at = until;
-            }
-        }
-        at
-    }
-
-    /// The first batch of a segment that may hold a record at or after a timestamp.
-    pub async fn find_timestamp(
-        &self,
-        segment: &RemoteLogSegmentMetadata,
-        timestamp_ms: TimestampMs,
-        from: Offset,
-    ) -> Result<Option<Bytes>, FetchError> {
-        self.reader
-            .find_timestamp(segment, timestamp_ms, from)
-            .await
     }
 }

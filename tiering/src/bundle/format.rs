@@ -7,8 +7,7 @@ use strandline_types::{
 };
 
 use crate::crc32c;
-use crate::restore_point::{ObjectError, read_checked};
-use crate::store::RemoteStore;
+use crate::store::{ObjectError, RemoteStore, read_checked};
 
 const MAGIC: &[u8; 8] = b"STRBNDL1";
 /// The length and the CRC-32C of the index, and the magic.

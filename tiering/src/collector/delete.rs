@@ -8,8 +8,7 @@ use object_store::path::Path;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
 use super::schedule::is_unfinished;
-use crate::restore_point::ObjectError;
-use crate::store::{RemoteStore, describe};
+use crate::store::{ObjectError, RemoteStore, describe};
 use crate::upload::PART_BYTES;
 
 /// Keys of one call. Every store with bulk deletes takes this many in one request, so results line up with keys.

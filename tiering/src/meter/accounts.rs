@@ -9,7 +9,7 @@ use strandline_types::{ObjectKey, ObjectKind, SEGMENTS, TopicId, parse_bundle_ke
 
 use super::{Meter, Operation};
 use crate::cost::Traffic;
-use crate::restore_point::BUNDLES;
+use crate::keys::BUNDLES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Account {

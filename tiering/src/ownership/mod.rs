@@ -18,7 +18,9 @@
 //! | generation committed | a bucket one generation behind | the next check writes the generation |
 //! | generation written | nothing | – |
 
+pub(crate) mod claim;
 mod conflict;
+pub(crate) mod restore_history;
 #[cfg(test)]
 mod tests;
 

@@ -9,9 +9,9 @@ use object_store::path::Path;
 use object_store::signer::Method;
 
 use super::azure::Container;
+use super::error_text::{Service, describe, describe_text, element, forbidden, is_transient};
 use super::google::GoogleBucket;
 use super::s3::S3Bucket;
-use super::said::{Service, describe, describe_text, element, forbidden, is_transient};
 use super::transport::{Response, failure, send};
 use super::{RemoteStore, StoreError};
 use crate::meter::{Meter, Operation};

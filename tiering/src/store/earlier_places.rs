@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 
+use super::error_text::is_forbidden;
 use super::s3::ENDPOINT_VARIABLE;
-use super::said::is_forbidden;
 use super::{RemoteStore, RemoteStoreConfig, StoreError};
 use crate::marker::{MarkerError, read_marker};
 

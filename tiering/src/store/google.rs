@@ -20,10 +20,10 @@ use object_store::signer::Method;
 use url::Url;
 
 use super::bucket::BucketApi;
+use super::corrupting::lying;
 use super::environment::{Environment, check_value, is_true};
-use super::lying::lying;
+use super::error_text::one_line;
 use super::proof::Way;
-use super::said::one_line;
 use super::timeouts::{COMPLETION, Timeouts};
 use super::transport::{Connector, checksum_of, failure, request};
 use super::{Clients, RemoteStoreConfig, StoreError, certificates};

@@ -5,19 +5,20 @@ mod azure;
 mod bucket;
 mod certificates;
 mod config;
+mod corrupting;
 mod deletes;
 mod earlier_places;
 mod environment;
 mod google;
-mod lying;
+pub(crate) mod objects;
 mod pool;
 mod probe;
 mod proof;
 mod range_stream;
-mod relay_objects;
+
+mod error_text;
 mod responses;
 mod s3;
-mod said;
 mod slow_requests;
 mod small_objects;
 mod staging;
@@ -51,11 +52,12 @@ pub use config::{STORE_SETTINGS, store_setting};
 use config::{split_bucket, split_url};
 use deletes::Deletes;
 use environment::Environment;
+pub use error_text::{describe, one_line};
+pub(crate) use error_text::{is_transient, is_unknown_upload};
+pub(crate) use objects::{ObjectError, read_checked};
 use proof::Way;
 pub use proof::{Copies, Proof};
 pub use range_stream::RangeStream;
-pub use said::{describe, one_line};
-pub(crate) use said::{is_transient, is_unknown_upload};
 pub(crate) use timeouts::{COMPLETION, limit_of};
 
 const UNCHECKED: &str = "the object store has not responded to the check of the prefix yet";
@@ -89,7 +91,7 @@ pub enum StoreError {
         transient: bool,
     },
     /// Of a store that is not the one without an id.
-    #[error("store {id}: {}", said::with_store_id(&source.to_string(), id))]
+    #[error("store {id}: {}", error_text::with_store_id(&source.to_string(), id))]
     Other { id: String, source: Box<StoreError> },
 }
 

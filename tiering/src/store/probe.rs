@@ -9,8 +9,8 @@ use futures::StreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
+use super::error_text::{Service, describe, forbidden, is_forbidden, is_transient};
 use super::proof::{Proof, Way};
-use super::said::{Service, describe, forbidden, is_forbidden, is_transient};
 use super::{RemoteStore, StoreError};
 use crate::marker::GENERATION_NAME;
 

@@ -10,7 +10,7 @@ use strandline_types::ObjectName;
 
 use super::RemoteStore;
 use super::timeouts::limit_of;
-use crate::restore_point::ObjectError;
+use crate::store::ObjectError;
 
 pub struct RangeStream {
     stores: RemoteStore,

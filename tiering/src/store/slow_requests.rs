@@ -15,7 +15,7 @@ use object_store::client::{
 use reqwest::StatusCode;
 use tokio::time::timeout;
 
-use super::said::error_of_s3;
+use super::error_text::error_of_s3;
 use super::timeouts::{COMPLETION, MANY_KEYS};
 
 /// The longest result or error, with each run of white space counted as one byte.

@@ -13,8 +13,8 @@
 mod memory;
 mod named;
 mod options;
-mod proving;
 mod source;
+mod verification;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ use crate::store::{COMPLETION, Proof, RemoteStore, describe, is_unknown_upload, 
 use crate::throttle::Throttle;
 pub use memory::{CopyMemory, Room};
 pub(crate) use options::LogOptions;
-use proving::prove;
 use source::{LogDone, LogSource};
+use verification::prove;
 
 /// Size of a part: above S3's minimum of 5 MiB, and large enough that a GiB costs 43 requests (41 parts, create, complete) and one for the side object.
 pub const PART_BYTES: usize = 24 << 20;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use object_store::Attributes;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
-use super::proving::prove;
 use super::source::LogSource;
+use super::verification::prove;
 use super::{SegmentCheck, SegmentFiles, UploadError, Uploader, build_side, put};
 use crate::chunk_checksums::ChunkChecksums;
 use crate::crc32c;

@@ -7,11 +7,11 @@
 
 mod aborted;
 mod available;
-mod cold;
 mod local;
 mod plan;
 mod reader;
 mod reading;
+mod remote;
 mod room;
 mod throttle;
 mod wait;
@@ -34,10 +34,10 @@ use strandline_wire::produce::TopicKey;
 use super::Call;
 use crate::fetch_session::Fetcher;
 use crate::response::{Answer, PendingResponse};
-pub(super) use cold::{RemoteReads, reader_id, remote_error};
 pub(super) use plan::check_epoch;
 use plan::confirm_resets;
 use reader::Reader;
+pub(super) use remote::{RemoteReads, reader_id, remote_error};
 use strandline_node::limits::memory::Held;
 use strandline_node::limits::quotas::QuotaKind;
 use wait::collect;

@@ -13,11 +13,11 @@ use strandline_wire::fetch::FetchRequest;
 use tokio::time::Instant;
 
 use super::available::available;
-use super::cold::{RemoteReads, read_remote};
 use super::local::read_local;
 use super::plan::start;
 use super::reader::Reader;
 use super::reading::Reading;
+use super::remote::{RemoteReads, read_remote};
 use super::room::{Room, answer_limit};
 use super::throttle::{hold_up_throttled, pay_throttle};
 use crate::Call;

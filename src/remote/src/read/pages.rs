@@ -28,9 +28,6 @@ impl Tier {
         &self,
         entry: &RemoteLogSegmentMetadata,
     ) -> Result<Vec<RemoteLogSegmentMetadata>, FetchError> {
-        match entry.page() {
-            Some(_) => Ok(self.page(entry).await?.named_by(entry)),
-            None => Ok(vec![entry.clone()]),
-        }
+        self.reader.cache.segments_of(entry).await
     }
 }

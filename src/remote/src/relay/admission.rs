@@ -14,9 +14,9 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, crc32c};
 use tokio_util::sync::CancellationToken;
 
 use super::pace::{Arrival, ClientPace, Verdict};
-use super::stats::Subject;
 use super::{Fallback, Relay, far_followers};
 use crate::lock;
+use crate::relay_stats::Subject;
 
 /// The reference to a smaller body would save too little.
 const MIN_BODY_BYTES: usize = 256;

@@ -18,7 +18,6 @@ mod pace;
 mod references;
 mod section;
 mod shipment;
-mod stats;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,12 +37,13 @@ use tokio::task::JoinSet;
 
 pub use admission::{Offer, RelayClient, Ticket};
 pub use shipment::ReadSection;
-pub use stats::{Fallback, RelayStats};
+
+pub use crate::relay_stats::{Fallback, RelayStats};
 
 use self::admission::OpenObject;
 use self::pace::{Probes, RateGate};
 use self::references::Delivered;
-use self::stats::LoggedFailure;
+use crate::relay_stats::LoggedFailure;
 use crate::{Tier, lock};
 
 /// Between two looks at the topics' settings and at expired bodies.

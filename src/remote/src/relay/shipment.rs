@@ -18,9 +18,9 @@ use uuid::Uuid;
 use super::admission::{BATCH_OVERHEAD_BYTES, Batch, OpenObject};
 use super::pace::Probes;
 use super::section::{self, PREFIX_BYTES, SectionKey, TAG_BYTES};
-use super::stats::Subject;
 use super::{Fallback, Relay};
 use crate::lock;
+use crate::relay_stats::Subject;
 
 /// A smaller section does not repay its GET.
 const MIN_SECTION_BYTES: usize = 20_000;

@@ -6,6 +6,7 @@ pub(crate) mod bundling;
 pub(crate) mod copy_slots;
 pub(crate) mod copying;
 pub(crate) mod executor;
+pub(crate) mod group_commit;
 pub(crate) mod passes;
 pub(crate) mod replica;
 pub(crate) mod scratch;

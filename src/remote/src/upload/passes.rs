@@ -1,5 +1,5 @@
 //! Passes over the tiered partitions of this broker: which partitions have work due, and the back-off of steps that failed.
-//! Read next: `executor`, which runs the state machine of a partition, and `garbage::collecting`.
+//! Read next: `executor`, which runs the state machine of a partition, and `garbage_collection`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;

@@ -5,8 +5,12 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use strandline_log::LogError;
+use strandline_metadata::Eviction;
 use strandline_metadata::controller::{Refusal, RemoteLogCut, TierAction, tier_command};
+use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
+use strandline_metadata::recovery::PendingTail;
 use strandline_net::Backoff;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
@@ -14,48 +18,101 @@ use strandline_quorum::SubmitError;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::machine::Takeover;
-use strandline_types::{BrokerId, LeaderEpoch, RemoteLogSegmentId};
+use strandline_types::{
+    BrokerId, LeaderEpoch, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
+};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::group_commit::GroupCommit;
 use crate::error::RemoteLogError;
+use crate::eviction::commit_evictions;
 use crate::read::state::state_at;
-use crate::{TailRestorer, Tier, lock};
+use crate::{Tier, ensure, lock};
 
 /// Between two attempts; doubled up to the second one.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
-/// Reconciles the log of each new leader with its remote segments.
-pub struct Reconciler {
+/// The step of a takeover that fills the log of a restored partition. `backup` implements it.
+pub(crate) trait RestoreTails: Send + Sync {
+    fn restore_tail<'a>(
+        &'a self,
+        takeovers: &'a Takeovers,
+        partition: &'a Partition,
+        epoch: LeaderEpoch,
+        pending: PendingTail,
+    ) -> BoxFuture<'a, Result<(), RemoteLogError>>;
+}
+
+/// The state that the takeovers of one broker share.
+pub(crate) struct Takeovers {
     pub node: Arc<Node>,
     pub partitions: Arc<PartitionManager>,
     /// `None` on a broker without tiered storage, which may still lead partitions that had it.
     pub tier: Option<Arc<Tier>>,
-    pub tails: TailRestorer,
+    pub evictions: GroupCommit<Eviction>,
+}
+
+impl Takeovers {
+    /// A log that begins at `offset` lacks records which its local retention may keep. These count
+    /// as evicted, so that a disabling of tiered storage does not drop them unasked.
+    pub(crate) async fn commit_remote_only(
+        &self,
+        partition: TopicIdPartition,
+        offset: Offset,
+    ) -> Result<(), RemoteLogError> {
+        let quorum = &self.node.quorum;
+        let image = quorum.image();
+        let remote = image.remote_log(partition);
+        let entries = remote.into_iter().flat_map(|log| log.readable());
+        let newest_record_ms = entries
+            .filter(|entry| entry.base_offset < offset)
+            .map(RemoteLogSegmentMetadata::newest_record_ms)
+            .max();
+        let Some((mut request, newest_record_ms)) = image
+            .eviction(partition)
+            .filter(|_| image.feature_level(STRANDLINE_VERSION) >= LEVEL_4)
+            .zip(newest_record_ms)
+        else {
+            return Ok(());
+        };
+        request.end_offset = offset;
+        request.newest_record_ms = newest_record_ms;
+        let (_turn, all) = self.evictions.add(request).await;
+        commit_evictions(&self.node, &all).await?;
+        let state = quorum.image().eviction(partition);
+        let is_committed = state.is_none_or(|state| state.covers(&request));
+        ensure(is_committed, RemoteLogError::EvictionNotCommitted)
+    }
 }
 
 /// Takes over the partitions for which the metadata name this broker the leader, until `stop`.
-pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: CancellationToken) {
+pub(crate) async fn run_takeovers(
+    takeovers: Arc<Takeovers>,
+    tails: Arc<dyn RestoreTails>,
+    stop: CancellationToken,
+) {
     let busy = Arc::new(Mutex::new(HashSet::new()));
     // When the set is dropped at the end, it aborts running work.
     let mut work = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = reconciler.partitions.takeover_began() => {}
+            () = takeovers.partitions.takeover_began() => {}
         }
         while work.try_join_next().is_some() {}
-        for partition in reconciler.partitions.new_takeovers() {
+        for partition in takeovers.partitions.new_takeovers() {
             let key = partition.key();
             if !lock(&busy).insert(key) {
                 continue;
             }
-            let reconciler = reconciler.clone();
+            let takeovers = takeovers.clone();
+            let tails = tails.clone();
             let busy = busy.clone();
             work.spawn(async move {
                 loop {
-                    take_over(&reconciler, &partition).await;
+                    take_over(&takeovers, &*tails, &partition).await;
                     // Under the lock, so that either this task or a new one has the next takeover.
                     let mut busy = lock(&busy);
                     if !partition.is_taking_over() || partition.is_offline() {
@@ -69,13 +126,13 @@ pub async fn take_over_partitions(reconciler: Arc<Reconciler>, stop: Cancellatio
 }
 
 /// Repairs until the broker leads the partition or need not.
-async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
+async fn take_over(takeovers: &Takeovers, tails: &dyn RestoreTails, partition: &Arc<Partition>) {
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
     while partition.is_taking_over() && !partition.is_offline() {
-        let Err(error) = step(reconciler, partition).await else {
+        let Err(error) = step(takeovers, tails, partition).await else {
             continue;
         };
-        let quorum = &reconciler.node.quorum;
+        let quorum = &takeovers.node.quorum;
         if let RemoteLogError::Commit(SubmitError::Refused(Refusal::Fenced(_))) = &error {
             tracing::info!(partition = %partition.topic_partition, %error, "the metadata changed during a takeover");
         } else if matches!(
@@ -100,10 +157,11 @@ async fn take_over(reconciler: &Arc<Reconciler>, partition: &Arc<Partition>) {
 
 /// Compares once, and does the repair if one is needed.
 async fn step(
-    reconciler: &Arc<Reconciler>,
+    takeovers: &Takeovers,
+    tails: &dyn RestoreTails,
     partition: &Arc<Partition>,
 ) -> Result<(), RemoteLogError> {
-    let image = reconciler.node.quorum.image();
+    let image = takeovers.node.quorum.image();
     let log = image.remote_state(partition.id()).cloned();
     let log = log.unwrap_or_default();
     let Some(named) = image.partition(partition.id()).map(|p| p.leader_epoch) else {
@@ -124,17 +182,19 @@ async fn step(
     let Some((leader_epoch, decision)) = compared else {
         return Ok(());
     };
-    let leader = (BrokerId(reconciler.node.id()), leader_epoch);
+    let leader = (BrokerId(takeovers.node.id()), leader_epoch);
     let name = &partition.topic_partition;
     // `image` is the one that the decision was made on, so that a later tiering epoch refuses the command.
     let commit = async |action| match tier_command(&image, partition.id(), leader, action) {
-        Some(command) => reconciler.node.quorum.submit(command).await.map(drop),
+        Some(command) => takeovers.node.quorum.submit(command).await.map(drop),
         None => Ok(()),
     };
     match decision {
         Takeover::Lead { .. } | Takeover::Resign { .. } => {}
         Takeover::RestoreTail(pending) => {
-            Box::pin(reconciler.restore_tail(partition, leader_epoch, pending)).await?;
+            tails
+                .restore_tail(takeovers, partition, leader_epoch, pending)
+                .await?;
         }
         Takeover::RepairEpochs(_) => return Err(RemoteLogError::EpochsDiffer),
         Takeover::AdvanceLogStart(offset) => {
@@ -161,16 +221,14 @@ async fn step(
             log_start_offset,
         } => {
             let (lineage, producers) = if offset > log_start_offset {
-                let tier = reconciler.tier.as_ref().ok_or(RemoteStateError::Disabled)?;
+                let tier = takeovers.tier.as_ref().ok_or(RemoteStateError::Disabled)?;
                 let (epochs, mut producers) = state_at(tier, &log, offset).await?;
                 producers.note_foreign();
                 (epochs, producers)
             } else {
                 RemoteState::default()
             };
-            reconciler
-                .commit_remote_only(partition.id(), offset)
-                .await?;
+            takeovers.commit_remote_only(partition.id(), offset).await?;
             let ended = partition.view().log_end_offset;
             let restart = move |owned: &mut OwnedPartition| {
                 owned.change_log(|log| {
@@ -178,7 +236,7 @@ async fn step(
                 })
             };
             change(partition, leader_epoch, restart).await?;
-            reconciler.partitions.checkpoint(partition.log_dir()).await;
+            takeovers.partitions.checkpoint(partition.log_dir()).await;
             tracing::warn!(partition = %name, ended, end_offset = offset, "the local log ended below the remote segments and continues after them");
         }
     }

@@ -19,7 +19,7 @@ use object_store::{
 };
 
 use super::Container;
-use crate::store::said::is_transient;
+use crate::store::error_text::is_transient;
 use crate::store::transport::{failure, send};
 
 const DELETES_IN_FLIGHT: usize = 32;

@@ -24,8 +24,8 @@ use object_store::{HeaderValue, StaticCredentialProvider};
 use url::Url;
 
 use super::bucket::BucketApi;
+use super::corrupting::lying;
 use super::environment::{Environment, is_true};
-use super::lying::lying;
 use super::proof::Way;
 use super::slow_requests::is_completion;
 use super::timeouts::{COMPLETION_SILENCE, Timeouts};

@@ -1,0 +1,468 @@
+//! Chunks of remote segments: in memory, below it on disk, below that a shared ranged GET.
+//!
+//! Bytes that arrive damaged are fetched again before they count as damaged ([`loading`]).
+//! A chunk is loaded once, however many readers ask for it. [`crate::streams`] holds the chunks that are read ahead.
+//! Failures are not kept. Memory keeps the chunks that were used last (`moka`, LRU: admission by frequency would refuse
+//! chunks that were just fetched ahead). The disk takes the chunks that memory drops, as long as it has room and time.
+//! Otherwise it takes only chunks that had to be fetched from the bucket a second time, so that one long scan does not drive out
+//! what is read again. Loading, checking and decoding run on the threads that the
+//! cache was given.
+
+mod buffer;
+mod disk;
+mod download;
+mod flights;
+mod loading;
+mod recent;
+mod requests;
+mod space;
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use moka::future::Cache;
+use moka::policy::EvictionPolicy;
+use strandline_types::{ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use thiserror::Error;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use disk::{DiskCache, DiskCacheError};
+use flights::Flights;
+pub(crate) use flights::Load;
+use recent::RecentKeys;
+pub(crate) use requests::Requests;
+
+use crate::manifest::ManifestPage;
+use crate::read::governor::Governor;
+use crate::read::scheduler::HedgeBudget;
+use crate::side::{ChunkRange, SegmentIndex, SideError, SideObject};
+use crate::store::RemoteStore;
+use crate::throttle::Throttle;
+
+/// One chunk of one attempt's log object. Attempts are never written twice, so a key never changes its bytes.
+pub type ChunkKey = (RemoteLogSegmentId, u64);
+
+/// Why remote bytes could not be had.
+#[derive(Clone, Debug, Error)]
+pub enum FetchError {
+    /// The store failed; the same read may succeed later.
+    #[error("get {key}: {reason}")]
+    Store { key: String, reason: String },
+    #[error("get {key}: {reason}")]
+    Missing { key: String, reason: String },
+    /// The bytes from the store are not those that were written.
+    #[error("{key}, chunk {chunk}: crc {found:#010x}, recorded is {wanted:#010x}")]
+    Corrupt {
+        key: String,
+        chunk: u64,
+        found: u32,
+        wanted: u32,
+    },
+    #[error("{key}: {reason}")]
+    Side { key: String, reason: Arc<SideError> },
+    /// The metadata of old segments are not known; nothing says that there are none.
+    #[error("{key}: {reason}")]
+    Page { key: String, reason: String },
+    #[error("{key}: the log object has no byte {position}")]
+    OutOfBounds { key: String, position: u64 },
+}
+
+/// Hits by tier, misses and evictions.
+#[derive(Debug, Default)]
+pub struct CacheStats {
+    pub hits: AtomicU64,
+    pub misses: AtomicU64,
+    pub evictions: AtomicU64,
+    /// Answers of the store whose checksum did not fit.
+    pub damaged: AtomicU64,
+}
+
+/// Counters beside [`CacheStats`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ReadStats {
+    /// Read from the disk cache.
+    pub disk_bytes: AtomicU64,
+    pub hedged_requests: AtomicU64,
+    /// Streams that lost their records to other readers.
+    pub revoked_streams: AtomicU64,
+}
+
+/// Limits of the cache.
+#[derive(Clone, Debug)]
+pub struct CacheConfig {
+    pub memory_bytes: u64,
+    /// `None`: no disk tier.
+    pub disk: Option<(std::path::PathBuf, u64)>,
+}
+
+/// The divisors of the memory: read-ahead, chunks, indexes, side objects and manifest pages.
+const AHEAD_SHARE: u64 = 2;
+const CHUNK_SHARE: u64 = 4;
+const INDEX_SHARE: u64 = 8;
+const SIDE_SHARE: u64 = 16;
+const PAGE_SHARE: u64 = 16;
+/// Reads need this memory even without a cache.
+const MIN_AHEAD_BYTES: u64 = 8 << 20;
+/// Requests for records and indexes at the same time.
+pub(crate) const CONCURRENT_GETS: usize = 128;
+/// Loads outside the read-ahead memory at the same time: of whole objects, and as many for lookups.
+const CONCURRENT_LOADS: usize = 16;
+/// Keys remembered for admission to the disk.
+const RECENT_KEYS: usize = 1 << 16;
+
+/// The cache. Clones share it.
+#[derive(Clone)]
+pub struct ChunkCache {
+    inner: Arc<Inner>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum SidePart {
+    Whole,
+    Head,
+}
+
+struct Inner {
+    store: RemoteStore,
+    chunks: moka::sync::Cache<ChunkKey, Bytes>,
+    chunks_emptied: Mutex<Instant>,
+    chunk_flights: Flights<ChunkKey, Bytes>,
+    indexes: moka::sync::Cache<RemoteLogSegmentId, Arc<SegmentIndex>>,
+    index_flights: Flights<RemoteLogSegmentId, Arc<SegmentIndex>>,
+    sides: Cache<(RemoteLogSegmentId, SidePart), Arc<SideObject>>,
+    pages: Cache<RemoteLogSegmentId, Arc<ManifestPage>>,
+    lost_pages: Mutex<HashSet<RemoteLogSegmentId>>,
+    ahead_bytes: u64,
+    hedges: Mutex<HedgeBudget>,
+    read_stats: ReadStats,
+    /// Each download that has or awaits a permit holds one reference.
+    gets: Arc<Semaphore>,
+    lookups: Semaphore,
+    disk: Option<Arc<DiskCache>>,
+    loads: Semaphore,
+    throttle: Arc<Throttle>,
+    governor: Arc<Governor>,
+    fetched: RecentKeys,
+    stats: Arc<CacheStats>,
+    tasks: TaskTracker,
+    /// Ends loads that are under way.
+    stop: CancellationToken,
+    threads: Handle,
+}
+
+impl ChunkCache {
+    /// A cache whose loads run on `threads`.
+    pub fn open(
+        store: RemoteStore,
+        config: CacheConfig,
+        throttle: Arc<Throttle>,
+        governor: Arc<Governor>,
+        threads: Handle,
+    ) -> Result<Self, DiskCacheError> {
+        let stats = Arc::new(CacheStats::default());
+        let disk = config
+            .disk
+            .map(|(path, bytes)| DiskCache::open(&path, bytes))
+            .transpose()?;
+        let side_bytes = config.memory_bytes / SIDE_SHARE;
+        let page_bytes = config.memory_bytes / PAGE_SHARE;
+
+        let disk = disk.map(Arc::new);
+        let evicted = stats.clone();
+        let (below, writers) = (disk.clone(), threads.clone());
+        let indexes = moka::sync::Cache::builder()
+            .max_capacity(config.memory_bytes / INDEX_SHARE)
+            .eviction_policy(EvictionPolicy::lru())
+            .weigher(|_, index: &Arc<SegmentIndex>| index.weight() as u32)
+            .build();
+        let chunks = moka::sync::Cache::builder()
+            .max_capacity(config.memory_bytes / CHUNK_SHARE)
+            .eviction_policy(EvictionPolicy::lru())
+            .weigher(|_, chunk: &Bytes| chunk.len() as u32 + 100)
+            .eviction_listener(move |key: Arc<ChunkKey>, chunk: Bytes, cause| {
+                if !cause.was_evicted() {
+                    return;
+                }
+                evicted.evictions.fetch_add(1, Ordering::Relaxed);
+
+                if let Some(disk) = &below
+                    && !disk.is_busy()
+                    && disk.has_room_for(*key, chunk.len() as u64)
+                {
+                    disk.put(*key, chunk, &writers);
+                }
+            })
+            .build();
+        let sides = Cache::builder()
+            .max_capacity(side_bytes)
+            .weigher(|_, side: &Arc<SideObject>| side.weight() as u32)
+            .build();
+        let pages = Cache::builder()
+            .max_capacity(page_bytes)
+            .weigher(|_, page: &Arc<ManifestPage>| page.weight() as u32)
+            .build();
+        Ok(Self {
+            inner: Arc::new(Inner {
+                store,
+                chunks,
+                sides,
+                pages,
+                indexes,
+                chunks_emptied: Mutex::new(Instant::now()),
+                chunk_flights: Flights::new(),
+                index_flights: Flights::new(),
+                lost_pages: Mutex::default(),
+                ahead_bytes: (config.memory_bytes / AHEAD_SHARE).max(MIN_AHEAD_BYTES),
+                hedges: Mutex::default(),
+                read_stats: ReadStats::default(),
+                gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+                lookups: Semaphore::new(CONCURRENT_LOADS),
+                disk,
+                loads: Semaphore::new(CONCURRENT_LOADS),
+                throttle,
+                governor,
+                fetched: RecentKeys::new(RECENT_KEYS),
+                stats,
+                tasks: TaskTracker::new(),
+                stop: CancellationToken::new(),
+                threads,
+            }),
+        })
+    }
+
+    /// The disk tier, if there is one.
+    pub fn disk(&self) -> Option<&DiskCache> {
+        self.inner.disk.as_deref()
+    }
+
+    /// Keeps no chunk for longer than `retention` after its last read. A chunk may spend half of that
+    /// time in memory, and move to the disk at the end. Blocks; call it often.
+    pub fn expire(&self, retention: Duration) {
+        let mut emptied = self
+            .inner
+            .chunks_emptied
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if emptied.elapsed() >= retention / 2 {
+            *emptied = Instant::now();
+            self.inner.chunks.invalidate_all();
+        }
+        self.inner.chunks.run_pending_tasks();
+        self.disk().inspect(|disk| disk.expire(retention / 2));
+    }
+
+    pub fn stats(&self) -> &CacheStats {
+        &self.inner.stats
+    }
+
+    pub fn read_stats(&self) -> &ReadStats {
+        &self.inner.read_stats
+    }
+
+    /// The side object of a segment, checked.
+    pub async fn side(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+    ) -> Result<Arc<SideObject>, FetchError> {
+        self.side_part(segment, SidePart::Whole).await
+    }
+
+    /// As [`Self::side`], without the sections that only compaction and restores need.
+    pub(crate) async fn side_head(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+    ) -> Result<Arc<SideObject>, FetchError> {
+        self.side_part(segment, SidePart::Head).await
+    }
+
+    async fn side_part(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        part: SidePart,
+    ) -> Result<Arc<SideObject>, FetchError> {
+        let key = (segment.id, part);
+        if let Some(side) = self.inner.sides.get(&key).await {
+            return Ok(side);
+        }
+        let cache = self.clone();
+        let segment = Arc::new(segment.clone());
+        self.run(async move {
+            let load = async {
+                if part == SidePart::Whole {
+                    return cache.inner.load_side(&segment).await;
+                }
+                let _permit = cache.inner.lookups.acquire().await;
+                let head = Requests::new(&cache).side_head(&segment);
+                head.await
+            };
+            cache.inner.sides.try_get_with(key, load).await
+        })
+        .await?
+        .map_err(Arc::unwrap_or_clone)
+    }
+
+    /// The page of an entry that stands for one, checked.
+    pub async fn page(
+        &self,
+        entry: &RemoteLogSegmentMetadata,
+    ) -> Result<Arc<ManifestPage>, FetchError> {
+        if let Some(page) = self.inner.pages.get(&entry.id).await {
+            return Ok(page);
+        }
+        let (inner, entry) = (self.inner.clone(), entry.clone());
+        self.run(async move {
+            inner
+                .pages
+                .try_get_with(entry.id, inner.load_page(&entry))
+                .await
+        })
+        .await?
+        .map_err(Arc::unwrap_or_clone)
+    }
+
+    /// As [`Self::page`]. A page that is missing or corrupt joins [`Self::lost_pages`].
+    pub async fn needed_page(
+        &self,
+        entry: &RemoteLogSegmentMetadata,
+    ) -> Result<Arc<ManifestPage>, FetchError> {
+        let page = self.page(entry).await;
+        if let Err(FetchError::Page { .. }) = &page {
+            self.lost_pages().insert(entry.id);
+        }
+        page
+    }
+
+    /// The segments of an entry: the entry itself, or those of its manifest page.
+    #[doc(hidden)]
+    pub async fn segments_of(
+        &self,
+        entry: &RemoteLogSegmentMetadata,
+    ) -> Result<Vec<RemoteLogSegmentMetadata>, FetchError> {
+        match entry.page() {
+            Some(_) => Ok(self.needed_page(entry).await?.named_by(entry)),
+            None => Ok(vec![entry.clone()]),
+        }
+    }
+
+    /// The pages that wait for their leader to rebuild them.
+    pub fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
+        self.inner
+            .lost_pages
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets a page, so that the next reader looks into the bucket.
+    pub async fn forget_page(&self, id: RemoteLogSegmentId) {
+        self.inner.pages.invalidate(&id).await;
+    }
+
+    /// One chunk, from the nearest place that has it, checked.
+    pub async fn chunk(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        side: &Arc<SideObject>,
+        chunk: u64,
+    ) -> Result<Bytes, FetchError> {
+        let mut loaded = self
+            .run(self.look_up(
+                Arc::new(segment.clone()),
+                Vec::from_iter(ChunkRange::of(segment, side, chunk)),
+            ))
+            .await?;
+        let (_, load) = loaded.pop().ok_or_else(|| FetchError::OutOfBounds {
+            key: segment.key(ObjectKind::Log),
+            position: chunk.saturating_mul(side.chunk_bytes),
+        })?;
+        load.await
+    }
+
+    pub(crate) fn can_look_up(&self) -> bool {
+        self.inner.lookups.available_permits() > 0
+    }
+
+    /// Loads chunks outside a turn. The returned loads have ended.
+    pub(crate) fn look_up(
+        &self,
+        segment: Arc<RemoteLogSegmentMetadata>,
+        chunks: Vec<ChunkRange>,
+    ) -> impl Future<Output = Vec<(ChunkRange, Load<Bytes>)>> + use<> {
+        let cache = self.clone();
+        async move {
+            let _permit = cache.inner.lookups.acquire().await;
+            let loads = cache.request_chunks(&segment, chunks);
+            join_all(loads.iter().map(|(_, load)| load.clone())).await;
+            loads
+        }
+    }
+
+    pub(crate) fn request_chunks(
+        &self,
+        segment: &Arc<RemoteLogSegmentMetadata>,
+        chunks: Vec<ChunkRange>,
+    ) -> Vec<(ChunkRange, Load<Bytes>)> {
+        let requests = Requests::new(self);
+        chunks
+            .into_iter()
+            .map(|chunk| (chunk.clone(), requests.chunk(segment, chunk)))
+            .collect()
+    }
+
+    /// The memory for records that are read ahead.
+    pub(crate) fn ahead_bytes(&self) -> u64 {
+        self.inner.ahead_bytes
+    }
+
+    /// The GETs that are in flight or wait for their turn.
+    pub(crate) fn wanted_gets(&self) -> usize {
+        Arc::strong_count(&self.inner.gets).saturating_sub(1)
+    }
+
+    pub(crate) fn quota_bytes_per_second(&self) -> u64 {
+        self.inner.throttle.rate()
+    }
+
+    /// Runs work on the cache's threads until the shutdown.
+    pub(crate) fn start<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        self.inner.tasks.spawn_on(
+            self.inner
+                .stop
+                .clone()
+                .run_until_cancelled_owned(Box::pin(work)),
+            &self.inner.threads,
+        )
+    }
+
+    /// The work continues, and fills the cache, if the caller stops waiting.
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> impl Future<Output = Result<T, FetchError>> {
+        let task = self.start(work);
+        async {
+            task.await.ok().flatten().ok_or_else(|| FetchError::Store {
+                key: String::new(),
+                reason: "the broker stops".into(),
+            })
+        }
+    }
+
+    /// Ends loads that are under way, also those that a low rate keeps waiting.
+    pub async fn shutdown(&self) {
+        self.inner.stop.cancel();
+        self.inner.tasks.close();
+        self.inner.tasks.wait().await;
+    }
+}

@@ -1,0 +1,211 @@
+//! Requests for chunks and indexes. The caches serve what they have, and the rest is downloaded together.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
+use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
+use tokio::sync::oneshot;
+
+use super::buffer::Buffer;
+use super::download::WantedRange;
+use super::loading::recorded;
+use super::{ChunkCache, FetchError, Load};
+use crate::crc32c;
+use crate::read::scheduler::join_ranges;
+use crate::side::{ChunkRange, Head, SegmentIndex, SideObject, head_bytes};
+
+/// The GETs are sent when this is dropped. Poll the loads on the cache's threads.
+pub(crate) struct Requests {
+    cache: ChunkCache,
+    wanted: Mutex<HashMap<ObjectName, Vec<WantedRange>>>,
+}
+
+impl Requests {
+    pub fn new(cache: &ChunkCache) -> Self {
+        Self {
+            cache: cache.clone(),
+            wanted: Mutex::default(),
+        }
+    }
+
+    pub fn index(&self, segment: &Arc<RemoteLogSegmentMetadata>) -> Load<Arc<SegmentIndex>> {
+        let inner = self.cache.inner.clone();
+        if let Some(index) = inner.indexes.get(&segment.id) {
+            return ready(Ok(index)).boxed().shared();
+        }
+        self.cache.inner.index_flights.join(segment.id, || {
+            let head = self.side_head(segment);
+            let segment = segment.clone();
+            async move {
+                let index = Arc::new(SegmentIndex::new(&segment, &*head.await?));
+                inner.indexes.insert(segment.id, index.clone());
+                Ok(index)
+            }
+            .boxed()
+            .shared()
+        })
+    }
+
+    /// A side object that may lack the sections which only compaction and restores need.
+    pub fn side_head(
+        &self,
+        segment: &Arc<RemoteLogSegmentMetadata>,
+    ) -> BoxFuture<'static, Result<Arc<SideObject>, FetchError>> {
+        let (length, crc) = recorded(segment, ObjectKind::Side);
+        let front = self.range(
+            segment,
+            ObjectKind::Side,
+            0..length.min(head_bytes(segment.log_bytes())),
+        );
+        let cache = self.cache.clone();
+        let segment = segment.clone();
+        async move {
+            let front = front.await?;
+            let mut head = Head::decode(&front, crc);
+            if let Some(Head::Short(end)) = head {
+                let rest =
+                    Self::new(&cache).range(&segment, ObjectKind::Side, front.len() as u64..end);
+                head = Head::decode(&[front, rest.await?].concat().into(), crc);
+            }
+            match head {
+                Some(Head::Complete(side)) => Ok(Arc::new(side)),
+                // The response is corrupt, or a scrub has replaced the object.
+                _ => cache.inner.load_side(&segment).await,
+            }
+        }
+        .boxed()
+    }
+
+    pub fn chunk(&self, segment: &Arc<RemoteLogSegmentMetadata>, chunk: ChunkRange) -> Load<Bytes> {
+        let inner = &self.cache.inner;
+        let key = (segment.id, chunk.number);
+        if let Some(whole) = inner.chunks.get(&key) {
+            inner.stats.hits.fetch_add(1, Ordering::Relaxed);
+            // A slice would keep more memory than its turn has.
+            let rest = whole
+                .get(chunk.skipped_bytes as usize..)
+                .filter(|_| chunk.skipped_bytes > 0)
+                .map(Buffer::copy_of);
+            ready(Ok(rest.unwrap_or(whole))).boxed().shared()
+        } else if chunk.skipped_bytes > 0 {
+            self.load_chunk(segment.clone(), chunk)
+        } else {
+            inner
+                .chunk_flights
+                .join(key, || self.load_chunk(segment.clone(), chunk))
+        }
+    }
+
+    fn load_chunk(&self, segment: Arc<RemoteLogSegmentMetadata>, chunk: ChunkRange) -> Load<Bytes> {
+        let inner = self.cache.inner.clone();
+        let key = (segment.id, chunk.number);
+        let disk = inner.disk.clone().filter(|disk| disk.contains(key));
+        let download = disk
+            .is_none()
+            .then(|| self.range(&segment, ObjectKind::Log, chunk.positions.clone()));
+        async move {
+            let bytes = if let Some(disk) = disk
+                && let Some(bytes) = disk.get_from(key, chunk.skipped_bytes, chunk.crc).await
+            {
+                inner.stats.hits.fetch_add(1, Ordering::Relaxed);
+                inner
+                    .read_stats
+                    .disk_bytes
+                    .fetch_add(chunk.bytes(), Ordering::Relaxed);
+                bytes
+            } else {
+                inner.stats.misses.fetch_add(1, Ordering::Relaxed);
+                let mut bytes = match download {
+                    Some(download) => download.await?,
+                    None => Bytes::new(),
+                };
+                if bytes.len() as u64 != chunk.bytes() || crc32c(&bytes) != chunk.crc {
+                    inner
+                        .stats
+                        .damaged
+                        .fetch_add(u64::from(!bytes.is_empty()), Ordering::Relaxed);
+                    bytes = Box::pin(inner.load_chunk(&segment, &chunk)).await?;
+                }
+                if let Some(disk) = &inner.disk
+                    && chunk.skipped_bytes == 0
+                    && inner.fetched.insert(key)
+                {
+                    disk.put(key, bytes.clone(), &inner.threads);
+                }
+                bytes
+            };
+            if chunk.skipped_bytes == 0 {
+                inner.chunks.insert(key, bytes.clone());
+                inner.chunks.run_pending_tasks();
+            }
+            Ok(bytes)
+        }
+        .boxed()
+        .shared()
+    }
+
+    /// Unchecked bytes, which may be too few.
+    fn range(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        kind: ObjectKind,
+        range: Range<u64>,
+    ) -> impl Future<Output = Result<Bytes, FetchError>> + use<> {
+        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let receivers = self
+            .cache
+            .inner
+            .locate(segment, kind, range)
+            .map(|located| {
+                located
+                    .pieces
+                    .into_iter()
+                    .map(|piece| {
+                        let (sender, receiver) = oneshot::channel();
+                        wanted
+                            .entry(piece.name)
+                            .or_default()
+                            .push((piece.range, sender));
+                        receiver
+                    })
+                    .collect::<Vec<_>>()
+            });
+        async move {
+            let mut bytes = Bytes::new();
+            for receiver in receivers? {
+                let Ok(part) = receiver.await else {
+                    break;
+                };
+                bytes = if bytes.is_empty() {
+                    part?
+                } else {
+                    [bytes, part?].concat().into()
+                };
+            }
+            Ok(bytes)
+        }
+    }
+}
+
+impl Drop for Requests {
+    fn drop(&mut self) {
+        for (object, wanted) in self
+            .wanted
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner)
+            .drain()
+        {
+            for get in join_ranges(wanted) {
+                let inner = self.cache.inner.clone();
+                let object = object.clone();
+                self.cache
+                    .start(async move { inner.download(&object, get).await });
+            }
+        }
+    }
+}

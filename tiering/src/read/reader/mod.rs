@@ -1,0 +1,189 @@
+//! Single reads and lookups in remote segments. Consumers read through [`crate::streams`].
+
+mod open;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use strandline_metadata::RemoteLogImage;
+use strandline_types::{
+    EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs,
+};
+
+pub(crate) use open::{Batches, OpenSegment};
+
+use crate::lineage::holder;
+use crate::read::cache::{ChunkCache, FetchError};
+use crate::side::{SectionKind, SegmentIndex, SideObject};
+
+/// The fields of a batch that the reader needs. The caller brings the decoder: this crate does not know Kafka's format.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchOutline {
+    pub base_offset: Offset,
+    pub last_offset: Offset,
+    pub max_timestamp_ms: TimestampMs,
+    /// Bytes of the whole batch.
+    pub size: u64,
+}
+
+/// Decodes the first [`HEADER_BYTES`] of a batch; `None` if they are no batch header.
+pub type DecodeHeader = fn(&[u8]) -> Option<BatchOutline>;
+
+/// Bytes that a header needs.
+pub const HEADER_BYTES: u64 = 61;
+
+/// Whole batches, in order, as slices of chunks; a batch may be cut over two slices.
+#[derive(Clone, Debug, Default)]
+pub struct RemoteRecords {
+    pub slices: Vec<Bytes>,
+    pub bytes: usize,
+    /// The offset at which reading may continue.
+    pub next_offset: Offset,
+    /// The segment's [`SectionKind::AbortedTransactions`].
+    pub aborted_transactions: Bytes,
+}
+
+/// Reads remote segments through the cache.
+#[derive(Clone)]
+pub struct RemoteReader {
+    pub cache: ChunkCache,
+    pub decode: DecodeHeader,
+}
+
+/// A segment, and the offsets for which it has the log's history.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder {
+    /// The segment or its manifest page.
+    pub entry: RemoteLogSegmentId,
+    pub segment: Arc<RemoteLogSegmentMetadata>,
+    pub offsets: Range<Offset>,
+}
+
+impl RemoteReader {
+    /// Whole batches from the one that holds `offsets.start` on: at most `max_bytes`, but at least one, and none that
+    /// begins at `offsets.end` or beyond, where the segment may hold another history. Empty only if the segment holds
+    /// no record in that range. `_next` is not used.
+    pub async fn read(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        _next: Option<&RemoteLogSegmentMetadata>,
+    ) -> Result<RemoteRecords, FetchError> {
+        let mut open = self.open(segment, &*self.cache.side_head(segment).await?);
+        let start = open.find_offset(offsets.start).await?;
+        let batches = open
+            .batches(start..u64::MAX, offsets.end, max_bytes as u64)
+            .await?;
+        Ok(RemoteRecords {
+            aborted_transactions: open.index.aborted_transactions.clone(),
+            bytes: batches.bytes as usize,
+            next_offset: batches.end_offset().unwrap_or(offsets.end),
+            slices: batches.slices,
+        })
+    }
+
+    /// Whole batches from `offset` on; `None` if no readable segment of the log's `lineage` has any.
+    pub async fn read_log(
+        &self,
+        log: &RemoteLogImage,
+        lineage: &[EpochStart],
+        mut offset: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<RemoteRecords>, FetchError> {
+        // A segment may end in offsets that hold no record; the next one then has the first.
+        while let Some(found) = self.holder(log, offset, lineage).await? {
+            offset = found.offsets.end;
+            if !found.segment.is_gap() {
+                let records = self
+                    .read(&found.segment, found.offsets, max_bytes, None)
+                    .await?;
+                if records.bytes > 0 {
+                    return Ok(Some(records));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// See [`holder`]. Reads the manifest page that has the segment's metadata.
+    pub(crate) async fn holder(
+        &self,
+        log: &RemoteLogImage,
+        offset: Offset,
+        lineage: &[EpochStart],
+    ) -> Result<Option<Holder>, FetchError> {
+        let Some((entry, until)) = holder(log.readable_around(offset), offset, lineage) else {
+            return Ok(None);
+        };
+        let page;
+        let (segment, end) = if entry.page().is_some() {
+            page = self.cache.needed_page(entry).await?;
+            page.holder(entry, offset, lineage)
+                .ok_or_else(|| FetchError::Page {
+                    key: entry.id.to_string(),
+                    reason: format!("the manifest page has no segment with offset {offset}"),
+                })?
+        } else {
+            (entry, until)
+        };
+        Ok(Some(Holder {
+            entry: entry.id,
+            segment: Arc::new(segment.clone()),
+            offsets: offset..end.min(until),
+        }))
+    }
+
+    /// The lineage up to the segment's end (`leader-epoch-checkpoint`) and the producer state there (`.snapshot`), for a
+    /// replica whose log begins behind it.
+    pub async fn state_at_end(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+    ) -> Result<(Bytes, Bytes), FetchError> {
+        let side = self.cache.side_head(segment).await?;
+        let section = |kind| side.section(kind).unwrap_or_default();
+        Ok((
+            section(SectionKind::LeaderEpochs),
+            section(SectionKind::ProducerSnapshot),
+        ))
+    }
+
+    /// The bytes of the first batch at or after `from` that may hold a record with `timestamp_ms` or later.
+    pub async fn find_timestamp(
+        &self,
+        segment: &RemoteLogSegmentMetadata,
+        timestamp_ms: TimestampMs,
+        from: Offset,
+    ) -> Result<Option<Bytes>, FetchError> {
+        if segment.is_gap() {
+            return Ok(None);
+        }
+        let side = self.cache.side_head(segment).await?;
+        let mut open = self.open(segment, &side);
+        let position = open
+            .find_offset(
+                side.offset_for_timestamp(segment.base_offset, timestamp_ms)
+                    .max(from),
+            )
+            .await?;
+        let position = open
+            .find(position, |b| {
+                b.max_timestamp_ms >= timestamp_ms && b.last_offset >= from
+            })
+            .await?;
+        // Behind the end of a segment that was shortened, its object holds another history.
+        let batch = open
+            .batches(position..position + 1, segment.end_offset, 0)
+            .await?;
+        Ok((batch.bytes > 0).then(|| batch.slices.concat().into()))
+    }
+
+    fn open(&self, segment: &RemoteLogSegmentMetadata, side: &SideObject) -> OpenSegment {
+        OpenSegment::new(
+            self.clone(),
+            Arc::new(segment.clone()),
+            Arc::new(SegmentIndex::new(segment, side)),
+        )
+    }
+}

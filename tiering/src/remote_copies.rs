@@ -1,0 +1,107 @@
+//! Checks that the objects of remote segments exist, and have the recorded length and checksum.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures::future::try_join_all;
+use strandline_metadata::ClusterImage;
+use strandline_types::{
+    Contents, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata, TopicIdPartition,
+};
+use thiserror::Error;
+
+use crate::read::cache::{ChunkCache, FetchError};
+use crate::store::{ObjectError, RangeStream, RemoteStore};
+use crate::{combine_crc32c, crc32c};
+
+#[derive(Debug, Error)]
+pub enum ObjectFault {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error("{0}")]
+    Unreadable(String),
+    #[error("{object} has {size} bytes, and {end} are named")]
+    Truncated {
+        object: ObjectName,
+        size: u64,
+        end: u64,
+    },
+}
+
+/// Checks the objects that hold these offsets, before the local copy is evicted. The metadata do not say which
+/// objects a scrub has found faulty, so the records are read while there are any.
+pub async fn check_copies(
+    store: &RemoteStore,
+    cache: &ChunkCache,
+    image: &ClusterImage,
+    partition: TopicIdPartition,
+    offsets: Range<Offset>,
+) -> Result<(), ObjectFault> {
+    let Some(log) = image.remote_log(partition).filter(|_| !offsets.is_empty()) else {
+        return Ok(());
+    };
+    let holds = |segment: &&RemoteLogSegmentMetadata| {
+        !segment.is_gap() && segment.base_offset < offsets.end && segment.end_offset > offsets.start
+    };
+    let has_faults = image.recovery().state.scrub.faults > 0;
+    for entry in log.readable().filter(holds) {
+        for segment in cache.segments_of(entry).await?.iter().filter(holds) {
+            let sizes = minimum_sizes(segment).into_iter();
+            try_join_all(sizes.map(|(object, end)| check_size(store, object, end))).await?;
+            if has_faults {
+                check_contents(store, cache, segment).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_contents(
+    store: &RemoteStore,
+    cache: &ChunkCache,
+    segment: &RemoteLogSegmentMetadata,
+) -> Result<(), ObjectFault> {
+    cache.side(segment).await?;
+    for (extent, kind) in segment.extents() {
+        if kind != ObjectKind::Log {
+            continue;
+        }
+        let object = segment.object_of(extent, kind);
+        let mut stream = RangeStream::new(store.clone(), object.clone(), extent.range());
+        let mut crc = 0;
+        while let Some(bytes) = stream.read(usize::MAX).await? {
+            crc = combine_crc32c(crc, crc32c(&bytes), bytes.len() as u64);
+        }
+        if crc != extent.crc32c {
+            return Err(ObjectError::Corrupt(object).into());
+        }
+    }
+    Ok(())
+}
+
+/// The objects of a segment, and how long each must be at least.
+pub fn minimum_sizes(segment: &RemoteLogSegmentMetadata) -> BTreeMap<ObjectName, u64> {
+    let mut ends = BTreeMap::new();
+    if let Contents::Segment { .. } = segment.contents {
+        for (extent, kind) in segment.extents() {
+            let end = ends.entry(segment.object_of(extent, kind)).or_default();
+            *end = extent.offset.saturating_add(extent.length).max(*end);
+        }
+    }
+    ends
+}
+
+/// Fails unless the object has at least `end` bytes.
+pub async fn check_size(
+    store: &RemoteStore,
+    object: ObjectName,
+    end: u64,
+) -> Result<(), ObjectFault> {
+    let size = store.size(&object).await.map_err(ObjectFault::Unreadable)?;
+    if size < end {
+        return Err(ObjectFault::Truncated { object, size, end });
+    }
+    Ok(())
+}

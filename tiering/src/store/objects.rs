@@ -1,0 +1,126 @@
+//! Reads an object by its name, from whichever store has it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStoreExt};
+use strandline_types::ObjectName;
+use thiserror::Error;
+
+use super::{RemoteStore, describe, limit_of};
+use crate::upload::PART_BYTES;
+
+#[derive(Clone, Debug, Error)]
+pub enum ObjectError {
+    #[error("{0} is missing")]
+    Missing(ObjectName),
+    #[error("{0} is incomplete or corrupt")]
+    Corrupt(ObjectName),
+    /// Says nothing about the object's bytes: the store is down, denies access, or has archived it.
+    #[error("{0}: {1}")]
+    Unreadable(ObjectName, String),
+}
+
+impl ObjectError {
+    pub fn of(object: &ObjectName, error: &object_store::Error) -> Self {
+        match error {
+            object_store::Error::NotFound { .. } => Self::Missing(object.clone()),
+            error => Self::Unreadable(object.clone(), describe(error)),
+        }
+    }
+
+    pub fn is_loss(&self) -> bool {
+        !matches!(self, Self::Unreadable(..))
+    }
+}
+
+impl RemoteStore {
+    /// The store and the path of an object.
+    pub fn locate(&self, object: &ObjectName) -> Result<(&Self, Path), ObjectError> {
+        let store = self
+            .named(object.store.as_deref())
+            .ok_or_else(|| Self::unknown(object));
+        let located = store.and_then(|store| {
+            store
+                .require_prefix()
+                .map(|()| (store, store.keys.object(&object.key)))
+        });
+        located.map_err(|reason| ObjectError::Unreadable(object.clone(), reason))
+    }
+}
+
+/// A HEAD alone proves no loss, because a proxy may respond in place of the store. The response to a
+/// ranged GET has a `Content-Range`, which such a page lacks.
+pub async fn object_size(stores: &RemoteStore, object: &ObjectName) -> Result<u64, ObjectError> {
+    let (store, path) = stores.locate(object)?;
+    let failed = |error| ObjectError::of(object, &error);
+    if store.reads.head(&path).await.map_err(failed)?.size == 0 {
+        return Ok(0);
+    }
+    let first_byte = GetOptions {
+        range: Some((0..1).into()),
+        ..GetOptions::default()
+    };
+    Ok(store
+        .reads
+        .get_opts(&path, first_byte)
+        .await
+        .map_err(failed)?
+        .meta
+        .size)
+}
+
+/// Reads a range of an object, or all of it. A range beyond the end is corrupt.
+pub async fn read_range(
+    stores: &RemoteStore,
+    object: &ObjectName,
+    range: Option<Range<u64>>,
+) -> Result<Bytes, ObjectError> {
+    let (store, path) = stores.locate(object)?;
+    let length = range
+        .as_ref()
+        .map(|range| range.end.saturating_sub(range.start));
+    if length == Some(0) {
+        return Ok(Bytes::new());
+    }
+    let options = GetOptions {
+        range: range.clone().map(Into::into),
+        ..GetOptions::default()
+    };
+    let limit = limit_of(length.unwrap_or(PART_BYTES as u64));
+    let reading = async { store.reads.get_opts(&path, options).await?.bytes().await };
+    match tokio::time::timeout(limit, reading).await {
+        Err(_) => Err(ObjectError::Unreadable(
+            object.clone(),
+            format!("no response within {limit:?}"),
+        )),
+        Ok(Ok(bytes)) if length.is_none_or(|length| length == bytes.len() as u64) => Ok(bytes),
+        Ok(Ok(_)) => Err(ObjectError::Corrupt(object.clone())),
+        Ok(Err(error)) => match range {
+            Some(range)
+                if object_size(stores, object)
+                    .await
+                    .is_ok_and(|size| size < range.end) =>
+            {
+                Err(ObjectError::Corrupt(object.clone()))
+            }
+            _ => Err(ObjectError::of(object, &error)),
+        },
+    }
+}
+
+/// Bytes count as corrupt only at the second read, because the network may have changed them.
+pub(crate) async fn read_checked<T>(
+    store: &RemoteStore,
+    object: ObjectName,
+    range: Option<Range<u64>>,
+    check: impl Fn(Bytes) -> Option<T>,
+) -> Result<T, ObjectError> {
+    for _ in 0..2 {
+        if let Some(checked) = check(read_range(store, &object, range.clone()).await?) {
+            return Ok(checked);
+        }
+    }
+    Err(ObjectError::Corrupt(object))
+}
