@@ -4,9 +4,9 @@
 //! second is slow, not dead. One request costs at most [`MAX_COST`], so at the lowest rate one passes each ten seconds.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The most that one request can cost the requests behind it, about Kafka's window of eleven seconds.
@@ -42,16 +42,11 @@ impl Throttle {
     }
 
     pub(crate) fn rate(&self) -> u64 {
-        self.state
-            .lock()
-            .map_or(u64::MAX, |state| state.bytes_per_second)
+        self.state.lock().bytes_per_second
     }
 
     pub fn set_rate(&self, bytes_per_second: u64) {
-        self.state
-            .lock()
-            .expect("no holder panics")
-            .bytes_per_second = bytes_per_second;
+        self.state.lock().bytes_per_second = bytes_per_second;
     }
 
     /// Waits until `bytes` may pass. Cancel safe.
@@ -67,7 +62,7 @@ impl Throttle {
 
     /// Fails with the time at which the earlier requests are paid for.
     fn try_reserve(&self, bytes: u64) -> Result<(), Instant> {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock();
         let now = Instant::now();
         if state.paid_until > now {
             return Err(state.paid_until);

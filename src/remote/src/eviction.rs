@@ -7,12 +7,13 @@
 //! | local segments are deleted | the same as after local retention |
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use strandline_metadata::config::keys;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{CommandExtension, Eviction};
@@ -24,7 +25,7 @@ use strandline_tiering::remote_copies::check_copies;
 use strandline_types::Offset;
 
 use crate::upload::replica::observe_replica;
-use crate::{RemoteLogError, RemoteLogManager, lock};
+use crate::{RemoteLogError, RemoteLogManager};
 
 const TICK: Duration = Duration::from_millis(100);
 /// Without work, the logs are measured after this time, or when a hundredth of the space has gone.
@@ -55,14 +56,15 @@ struct DirectoryStatus {
 impl EvictionStatus {
     /// For `tier status`: the directories that have evicted segments or are above their limit.
     pub fn lines(&self) -> Vec<String> {
-        let directories = lock(&self.directories);
+        let directories = self.directories.lock();
         let lines = directories.values().map(|status| status.line.clone());
         lines.flatten().collect()
     }
 
     /// The space that the logs and the disk cache should leave free on the file system of a log directory.
     pub fn headroom_bytes(&self, directory: usize) -> u64 {
-        lock(&self.directories)
+        self.directories
+            .lock()
             .get(&directory)
             .map_or(0, |status| status.headroom_bytes)
     }
@@ -136,7 +138,8 @@ impl Evictor<'_> {
             } else {
                 disk.capacity_bytes - disk.limit_bytes()
             };
-            lock(statuses)
+            statuses
+                .lock()
                 .entry(self.directory)
                 .or_default()
                 .headroom_bytes = headroom_bytes;
@@ -163,7 +166,7 @@ impl Evictor<'_> {
                     obstacle.unwrap_or_default()
                 )
             });
-            lock(statuses).entry(self.directory).or_default().line = line;
+            statuses.lock().entry(self.directory).or_default().line = line;
             let pause = match result {
                 Ok(1..) => TICK,
                 _ if is_over => TICK * 10,
@@ -179,7 +182,7 @@ impl Evictor<'_> {
                 }
             }
         }
-        lock(statuses).remove(&self.directory);
+        statuses.lock().remove(&self.directory);
     }
 
     /// Also returns the tiered replicas.

@@ -72,8 +72,6 @@ pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use backup::scrub::verify::verify_tier;
 use error::{RemoteLogError, ensure};
 use ownership::{OwnershipError, recheck};
@@ -84,8 +82,3 @@ use upload::scratch::{Scratch, ScratchUse};
 use upload::sections::{Claimed, Compacted};
 use upload::segment_check::BatchCheck;
 use usage::broker_usage::BrokerUsage;
-
-/// Ignores poisoning: a release build aborts at the first panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

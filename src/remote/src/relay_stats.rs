@@ -2,13 +2,11 @@
 //! that the metrics and the garbage collector need not import the relay.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_types::{BrokerId, LogWindow, TopicId};
-
-use crate::lock;
 
 const MAX_CLIENT_NOTES: usize = 16;
 const MAX_NOTE_CHARACTERS: usize = 300;
@@ -105,7 +103,7 @@ pub struct RelayStats {
 
 impl RelayStats {
     pub fn topics(&self) -> BTreeMap<TopicId, TopicBytes> {
-        lock(&self.topics).clone()
+        self.topics.lock().clone()
     }
 
     /// In batches.
@@ -122,7 +120,8 @@ impl RelayStats {
     }
 
     pub(crate) fn is_enabled(&self, topic: TopicId) -> bool {
-        lock(&self.topics)
+        self.topics
+            .lock()
             .get(&topic)
             .is_some_and(|topic| topic.is_enabled)
     }
@@ -130,7 +129,7 @@ impl RelayStats {
     /// Returns whether the subject is new. Only a few clients get a note, so they cannot flood the log.
     pub(crate) fn note(&self, subject: Subject, text: &str) -> bool {
         let text: String = text.chars().take(MAX_NOTE_CHARACTERS).collect();
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         notes.retain(|_, (_, at)| at.elapsed() < NOTE_LIFETIME);
         let is_client = |subject: &Subject| matches!(subject, Subject::Client(_));
         let is_full = notes.keys().filter(|known| is_client(known)).count() >= MAX_CLIENT_NOTES;
@@ -139,7 +138,7 @@ impl RelayStats {
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
-        let notes = lock(&self.notes);
+        let notes = self.notes.lock();
         let recent = notes
             .values()
             .filter(|(_, at)| at.elapsed() < NOTE_LIFETIME);

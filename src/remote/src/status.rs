@@ -1,16 +1,15 @@
 //! The status of each tiered partition, for `tier status` and the metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{Observation, Role, Sealed, Step};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicPartition};
-
-use crate::lock;
 
 /// One partition's cold tier, as an operator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -126,7 +125,7 @@ pub struct TierStatus {
 
 impl TierStatus {
     pub fn update(&self, tp: &TopicPartition, change: impl FnOnce(&mut PartitionTierStatus)) {
-        let mut partitions = lock(&self.partitions);
+        let mut partitions = self.partitions.lock();
         let status = partitions
             .entry(tp.clone())
             .or_insert_with(|| PartitionTierStatus {
@@ -157,16 +156,16 @@ impl TierStatus {
     }
 
     pub fn retain(&self, keep: impl Fn(&TopicPartition) -> bool) {
-        lock(&self.partitions).retain(|tp, _| keep(tp));
+        self.partitions.lock().retain(|tp, _| keep(tp));
     }
 
     pub fn last_error(&self, partition: &TopicPartition) -> Option<String> {
-        lock(&self.partitions).get(partition)?.last_error.clone()
+        self.partitions.lock().get(partition)?.last_error.clone()
     }
 
     /// The topic and the bytes of each partition that this broker leads and has yet to upload.
     pub fn copy_lags(&self) -> Vec<(Arc<str>, u64)> {
-        let partitions = lock(&self.partitions);
+        let partitions = self.partitions.lock();
         let behind = partitions
             .iter()
             .filter(|(_, status)| status.leads && status.copy_lag_bytes > 0);
@@ -176,7 +175,7 @@ impl TierStatus {
     }
 
     pub fn all(&self) -> Vec<PartitionTierStatus> {
-        lock(&self.partitions).values().cloned().collect()
+        self.partitions.lock().values().cloned().collect()
     }
 
     /// Shows the collector's error in the status of the entry's partition, if this broker has a replica of it.
@@ -190,7 +189,7 @@ impl TierStatus {
             return;
         };
         let tp = TopicPartition::new(&*topic.name, entry.partition.partition);
-        if let Some(status) = lock(&self.partitions).get_mut(&tp) {
+        if let Some(status) = self.partitions.lock().get_mut(&tp) {
             status.undeleted.take_if(|(id, _)| *id == entry.id);
             if let Some(error) = error {
                 let failure = Failure::new(Step::FinishDeletions.name(), error, now_ms(), 0);

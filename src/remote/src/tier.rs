@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use parking_lot::Mutex;
 use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache};
 use strandline_tiering::governor::Governor;

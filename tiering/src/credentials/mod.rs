@@ -11,11 +11,12 @@ mod tests;
 mod tokens;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::CredentialProvider;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::aws::{AwsChain, aws_credential};
@@ -88,12 +89,8 @@ impl<S: Source> Renewed<S> {
         renewed
     }
 
-    fn current(&self) -> MutexGuard<'_, Option<Current<S::Credential>>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn valid(&self) -> Option<Arc<S::Credential>> {
-        let current = self.current();
+        let current = self.current.lock();
         let current = current.as_ref()?;
         let is_valid = current.expiry.is_none_or(|at| Instant::now() < at);
         is_valid.then(|| current.credential.clone())
@@ -106,7 +103,7 @@ impl<S: Source> Renewed<S> {
             lifetime,
         } = fetched.map_err(|_| failure("their source does not respond"))??;
         let now = Instant::now();
-        *self.current() = Some(Current {
+        *self.current.lock() = Some(Current {
             credential: credential.clone(),
             expiry: lifetime.and_then(|lifetime| now.checked_add(lifetime)),
             fetched_at: now,
@@ -115,7 +112,11 @@ impl<S: Source> Renewed<S> {
     }
 
     async fn is_due(&self) -> bool {
-        let Some((expiry, fetched_at)) = self.current().as_ref().map(|c| (c.expiry, c.fetched_at))
+        let Some((expiry, fetched_at)) = self
+            .current
+            .lock()
+            .as_ref()
+            .map(|c| (c.expiry, c.fetched_at))
         else {
             return false;
         };

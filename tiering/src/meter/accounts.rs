@@ -1,7 +1,6 @@
 //! Attributes billed requests to topics, by the key of their object.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
 use minicbor::{Decode, Encode};
 use object_store::path::Path;
@@ -61,17 +60,17 @@ impl Meter {
     /// The billed requests since the start. Deletes are free.
     pub fn accounts(&self) -> BTreeMap<Account, Traffic> {
         let mut accounts = self.accounts_without_checks();
-        *accounts.entry(Account::Other).or_default() += *self.checks();
+        *accounts.entry(Account::Other).or_default() += *self.checks.lock();
         accounts
     }
 
     pub fn accounts_without_checks(&self) -> BTreeMap<Account, Traffic> {
-        self.lock().clone()
+        self.accounts.lock().clone()
     }
 
     /// Moves the requests of all other topics to [`Account::Other`].
     pub fn retain_topics(&self, exists: impl Fn(TopicId) -> bool) {
-        let mut accounts = self.lock();
+        let mut accounts = self.accounts.lock();
         let closed: Vec<_> = accounts.extract_if(.., |account, _| matches!(account, Account::Logs(id) | Account::Indexes(id) | Account::Bundled(id) if !exists(*id))).collect();
         closed
             .into_iter()
@@ -79,7 +78,8 @@ impl Meter {
     }
 
     pub fn note_bundled(&self, topic: TopicId, bytes: u64) {
-        self.lock()
+        self.accounts
+            .lock()
             .entry(Account::Bundled(topic))
             .or_default()
             .written_bytes += bytes as f64;
@@ -100,17 +100,9 @@ impl Meter {
             },
         };
         if IS_CHECK.try_with(|()| ()).is_ok() {
-            *self.checks() += request;
+            *self.checks.lock() += request;
         } else {
-            *self.lock().entry(account).or_default() += request;
+            *self.accounts.lock().entry(account).or_default() += request;
         }
-    }
-
-    fn checks(&self) -> MutexGuard<'_, Traffic> {
-        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Account, Traffic>> {
-        self.accounts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

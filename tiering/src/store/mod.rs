@@ -27,14 +27,15 @@ mod transport;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use object_store::client::HttpClient;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use strandline_types::ObjectName;
 use strandline_types::redact_url;
 use thiserror::Error;
@@ -373,14 +374,14 @@ impl RemoteStore {
     /// The reason for which the broker does not use the prefix; `None` if it does.
     #[doc(hidden)]
     pub fn obstacle(&self) -> Option<String> {
-        let reason = || self.obstacle.lock().unwrap_or_else(PoisonError::into_inner);
+        let reason = || self.obstacle.lock();
         (!self.is_owned()).then(|| reason().clone())
     }
 
     /// Sets the reason that [`Self::obstacle`] gives.
     #[doc(hidden)]
     pub fn note_obstacle(&self, reason: String) {
-        *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.obstacle.lock() = reason;
     }
 
     /// URL and endpoint, for messages.

@@ -4,8 +4,8 @@
 //! request its whole time-out. New connections resolve the name again.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService, ReqwestConnector,
 };
+use parking_lot::Mutex;
 
 /// A GET or HEAD without a response for this long goes on, but later requests use new connections.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_secs(2);
@@ -50,7 +51,7 @@ impl Pool {
     }
 
     fn client(&self) -> (u64, HttpClient) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let wanted = self.wanted.0.load(Ordering::Relaxed);
         // If the system's certificates cannot be read just now, the old client stays.
         if current.0 < wanted

@@ -1,8 +1,9 @@
 //! The state that restore points, clones and scrubs of a running cluster share (ADR 67).
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
@@ -24,7 +25,7 @@ use crate::backup::restore_point::stale_runs::Comparisons;
 use crate::backup::restore_point::unsaved_topics::UnsavedSince;
 use crate::backup::scrub::Scrubber;
 use crate::usage::history::UsageSamples;
-use crate::{RecoveryError, Tier, ensure, lock, recheck};
+use crate::{RecoveryError, Tier, ensure, recheck};
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -90,7 +91,7 @@ impl Recovery {
     pub fn age_ms(&self) -> i64 {
         match self.image().recovery().newest(PointState::Complete) {
             Some(point) => now_ms().saturating_sub(point.time_ms).max(0),
-            None => lock(&self.enabled_since).elapsed().as_millis() as i64,
+            None => self.enabled_since.lock().elapsed().as_millis() as i64,
         }
     }
 

@@ -15,9 +15,10 @@ pub(crate) mod rounds;
 mod staging;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier, tiering_epoch};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, RemoteLogImage};
@@ -31,7 +32,7 @@ use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 use self::staging::StagedInputs;
 use crate::upload::back_off::BackOff;
 use crate::upload::replica::leader_of;
-use crate::{RemoteLogError, RemoteLogManager, ensure, lock};
+use crate::{RemoteLogError, RemoteLogManager, ensure};
 
 /// An attempt may read a whole log, so it waits longer than other steps after repeated failures.
 const BACK_OFF_FACTOR: u32 = 10;
@@ -51,11 +52,11 @@ struct RewriteClaim<'a>(&'a Rewriting, u64);
 
 impl Rewriting {
     pub fn contains(&self, partition: &Partition) -> bool {
-        lock(&self.0).contains(&partition.key())
+        self.0.lock().contains(&partition.key())
     }
 
     fn claim(&self, partition: &Partition) -> Result<RewriteClaim<'_>, RemoteLogError> {
-        let is_free = lock(&self.0).insert(partition.key());
+        let is_free = self.0.lock().insert(partition.key());
         ensure(is_free, RemoteLogError::Overtaken)?;
         Ok(RewriteClaim(self, partition.key()))
     }
@@ -64,7 +65,7 @@ impl Rewriting {
 impl Drop for RewriteClaim<'_> {
     fn drop(&mut self) {
         let Self(rewriting, key) = self;
-        lock(&rewriting.0).remove(key);
+        rewriting.0.lock().remove(key);
     }
 }
 

@@ -12,7 +12,7 @@ use strandline_types::{
     EpochStart, Offset, RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition,
 };
 
-use crate::{Tier, lock};
+use crate::Tier;
 
 impl Tier {
     /// Whole batches from `offset` on; `None` if no readable segment of the log's `lineage` holds it.
@@ -61,6 +61,6 @@ impl Tier {
     /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
     pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
         self.failed_reads.fetch_add(1, Ordering::Relaxed);
-        lock(&self.read_lines).line(partition, monotonic())
+        self.read_lines.lock().line(partition, monotonic())
     }
 }

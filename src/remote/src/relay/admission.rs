@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::pace::{Arrival, ClientPace, Verdict};
 use super::{Fallback, Relay, far_followers};
-use crate::lock;
 use crate::relay_stats::Subject;
 
 /// The reference to a smaller body would save too little.
@@ -118,7 +117,7 @@ impl Relay {
     /// returned copy, which counts as the relay's memory.
     pub fn admit(&self, client: &mut RelayClient, offer: &Offer<'_>) -> Option<(Ticket, Bytes)> {
         let stats = &self.tier.relay;
-        let counts_cost = lock(&self.state).settings.min_bytes_per_second > 0;
+        let counts_cost = self.state.lock().settings.min_bytes_per_second > 0;
         let least_bytes = BATCH_HEADER_BYTES + if counts_cost { MIN_BODY_BYTES } else { 1 };
         let candidates = offer.batches.iter().filter_map(|(partition, records)| {
             let candidate = self.candidate(offer.request, partition, records, least_bytes);
@@ -179,7 +178,7 @@ impl Relay {
             return Err(Fallback::SlowClient);
         }
         {
-            let state = &mut *lock(&self.state);
+            let state = &mut *self.state.lock();
             if !state
                 .rate
                 .admit(now, bytes, state.settings.min_bytes_per_second)
@@ -242,7 +241,7 @@ impl Relay {
         );
         let batches: Vec<_> = batches.collect();
 
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         let open = state
             .open
             .get_or_insert_with(|| OpenObject::new(now + state.settings.timeout));

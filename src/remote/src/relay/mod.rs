@@ -20,10 +20,11 @@ mod section;
 mod shipment;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use strandline_metadata::config::{BrokerConfig, RELAY_KEY, TopicConfig, keys};
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
@@ -43,8 +44,8 @@ pub use crate::relay_stats::{Fallback, RelayStats};
 use self::admission::OpenObject;
 use self::pace::{Probes, RateGate};
 use self::references::Delivered;
+use crate::Tier;
 use crate::relay_stats::LoggedFailure;
-use crate::{Tier, lock};
 
 /// Between two looks at the topics' settings and at expired bodies.
 const UPKEEP: Duration = Duration::from_secs(1);
@@ -183,7 +184,7 @@ impl Relay {
         let (mut tick, mut kept_up, mut applied) = (Instant::now(), Instant::now(), None);
         loop {
             let interval = if self.is_on() {
-                lock(&self.state).settings.interval
+                self.state.lock().settings.interval
             } else {
                 UPKEEP
             };
@@ -196,7 +197,7 @@ impl Relay {
                 tick = Instant::now();
             }
             while shipments.try_join_next().is_some() {}
-            let open = lock(&self.state).open.take();
+            let open = self.state.lock().open.take();
             for object in open.into_iter().chain(self.probe()) {
                 shipments.spawn(self.clone().ship(object));
             }
@@ -211,16 +212,16 @@ impl Relay {
                         .relay
                         .may_have_objects
                         .store(true, Ordering::Relaxed);
-                    lock(&self.state).settings = Settings::of(&self.node.config());
+                    self.state.lock().settings = Settings::of(&self.node.config());
                 }
                 self.received.expire(kept_up);
-                lock(&self.delivered).expire(kept_up);
+                self.delivered.lock().expire(kept_up);
             }
         }
     }
 
     fn follow(&self, image: &ClusterImage) {
-        let mut topics = lock(&self.tier.relay.topics);
+        let mut topics = self.tier.relay.topics.lock();
         topics.retain(|id, _| image.topic_by_id(*id).is_some());
         let mut were_on: Vec<_> = Vec::new();
         for (id, topic) in topics.iter_mut() {
@@ -240,7 +241,7 @@ impl Relay {
             Ordering::Relaxed,
         );
         drop(topics);
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         for followers in [&mut state.failing, &mut state.recovered] {
             followers.retain(|id, _| image.live_brokers().any(|broker| broker.id == *id));
         }

@@ -13,7 +13,6 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, crc32c, split_batches};
 
 use super::admission::Batch;
 use super::{Relay, far_followers};
-use crate::lock;
 
 /// A follower, a partition, and the checksum and the number of a body.
 type Key = (BrokerId, TopicIdPartition, u32, u64);
@@ -59,7 +58,7 @@ impl Delivered {
 impl Relay {
     /// Whether [`Self::refer`] may change the follower's records.
     pub fn has_references(&self, follower: BrokerId, partition: TopicIdPartition) -> bool {
-        self.is_on() && lock(&self.delivered).has_any(follower, partition)
+        self.is_on() && self.delivered.lock().has_any(follower, partition)
     }
 
     /// `records` are whole batches.
@@ -71,7 +70,11 @@ impl Relay {
                 .split_at_checked(BATCH_HEADER_BYTES)
                 .unwrap_or_default();
             let checksum = crc32c(body);
-            match lock(&self.delivered).take(follower, partition, checksum, body) {
+            match self
+                .delivered
+                .lock()
+                .take(follower, partition, checksum, body)
+            {
                 Some(number) => write_reference(&mut sent, head, number),
                 None => sent.extend_from_slice(batch),
             }
@@ -88,7 +91,7 @@ impl Relay {
         if image
             .partition(partition)
             .is_some_and(|state| far_followers(&image, state, &[follower]).count() > 0)
-            && let Some(topic) = lock(&self.tier.relay.topics).get_mut(&partition.topic_id)
+            && let Some(topic) = self.tier.relay.topics.lock().get_mut(&partition.topic_id)
         {
             topic.relayed += read.saturating_sub(sent) as u64;
             topic.direct += sent as u64;

@@ -19,7 +19,6 @@ use super::admission::{BATCH_OVERHEAD_BYTES, Batch, OpenObject};
 use super::pace::Probes;
 use super::section::{self, PREFIX_BYTES, SectionKey, TAG_BYTES};
 use super::{Fallback, Relay};
-use crate::lock;
 use crate::relay_stats::Subject;
 
 /// A smaller section does not repay its GET.
@@ -62,7 +61,7 @@ struct Section<'a> {
 impl Relay {
     /// An object without batches, if a failing follower is due for one.
     pub(super) fn probe(&self) -> Option<OpenObject> {
-        let (state, now) = (&mut *lock(&self.state), Instant::now());
+        let (state, now) = (&mut *self.state.lock(), Instant::now());
         let has_traffic = std::mem::take(&mut state.has_traffic);
         let failing = state.failing.iter_mut().filter(|_| has_traffic);
         let due: Vec<_> = failing
@@ -122,7 +121,7 @@ impl Relay {
                 .for_each(|id| by_follower.entry(*id).or_default().push(index));
         }
         let mut by_batches = BTreeMap::from([(Vec::new(), object.probed.clone())]);
-        let state = lock(&self.state);
+        let state = self.state.lock();
         for (follower, indexes) in by_follower {
             if state.failing.contains_key(&follower) {
                 stats.fall_back(Fallback::Store, indexes.len());
@@ -206,12 +205,14 @@ impl Relay {
             })
         };
         let (stats, read) = (&self.tier.relay, read.await);
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         match read {
             Ok(true) => {
                 // Another follower may hold the requests until the deadline.
                 let expiry = object.deadline() + LIFETIME;
-                lock(&self.delivered).add(follower, &section.batches, expiry);
+                self.delivered
+                    .lock()
+                    .add(follower, &section.batches, expiry);
                 if object.probed.contains(&follower)
                     && let Some(probes) = state.failing.remove(&follower)
                 {

@@ -2,9 +2,10 @@
 //! records, and at most one request of each partition.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, keys, storage_class};
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier};
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 use super::bundle_writer::{MAX_BUNDLE_ENTRIES, SegmentBundleWriter, member_id};
 use super::copying::report_corruption;
 use super::passes::RemoteLogManager;
-use crate::{RemoteLogError, lock};
+use crate::RemoteLogError;
 
 /// A segment waits for others during this part of `segment.ms`, and for at most so many task intervals.
 const WAIT_PARTS: i64 = 12;
@@ -90,7 +91,7 @@ impl BundleQueue {
             None => self.limit_bytes,
         };
         let rules = Self::rules_within(image, partition, limit_bytes);
-        let led = self.led.lock().ok()?;
+        let led = self.led.lock();
         (led.get(&rules.group) >= Some(&self.min_partitions)).then_some(rules)
     }
 
@@ -102,12 +103,12 @@ impl BundleQueue {
         {
             *led.entry(self.rules(image, partition).group).or_default() += 1;
         }
-        *lock(&self.led) = led;
+        *self.led.lock() = led;
     }
 
     /// Makes the bundles due that have a segment of one of these partitions.
     pub fn hasten(&self, is_urgent: impl Fn(&Partition) -> bool) {
-        for queue in lock(&self.waiting).values_mut() {
+        for queue in self.waiting.lock().values_mut() {
             if queue.iter().any(|one| is_urgent(&one.partition)) {
                 queue
                     .iter_mut()
@@ -119,7 +120,7 @@ impl BundleQueue {
 
     /// The contents of the bundle that is due first, or else the time at which one is due.
     fn take(&self) -> Result<(BundleGroup, Vec<Waiting>), Option<Instant>> {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         let now = Instant::now();
         waiting.retain(|_, queue| !queue.is_empty());
         let bundles = waiting.iter_mut().filter_map(|(group, queue)| {
@@ -176,7 +177,7 @@ impl RemoteLogManager {
             reply,
         };
         let group = queue.rules(&self.node.quorum.image(), partition).group;
-        lock(&queue.waiting).entry(group).or_default().push(waiting);
+        queue.waiting.lock().entry(group).or_default().push(waiting);
         queue.added.notify_one();
         let result = self.tier.uploader.stop.run_until_cancelled(result).await;
         let result = result.and_then(Result::ok);

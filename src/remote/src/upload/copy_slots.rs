@@ -1,7 +1,8 @@
 //! Limits the number of segments that are copied at once.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) struct CopySlots {
@@ -23,7 +24,7 @@ impl CopySlots {
     /// A slot that is taken is removed by a later call. Every finished copy leads to one.
     pub fn resize(&self, slots: i64) {
         let wanted = (slots.max(1) as usize).min(Semaphore::MAX_PERMITS);
-        let mut total = crate::lock(&self.total);
+        let mut total = self.total.lock();
         self.free.add_permits(wanted.saturating_sub(*total));
         *total = wanted.max(*total) - self.free.forget_permits(total.saturating_sub(wanted));
     }

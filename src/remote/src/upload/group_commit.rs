@@ -1,8 +1,6 @@
 //! Lets one command commit all items that have arrived during the previous command.
 
-use std::sync::Mutex;
-
-use crate::lock;
+use parking_lot::Mutex;
 
 pub(crate) struct GroupCommit<T> {
     waiting: Mutex<Vec<T>>,
@@ -19,8 +17,8 @@ impl<T> GroupCommit<T> {
 
     /// Returns all that the caller must commit during its turn.
     pub async fn add(&self, item: T) -> (tokio::sync::MutexGuard<'_, ()>, Vec<T>) {
-        lock(&self.waiting).push(item);
+        self.waiting.lock().push(item);
         let turn = self.turn.lock().await;
-        (turn, std::mem::take(&mut *lock(&self.waiting)))
+        (turn, std::mem::take(&mut *self.waiting.lock()))
     }
 }

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
@@ -122,7 +123,7 @@ impl RemoteLogManager {
             }
             has_requests = self.pass(&mut work, pass, partitions);
             if pass == Pass::All {
-                let failed = self.lock().back_off.count(|_| true);
+                let failed = self.state.lock().back_off.count(|_| true);
                 counters.note(&Incomplete::check(failed, "step(s) wait for a retry"));
             }
             pass = tokio::select! {
@@ -141,7 +142,7 @@ impl RemoteLogManager {
         }
         self.tier.uploader.stop.cancel();
         let _ = tokio::time::timeout(STOP_PATIENCE, async {
-            while !self.lock().inboxes.is_empty() && work.join_next().await.is_some() {}
+            while !self.state.lock().inboxes.is_empty() && work.join_next().await.is_some() {}
         })
         .await;
     }
@@ -149,7 +150,7 @@ impl RemoteLogManager {
     /// Returns when a step that failed, and was not due yet when the last pass began, may be tried again.
     async fn failed_is_due(&self, last_pass: MonotonicMs) {
         loop {
-            let next = self.lock().back_off.next_due(last_pass);
+            let next = self.state.lock().back_off.next_due(last_pass);
             let wait = next.map(|at| at.plus_ms(GATHER.as_millis() as i64).ms_since(monotonic()));
             let due = async {
                 match wait {
@@ -215,10 +216,13 @@ impl RemoteLogManager {
             let meter = &self.tier.store.meter;
             meter.retain_topics(|id| image.topic_by_id(id).is_some());
             self.tier.status.retain(|tp| known.contains(tp));
-            self.lock().back_off.retain(|(tp, _)| known.contains(tp));
+            self.state
+                .lock()
+                .back_off
+                .retain(|(tp, _)| known.contains(tp));
         }
         for partition in partitions {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let now = monotonic();
             let is_due = |step: &Step| {
                 let key = (partition.topic_partition.clone(), *step);
@@ -252,7 +256,7 @@ impl RemoteLogManager {
 
     /// Empties a partition's inbox. `None`: neither the inbox nor the machine has work, and the inbox is closed.
     pub(crate) fn take_due(&self, partition: &Partition, is_idle: bool) -> Option<BTreeSet<Step>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let due = std::mem::take(&mut state.inboxes.get_mut(&partition.key())?.due);
         if is_idle && due.is_empty() {
             state.inboxes.remove(&partition.key());
@@ -262,12 +266,7 @@ impl RemoteLogManager {
     }
 
     pub(crate) fn close_inbox(&self, partition: &Partition) {
-        self.lock().inboxes.remove(&partition.key());
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        // Each change of the state is one call, so a panic elsewhere leaves nothing half done.
-        crate::lock(&self.state)
+        self.state.lock().inboxes.remove(&partition.key());
     }
 
     pub(crate) fn step_ended(
@@ -279,12 +278,12 @@ impl RemoteLogManager {
         let tp = &partition.topic_partition;
         let key = (tp.clone(), step);
         if let Err(error) = result {
-            if let Some(inbox) = self.lock().inboxes.get_mut(&partition.key()) {
+            if let Some(inbox) = self.state.lock().inboxes.get_mut(&partition.key()) {
                 inbox.due.remove(&step);
             }
             return self.note_failure(key, &error.to_string());
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.back_off.forget(&key) {
             // The store may be well again: the others need not wait any longer.
             let same = |key: &(TopicPartition, Step)| key.1 == step;
@@ -309,7 +308,7 @@ impl RemoteLogManager {
         let policy = self.retry_policy(1);
         let now = monotonic();
         let (delay_ms, unsaid) = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let mut delay_ms = state.back_off.failed(&key, policy, now);
             let scouted_by = now.plus_ms(SCOUT_MS);
             let same = |other: &(TopicPartition, Step)| other.1 == key.1;

@@ -2,10 +2,11 @@
 //! the broker does not lead the partition: clients and followers ask again. After a crash the next takeover decides anew.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use strandline_log::LogError;
 use strandline_metadata::Eviction;
 use strandline_metadata::controller::{Refusal, RemoteLogCut, TierAction, tier_command};
@@ -29,7 +30,7 @@ use super::group_commit::GroupCommit;
 use crate::error::RemoteLogError;
 use crate::eviction::commit_evictions;
 use crate::read::state::state_at;
-use crate::{Tier, ensure, lock};
+use crate::{Tier, ensure};
 
 /// Between two attempts; doubled up to the second one.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -104,7 +105,7 @@ pub(crate) async fn run_takeovers(
         while work.try_join_next().is_some() {}
         for partition in takeovers.partitions.new_takeovers() {
             let key = partition.key();
-            if !lock(&busy).insert(key) {
+            if !busy.lock().insert(key) {
                 continue;
             }
             let takeovers = takeovers.clone();
@@ -114,7 +115,7 @@ pub(crate) async fn run_takeovers(
                 loop {
                     take_over(&takeovers, &*tails, &partition).await;
                     // Under the lock, so that either this task or a new one has the next takeover.
-                    let mut busy = lock(&busy);
+                    let mut busy = busy.lock();
                     if !partition.is_taking_over() || partition.is_offline() {
                         busy.remove(&key);
                         return;

@@ -13,7 +13,7 @@ use strandline_replica::partition::PartitionManager;
 use strandline_tiering::cost::{Counter, RateHistory};
 
 use super::broker_usage::BrokerUsage;
-use crate::{Recovery, lock};
+use crate::Recovery;
 
 const FILE: &str = ".usage-history";
 /// A restart loses at most this much of the history.
@@ -46,7 +46,7 @@ impl UsageSamples {
 impl Recovery {
     /// Also brings the history up to date.
     pub(crate) fn own_usage(&self) -> BrokerUsage {
-        let mut guard = lock(&self.usage_samples);
+        let mut guard = self.usage_samples.lock();
         let samples = &mut *guard;
         let mut usage = BrokerUsage::measure(&self.node, &self.partitions, &self.tier);
         let totals = usage.totals(&self.tier.store.meter.accounts_without_checks());
@@ -83,7 +83,7 @@ impl Task for UsageHistory {
     type Error = io::Error;
 
     fn is_due(&mut self, _: &Node) -> bool {
-        let samples = lock(&self.recovery.usage_samples);
+        let samples = self.recovery.usage_samples.lock();
         samples.sampled.elapsed().as_secs_f64() >= samples.history.seconds_left()
             || self.saved.elapsed() >= SAVE_INTERVAL
     }
@@ -97,7 +97,7 @@ impl Task for UsageHistory {
         let Some(path) = first.map(|(_, dir)| dir.path.join(FILE)) else {
             return Ok(());
         };
-        let bytes = lock(&self.recovery.usage_samples).history.encode();
+        let bytes = self.recovery.usage_samples.lock().history.encode();
         let writing = tokio::task::spawn_blocking(move || {
             let temporary = path.with_extension("tmp");
             std::fs::write(&temporary, bytes)?;

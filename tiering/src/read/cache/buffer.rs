@@ -5,10 +5,10 @@
 //! and a short free list saves most of the page faults.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use memmap2::{MmapMut, MmapOptions};
+use parking_lot::Mutex;
 
 /// Smaller buffers come from the allocator, because a process may have only 65 530 mappings.
 const MIN_MAPPED_BYTES: usize = 64 << 10;
@@ -30,10 +30,6 @@ impl FreeList {
             mappings: VecDeque::new(),
             bytes: 0,
         }
-    }
-
-    fn shared() -> MutexGuard<'static, Self> {
-        FREE.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&mut self, bytes: usize) -> Option<MmapMut> {
@@ -71,7 +67,7 @@ impl Buffer {
             .checked_next_multiple_of(SIZE_STEP_BYTES)
             .filter(|_| length >= MIN_MAPPED_BYTES)
             .and_then(|bytes| {
-                let free = FreeList::shared().take(bytes);
+                let free = FREE.lock().take(bytes);
                 free.or_else(|| MmapOptions::new().len(bytes).populate().map_anon().ok())
             });
         Self {
@@ -110,7 +106,7 @@ impl AsMut<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        let surplus = self.mapping.take().map(|one| FreeList::shared().put(one));
+        let surplus = self.mapping.take().map(|one| FREE.lock().put(one));
         drop(surplus);
     }
 }

@@ -13,11 +13,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use strandline_types::RemoteLogSegmentId;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -175,7 +176,7 @@ impl DiskCache {
     /// Removes the chunks that were not used for so long. Blocks.
     pub(super) fn expire(&self, idle: Duration) {
         loop {
-            let index = self.index();
+            let index = self.index.lock();
             let oldest = index.by_use.values().next().copied();
             let is_idle = |key: &_| {
                 index
@@ -200,10 +201,6 @@ impl DiskCache {
         }
     }
 
-    fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().expect("no holder panics")
-    }
-
     fn path(&self, (segment, chunk): ChunkKey) -> PathBuf {
         let name = segment.to_string();
         self.directory
@@ -223,7 +220,7 @@ impl DiskCache {
         skipped_bytes: u64,
         wanted_crc: u32,
     ) -> Option<Bytes> {
-        if !self.index().touch(key) {
+        if !self.index.lock().touch(key) {
             return None;
         }
         let cache = self.clone();
@@ -239,18 +236,19 @@ impl DiskCache {
 
     /// Whether a chunk is missing that fits without taking the place of another.
     pub fn has_room_for(&self, key: ChunkKey, bytes: u64) -> bool {
-        let index = self.index();
+        let index = self.index.lock();
         !index.chunks.contains_key(&key) && index.bytes.saturating_add(bytes) <= index.allowed_bytes
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.index()
+        self.index
+            .lock()
             .recent_write_time()
             .is_some_and(|(_, spent)| spent > SCAN_WRITE_TIME)
     }
 
     pub(super) fn contains(&self, key: ChunkKey) -> bool {
-        self.index().chunks.contains_key(&key)
+        self.index.lock().chunks.contains_key(&key)
     }
 
     /// Writes a chunk in the background; drops it when the disk does not keep up.
@@ -276,7 +274,7 @@ impl DiskCache {
         }
         let began = Instant::now();
         let written = write_chunk(&self.path(key), crate::crc32c(bytes), bytes);
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let (since, spent) = index.recent_write_time().unwrap_or((began, Duration::ZERO));
         index.write_time = Some((since, spent.saturating_add(began.elapsed())));
         index.writing_bytes -= length;
@@ -287,22 +285,22 @@ impl DiskCache {
     }
 
     fn forget(&self, key: ChunkKey) {
-        self.index().remove(key);
+        self.index.lock().remove(key);
         let _ = fs::remove_file(self.path(key));
     }
 
     /// Measures the file system, and evicts chunks until `length` more bytes are allowed. On success
     /// those bytes count as being written.
     fn make_room(&self, length: u64) -> bool {
-        let _resizing = self.resizing.lock().expect("no holder panics");
+        let _resizing = self.resizing.lock();
         // Read before the measurement, so that a write that ends in between is not counted as room.
         let cached = self.bytes();
         if let Ok(space) = (self.measure)(&self.directory) {
             let allowance = space.allowance(cached, self.reserved_bytes.load(Ordering::Acquire));
-            self.index().allowed_bytes = allowance.min(self.limit_bytes);
+            self.index.lock().allowed_bytes = allowance.min(self.limit_bytes);
         }
         loop {
-            let mut index = self.index();
+            let mut index = self.index.lock();
             // Nothing is evicted for a chunk that cannot fit.
             let fits = index.writing_bytes + length <= index.allowed_bytes;
             let added = if fits { length } else { 0 };
@@ -318,7 +316,7 @@ impl DiskCache {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.index().bytes
+        self.index.lock().bytes
     }
 }
 
@@ -486,7 +484,7 @@ mod tests {
         fs::create_dir_all(cache.path(key(1))).unwrap();
         insert(&cache, 1, b"hello");
         assert_eq!(size_of(directory.path()), 0);
-        assert_eq!((cache.bytes(), cache.index().writing_bytes), (0, 0));
+        assert_eq!((cache.bytes(), cache.index.lock().writing_bytes), (0, 0));
     }
 
     #[tokio::test]

@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -56,7 +55,7 @@ impl Inner {
             () = abandoned(&mut wanted) => return,
             permit = admitted => permit,
         };
-        let hedge_delay = self.hedges().delay();
+        let hedge_delay = self.hedges.lock().delay();
         let mut download = Download {
             cache: self,
             object,
@@ -86,10 +85,6 @@ impl Inner {
             failure = read.as_ref().err().cloned();
             drop(sender.send(read));
         }
-    }
-
-    fn hedges(&self) -> MutexGuard<'_, HedgeBudget> {
-        self.hedges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -146,12 +141,12 @@ impl Download<'_> {
             let began = Instant::now();
             request(cache, object, range)
                 .await
-                .inspect(|_| cache.hedges().note_response(began.elapsed()))
+                .inspect(|_| cache.hedges.lock().note_response(began.elapsed()))
         };
         let hedge = async {
             loop {
                 tokio::time::sleep(hedge_delay).await;
-                if cache.hedges().try_hedge() {
+                if cache.hedges.lock().try_hedge() {
                     break;
                 }
             }

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, PoisonError};
 
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 
 use super::FetchError;
 
@@ -22,7 +22,7 @@ impl<K: Hash + Eq, T: Clone> Flights<K, T> {
 
     /// The load that another reader holds, unless it has failed; else a new one.
     pub fn join(&self, key: K, start: impl FnOnce() -> Load<T>) -> Load<T> {
-        let mut flights = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flights = self.0.lock();
         if let Some(load) = flights.get(&key).and_then(WeakShared::upgrade)
             && !matches!(load.peek(), Some(Err(_)))
         {

@@ -18,14 +18,15 @@ mod requests;
 mod space;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
 use moka::future::Cache;
 use moka::policy::EvictionPolicy;
+use parking_lot::Mutex;
 use strandline_types::{ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -140,7 +141,8 @@ struct Inner {
     index_flights: Flights<RemoteLogSegmentId, Arc<SegmentIndex>>,
     sides: Cache<(RemoteLogSegmentId, SidePart), Arc<SideObject>>,
     pages: Cache<RemoteLogSegmentId, Arc<ManifestPage>>,
-    lost_pages: Mutex<HashSet<RemoteLogSegmentId>>,
+    /// The lock of `std`, because the released [`ChunkCache::lost_pages`] returns its guard.
+    lost_pages: std::sync::Mutex<HashSet<RemoteLogSegmentId>>,
     ahead_bytes: u64,
     hedges: Mutex<HedgeBudget>,
     read_stats: ReadStats,
@@ -220,7 +222,7 @@ impl ChunkCache {
                 chunks_emptied: Mutex::new(Instant::now()),
                 chunk_flights: Flights::new(),
                 index_flights: Flights::new(),
-                lost_pages: Mutex::default(),
+                lost_pages: std::sync::Mutex::default(),
                 ahead_bytes: (config.memory_bytes / AHEAD_SHARE).max(MIN_AHEAD_BYTES),
                 hedges: Mutex::default(),
                 read_stats: ReadStats::default(),
@@ -247,11 +249,7 @@ impl ChunkCache {
     /// Keeps no chunk for longer than `retention` after its last read. A chunk may spend half of that
     /// time in memory, and move to the disk at the end. Blocks; call it often.
     pub fn expire(&self, retention: Duration) {
-        let mut emptied = self
-            .inner
-            .chunks_emptied
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut emptied = self.inner.chunks_emptied.lock();
         if emptied.elapsed() >= retention / 2 {
             *emptied = Instant::now();
             self.inner.chunks.invalidate_all();
@@ -354,11 +352,11 @@ impl ChunkCache {
     }
 
     /// The pages that wait for their leader to rebuild them.
-    pub fn lost_pages(&self) -> MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
+    pub fn lost_pages(&self) -> std::sync::MutexGuard<'_, HashSet<RemoteLogSegmentId>> {
         self.inner
             .lost_pages
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Forgets a page, so that the next reader looks into the bucket.

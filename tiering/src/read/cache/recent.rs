@@ -1,7 +1,8 @@
 //! Which chunks were fetched from the bucket lately: a bounded set that forgets the oldest.
 
 use std::collections::{HashSet, VecDeque};
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::ChunkKey;
 
@@ -20,7 +21,7 @@ impl RecentKeys {
 
     /// Notes a fetch; returns whether the key was there before.
     pub fn insert(&self, key: ChunkKey) -> bool {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock();
         let (set, order) = &mut *state;
         if !set.insert(key) {
             return true;

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
+use parking_lot::Mutex;
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use tokio::sync::oneshot;
 
@@ -156,7 +157,7 @@ impl Requests {
         kind: ObjectKind,
         range: Range<u64>,
     ) -> impl Future<Output = Result<Bytes, FetchError>> + use<> {
-        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = self.wanted.lock();
         let receivers = self
             .cache
             .inner
@@ -194,12 +195,7 @@ impl Requests {
 
 impl Drop for Requests {
     fn drop(&mut self) {
-        for (object, wanted) in self
-            .wanted
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .drain()
-        {
+        for (object, wanted) in self.wanted.get_mut().drain() {
             for get in join_ranges(wanted) {
                 let inner = self.cache.inner.clone();
                 let object = object.clone();

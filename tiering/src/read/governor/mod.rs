@@ -4,10 +4,10 @@ mod pace;
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use pace::Pace;
+use parking_lot::Mutex;
 
 /// The timer cannot wait for less. The bytes still count, so later ones wait longer.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
@@ -46,14 +46,14 @@ impl Governor {
 
     /// A produce request waits, so the pace holds even before its response.
     pub fn note_hot(&self) {
-        self.pace().note_producer(Instant::now());
+        self.pace.lock().note_producer(Instant::now());
     }
 
     /// A produce request of so many `bytes`, which arrived at `began`, has its response.
     pub fn note_produce(&self, bytes: usize, began: Instant) {
         let now = Instant::now();
         let latency = now.saturating_duration_since(began);
-        self.pace().note_produce(bytes, latency, now);
+        self.pace.lock().note_produce(bytes, latency, now);
     }
 
     /// Waits until the next `bytes` may go. Cancel safe.
@@ -63,7 +63,10 @@ impl Governor {
             WaitingReader(&self.readers)
         });
         let readers = self.readers.load(Ordering::Relaxed);
-        let wait = self.pace().reserve(way, bytes, readers, Instant::now());
+        let wait = self
+            .pace
+            .lock()
+            .reserve(way, bytes, readers, Instant::now());
         if wait >= SHORTEST_WAIT {
             tokio::time::sleep(wait).await;
         }
@@ -71,10 +74,6 @@ impl Governor {
 
     /// The bytes per second to which remote reads are limited now, if at all.
     pub fn limit(&self) -> Option<f64> {
-        self.pace().limit(Instant::now())
-    }
-
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock().limit(Instant::now())
     }
 }

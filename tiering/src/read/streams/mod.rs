@@ -9,11 +9,12 @@ mod usage;
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_metadata::RemoteLogImage;
 use strandline_types::{EpochStart, Offset, TopicIdPartition};
 use tokio::sync::watch;
@@ -130,7 +131,7 @@ impl RemoteStreams {
         ended: &CancellationToken,
         tenant: impl FnOnce() -> String,
     ) -> RemoteFetch {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let hasher = state.readers.hasher().clone();
         let arrivals = state
             .readers
@@ -157,7 +158,7 @@ impl RemoteStreams {
 
     /// The memory of records that are being downloaded or wait for their fetch.
     pub fn held_bytes(&self) -> u64 {
-        self.state().scheduler.held_bytes()
+        self.state.lock().scheduler.held_bytes()
     }
 
     /// Closes the unused streams of a reader, and at last forgets the reader.
@@ -166,7 +167,7 @@ impl RemoteStreams {
         while is_known {
             let since_ms = self.now_ms();
             drop(tokio::time::timeout(IDLE, ended.cancelled()).await);
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let Some(reader) = state.readers.get(&id) else {
                 return;
             };
@@ -190,7 +191,7 @@ impl RemoteStreams {
 
     /// Does nothing if the stream is closed.
     fn change(&self, id: StreamId, change: impl FnOnce(&mut Stream, &mut Scheduler)) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         if let Some(stream) = state.streams.get_mut(&id) {
             change(stream, &mut state.scheduler);
             self.schedule(state, None);
@@ -199,7 +200,7 @@ impl RemoteStreams {
 
     /// Changes a stream, and wakes the fetches of its reader.
     fn publish(&self, id: StreamId, change: impl FnOnce(&mut Stream)) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         if let Some(stream) = state.streams.get_mut(&id)
             && let Some(reader) = state.readers.get(&stream.reader)
         {
@@ -210,7 +211,7 @@ impl RemoteStreams {
 
     /// Frees memory that a turn does not need. The turns that get it join the requests of that turn.
     fn pass_on(&self, id: StreamId, bytes: u64, joined: Arc<Requests>) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.scheduler.release(id, bytes);
         self.schedule(state, Some(joined));
     }
@@ -286,10 +287,6 @@ impl RemoteStreams {
         self.began.elapsed().as_millis() as u64
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_full(&self, state: &State) -> bool {
         state.streams.len() as u64 >= self.reader.cache.ahead_bytes() / BYTES_PER_STREAM
     }
@@ -353,7 +350,7 @@ impl RemoteFetch {
     /// Whole batches from the fetch offset on: at most `max_bytes`, but at least one. The records stay until
     /// [`Self::advance`]. `None` if no readable segment of the log's lineage has any.
     pub fn read(&self, read: &PartitionRead<'_>) -> ReadResult {
-        let state = &mut *self.streams.state();
+        let state = &mut *self.streams.state.lock();
         let mut start_offset = read.offset;
         if let Some((id, stream)) = state.advance(self.reader, read.partition, read.offset) {
             match stream.peek(read) {
@@ -393,7 +390,7 @@ impl RemoteFetch {
 
     /// The records below `offset` are delivered.
     pub fn advance(&self, partition: TopicIdPartition, offset: Offset) {
-        let state = &mut *self.streams.state();
+        let state = &mut *self.streams.state.lock();
         // Partitions without a stream then get their turn.
         let is_full = self.streams.is_full(state);
         if let Some((id, stream)) = state.advance(self.reader, partition, offset)
@@ -405,7 +402,7 @@ impl RemoteFetch {
 
     /// Closes the streams that have delivered records, unless they continue at one of these offsets.
     pub fn keep_only(&self, offsets: &HashMap<TopicIdPartition, Offset>) {
-        let state = &mut *self.streams.state();
+        let state = &mut *self.streams.state.lock();
         let own = state
             .readers
             .get(&self.reader)
@@ -425,7 +422,7 @@ impl RemoteFetch {
 
     /// Returns when another read is due. Cancel safe.
     pub async fn arrival(&mut self) {
-        self.streams.schedule(&mut self.streams.state(), None);
+        self.streams.schedule(&mut self.streams.state.lock(), None);
         tokio::select! {
             Ok(()) = self.arrivals.changed() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -456,6 +453,6 @@ impl RemoteFetch {
 
 impl Drop for RemoteFetch {
     fn drop(&mut self) {
-        self.streams.schedule(&mut self.streams.state(), None);
+        self.streams.schedule(&mut self.streams.state.lock(), None);
     }
 }

@@ -23,7 +23,7 @@ pub struct ReadAheadUsage {
 impl RemoteStreams {
     #[doc(hidden)]
     pub fn usage(&self) -> ReadAheadUsage {
-        let state = self.state();
+        let state = self.state.lock();
         let waits_ms: Vec<u64> = state.scheduler.waits_ms(self.now_ms()).collect();
         let largest_tenant = state.scheduler.largest_tenant().and_then(|(id, bytes)| {
             let reader = state.readers.values().find(|reader| reader.tenant == id)?;

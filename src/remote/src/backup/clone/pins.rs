@@ -4,14 +4,15 @@
 //! expires restore points. The pin of a broker that dies ends by itself.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 
+use crate::Recovery;
 use crate::backup::peer::Request;
-use crate::{Recovery, lock};
 
 const RENEWAL: Duration = Duration::from_secs(2);
 const LEASE: Duration = Duration::from_secs(30);
@@ -24,7 +25,7 @@ pub(crate) struct PointPins(Mutex<HashMap<u64, (u64, Instant)>>);
 impl PointPins {
     /// `None` ends the pin.
     pub fn set(&self, token: u64, oldest: Option<u64>) {
-        let mut pins = lock(&self.0);
+        let mut pins = self.0.lock();
         pins.retain(|other, (_, renewed)| *other != token && renewed.elapsed() < LEASE);
         if let Some(oldest) = oldest.filter(|_| pins.len() < MAX_PINS) {
             pins.insert(token, (oldest, Instant::now()));
@@ -34,7 +35,7 @@ impl PointPins {
     pub fn holds(&self, point: u64) -> bool {
         let is_held =
             |(oldest, renewed): &(u64, Instant)| *oldest <= point && renewed.elapsed() < LEASE;
-        lock(&self.0).values().any(is_held)
+        self.0.lock().values().any(is_held)
     }
 }
 

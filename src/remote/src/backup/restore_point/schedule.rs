@@ -15,7 +15,7 @@ use strandline_types::LogWindow;
 use thiserror::Error;
 
 use super::taking::Predecessor;
-use crate::{Recovery, RecoveryError, lock};
+use crate::{Recovery, RecoveryError};
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -150,7 +150,7 @@ impl Recovery {
             let image = self.image();
             let too_low = match self.check_enabled() {
                 Err(RecoveryError::Disabled) => {
-                    *lock(&self.enabled_since) = Instant::now();
+                    *self.enabled_since.lock() = Instant::now();
                     None
                 }
                 Err(error @ RecoveryError::LevelTooLow) => Some(error.to_string()),

@@ -4,9 +4,9 @@
 //! and once in the retention of the restore points. An erasure then still keeps its deadline.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Mutex;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use strandline_log::LogView;
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::{Run, Tail, TailRewrite};
@@ -15,7 +15,7 @@ use tokio::task::block_in_place;
 
 use super::tail_bundles::read_front;
 use super::tail_upload::TailUpload;
-use crate::{RecoveryError, lock};
+use crate::RecoveryError;
 
 #[derive(Clone, Copy)]
 struct Comparison {
@@ -33,12 +33,12 @@ pub(crate) struct Comparisons(Mutex<HashMap<TopicIdPartition, Comparison>>);
 
 impl Comparisons {
     pub(super) fn retain(&self, is_led: impl Fn(&TopicIdPartition) -> bool) {
-        lock(&self.0).retain(|id, _| is_led(id));
+        self.0.lock().retain(|id, _| is_led(id));
     }
 
     /// Forgets a comparison that does not hold for this tail.
     pub(super) fn check_result(&self, log: &LeaderLog, tail: &Tail) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let is_lost = |last: &Comparison| {
             last.leader_epoch != log.leader_epoch
                 || last.moved.is_some_and(|run| tail.runs.contains(&run))
@@ -57,7 +57,7 @@ impl TailUpload {
     ) -> Result<bool, RecoveryError> {
         let tail = &rewrite.tail;
         if rewrite.is_compacted {
-            let last = lock(&self.comparisons.0).get(&rewrite.partition).copied();
+            let last = self.comparisons.0.lock().get(&rewrite.partition).copied();
             let is_old = |run: &Run| self.rewrites.is_old(run.bundle.point);
             // A remote segment may be compacted without the local log.
             let is_partly_remote = |run: &Run| run.base_offset < tail.start_offset && is_old(run);
@@ -99,7 +99,10 @@ impl TailUpload {
             began: self.began,
             moved,
         };
-        lock(&self.comparisons.0).insert(rewrite.partition, comparison);
+        self.comparisons
+            .0
+            .lock()
+            .insert(rewrite.partition, comparison);
         Ok(())
     }
 }

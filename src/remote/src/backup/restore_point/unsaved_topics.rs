@@ -14,7 +14,7 @@ use tokio::task::block_in_place;
 use super::participant::capture;
 use super::stale_runs::stale_runs;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
-use crate::{Recovery, RecoveryError, lock};
+use crate::{Recovery, RecoveryError};
 
 /// When this process has first ended a restore point with each topic unsaved. The times of restore
 /// points are the wall clock's, whose step must not drop the last records of a topic early.
@@ -113,7 +113,10 @@ impl Recovery {
         let limit_ms = UNSAVED_LIMIT_MS.min(retention_ms / 2);
         let limit = Duration::from_millis(limit_ms.max(0) as u64);
         let topics = image.unsaved_topics().map(|topic| topic.id);
-        let overdue = lock(&self.unsaved_since).overdue(topics, Instant::now(), limit);
+        let overdue = self
+            .unsaved_since
+            .lock()
+            .overdue(topics, Instant::now(), limit);
         let is_over = |topic: &&UnsavedTopic| {
             overdue.contains(&topic.id)
                 || topic.is_opted_out()
