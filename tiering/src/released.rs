@@ -32,8 +32,19 @@ pub use crate::orphans::{
 
 impl RemoteStreams {
     /// Fetches with the same `reader` share their streams, until the first one's `ended` is cancelled.
+    /// Downloads begin when the fetch waits or is dropped.
     pub fn fetch(&self, reader: u64, ended: &CancellationToken) -> RemoteFetch {
-        self.fetch_for(reader, ended, || format!("reader {reader}"))
+        let mut fetch = self.fetch_for(reader, ended, || format!("reader {reader}"));
+        fetch.starts_downloads_on_drop = true;
+        fetch
+    }
+}
+
+impl Drop for RemoteFetch {
+    fn drop(&mut self) {
+        if self.starts_downloads_on_drop {
+            self.start_downloads();
+        }
     }
 }
 

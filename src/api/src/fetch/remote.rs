@@ -77,6 +77,13 @@ impl RemoteReads {
         }
     }
 
+    /// Starts the read-ahead. A request calls this after its last read and [`Self::advance`].
+    pub fn start_downloads(&self) {
+        if let Some(fetch) = &self.0 {
+            fetch.start_downloads();
+        }
+    }
+
     pub fn has_begun(&self) -> bool {
         self.0.is_some()
     }
@@ -90,7 +97,19 @@ impl RemoteReads {
     }
 }
 
+/// Adds the records that have arrived, and starts the downloads for the next fetch.
 pub(super) async fn read_remote(
+    call: &Call,
+    readings: &mut [Reading],
+    reader: &Reader,
+    room: &mut Room<'_>,
+    remote: &mut RemoteReads,
+) {
+    add_arrived_records(call, readings, reader, room, remote).await;
+    remote.start_downloads();
+}
+
+async fn add_arrived_records(
     call: &Call,
     readings: &mut [Reading],
     reader: &Reader,

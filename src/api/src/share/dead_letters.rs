@@ -197,7 +197,9 @@ async fn read_source(call: &Call, letters: &DeadLetters) -> Result<(Piece, Offse
             is_read_committed: false,
             remote_reader: reader_id((&letters.group, &letters.topic.name)),
         };
-        match read(call, &letters.source, &view, request, &mut remote).await {
+        let result = read(call, &letters.source, &view, request, &mut remote).await;
+        remote.start_downloads();
+        match result {
             Poll::Pending => remote.arrival().await,
             Poll::Ready(Ok(Some(read))) if read.batches.offsets.end > first => {
                 let end_offset = read.batches.offsets.end;

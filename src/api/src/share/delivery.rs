@@ -118,6 +118,7 @@ pub(super) async fn deliver(
     });
     let sources = sources.collect();
     delivery.run(sources, deadline).await;
+    delivery.remote.start_downloads();
     if let Some(first) = delivery.claims.first() {
         services
             .share

@@ -39,7 +39,7 @@ pub use disk::{DiskCache, DiskCacheError};
 use flights::Flights;
 pub(crate) use flights::Load;
 use recent::RecentKeys;
-pub(crate) use requests::Requests;
+pub(crate) use requests::{RequestGroup, Requests};
 
 use crate::manifest::ManifestPage;
 use crate::read::governor::Governor;
@@ -299,8 +299,7 @@ impl ChunkCache {
                     return cache.inner.load_side(&segment).await;
                 }
                 let _permit = cache.inner.lookups.acquire().await;
-                let head = Requests::new(&cache).side_head(&segment);
-                head.await
+                Requests::send_now(&cache, |requests| requests.side_head(&segment)).await
             };
             cache.inner.sides.try_get_with(key, load).await
         })
@@ -408,11 +407,12 @@ impl ChunkCache {
         segment: &Arc<RemoteLogSegmentMetadata>,
         chunks: Vec<ChunkRange>,
     ) -> Vec<(ChunkRange, Load<Bytes>)> {
-        let requests = Requests::new(self);
-        chunks
-            .into_iter()
-            .map(|chunk| (chunk.clone(), requests.chunk(segment, chunk)))
-            .collect()
+        Requests::send_now(self, |requests| {
+            chunks
+                .into_iter()
+                .map(|chunk| (chunk.clone(), requests.chunk(segment, chunk)))
+                .collect()
+        })
     }
 
     /// The memory for records that are read ahead.

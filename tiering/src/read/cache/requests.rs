@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::buffer::Buffer;
 use super::download::WantedRange;
@@ -20,17 +20,65 @@ use crate::crc32c;
 use crate::read::scheduler::join_ranges;
 use crate::side::{ChunkRange, Head, SegmentIndex, SideObject, head_bytes};
 
-/// The GETs are sent when this is dropped. Poll the loads on the cache's threads.
+/// Collects ranges, so that neighbours in one object share a GET. Poll the loads on the cache's
+/// threads.
 pub(crate) struct Requests {
     cache: ChunkCache,
     wanted: Mutex<HashMap<ObjectName, Vec<WantedRange>>>,
 }
 
+/// The requests of several turns, whose GETs are sent together. Each clone is a member.
+#[derive(Clone)]
+pub(crate) struct RequestGroup {
+    pub requests: Arc<Requests>,
+    _membership: mpsc::Sender<()>,
+}
+
+impl RequestGroup {
+    /// Starts the task that sends the GETs when the last member has left. A member also leaves by
+    /// being cancelled, so it cannot strand a load that other readers have joined.
+    pub fn open(cache: &ChunkCache) -> Self {
+        let requests = Arc::new(Requests::new(cache));
+        let (membership, mut members) = mpsc::channel(1);
+        let group = Self {
+            requests: requests.clone(),
+            _membership: membership,
+        };
+        cache.start(async move {
+            // No member sends a message, so this returns when the channel closes.
+            members.recv().await;
+            requests.send();
+        });
+        group
+    }
+}
+
 impl Requests {
-    pub fn new(cache: &ChunkCache) -> Self {
+    fn new(cache: &ChunkCache) -> Self {
         Self {
             cache: cache.clone(),
             wanted: Mutex::default(),
+        }
+    }
+
+    /// Sends the GETs for the loads that `request` asks for, before it returns.
+    pub fn send_now<T>(cache: &ChunkCache, request: impl FnOnce(&Self) -> T) -> T {
+        let requests = Self::new(cache);
+        let loads = request(&requests);
+        requests.send();
+        loads
+    }
+
+    /// Each GET runs in a task of the cache, so it outlives a reader that is cancelled.
+    fn send(&self) {
+        let wanted = std::mem::take(&mut *self.wanted.lock());
+        for (object, ranges) in wanted {
+            for get in join_ranges(ranges) {
+                let inner = self.cache.inner.clone();
+                let object = object.clone();
+                self.cache
+                    .start(async move { inner.download(&object, get).await });
+            }
         }
     }
 
@@ -69,8 +117,9 @@ impl Requests {
             let front = front.await?;
             let mut head = Head::decode(&front, crc);
             if let Some(Head::Short(end)) = head {
-                let rest =
-                    Self::new(&cache).range(&segment, ObjectKind::Side, front.len() as u64..end);
+                let rest = Self::send_now(&cache, |requests| {
+                    requests.range(&segment, ObjectKind::Side, front.len() as u64..end)
+                });
                 head = Head::decode(&[front, rest.await?].concat().into(), crc);
             }
             match head {
@@ -189,19 +238,6 @@ impl Requests {
                 };
             }
             Ok(bytes)
-        }
-    }
-}
-
-impl Drop for Requests {
-    fn drop(&mut self) {
-        for (object, wanted) in self.wanted.get_mut().drain() {
-            for get in join_ranges(wanted) {
-                let inner = self.cache.inner.clone();
-                let object = object.clone();
-                self.cache
-                    .start(async move { inner.download(&object, get).await });
-            }
         }
     }
 }

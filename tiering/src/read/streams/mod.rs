@@ -27,7 +27,7 @@ use turn::{Cursor, Turn};
 pub use usage::ReadAheadUsage;
 
 use crate::lineage::holder;
-use crate::read::cache::{FetchError, Requests};
+use crate::read::cache::{FetchError, RequestGroup, Requests};
 use crate::read::reader::{RemoteReader, RemoteRecords};
 use crate::read::scheduler::{Decision, Demand, ReaderId, Scheduler, StreamId, TenantId};
 use crate::side::ChunkRange;
@@ -102,11 +102,14 @@ struct Reader {
     arrivals: watch::Sender<()>,
 }
 
-/// The reads of one request. Downloads begin when it waits or is dropped, so that they are planned together.
+/// The reads of one request. Their downloads are planned together, when the request waits for an
+/// [arrival](Self::arrival) or ends.
 pub struct RemoteFetch {
     streams: RemoteStreams,
     reader: ReaderId,
     arrivals: watch::Receiver<()>,
+    /// Set only by the released [`RemoteStreams::fetch`], whose callers rely on the drop.
+    pub(crate) starts_downloads_on_drop: bool,
 }
 
 impl RemoteStreams {
@@ -123,7 +126,8 @@ impl RemoteStreams {
     }
 
     /// Fetches with the same `reader` share their streams, until the first one's `ended` is cancelled.
-    /// Readers whose first fetches name the same tenant divide one share.
+    /// Readers whose first fetches name the same tenant divide one share. The caller must end
+    /// its reads with [`RemoteFetch::start_downloads`].
     #[doc(hidden)]
     pub fn fetch_for(
         &self,
@@ -153,6 +157,7 @@ impl RemoteStreams {
             streams: self.clone(),
             reader,
             arrivals,
+            starts_downloads_on_drop: false,
         }
     }
 
@@ -210,13 +215,13 @@ impl RemoteStreams {
     }
 
     /// Frees memory that a turn does not need. The turns that get it join the requests of that turn.
-    fn pass_on(&self, id: StreamId, bytes: u64, joined: Arc<Requests>) {
+    fn pass_on(&self, id: StreamId, bytes: u64, joined: RequestGroup) {
         let state = &mut *self.state.lock();
         state.scheduler.release(id, bytes);
         self.schedule(state, Some(joined));
     }
 
-    fn schedule(&self, state: &mut State, mut joined: Option<Arc<Requests>>) {
+    fn schedule(&self, state: &mut State, mut joined: Option<RequestGroup>) {
         let cache = &self.reader.cache;
         let now_ms = self.now_ms();
         // Under a quota, other readers wait for every byte that is read ahead.
@@ -233,7 +238,7 @@ impl RemoteStreams {
                     continue;
                 }
             };
-            let joined = joined.get_or_insert_with(|| Arc::new(Requests::new(cache)));
+            let joined = joined.get_or_insert_with(|| RequestGroup::open(cache));
             if let Some(stream) = state.streams.get_mut(&id)
                 && let Some(cursor) = stream.cursor.take()
             {
@@ -275,7 +280,7 @@ impl RemoteStreams {
             if segment.is_gap() || ChunkRange::whole(&segment).is_some() {
                 return None;
             }
-            let index = Requests::new(&reader.cache).index(&segment);
+            let index = Requests::send_now(&reader.cache, |requests| requests.index(&segment));
             index.await.ok()
         };
         self.reader
@@ -420,9 +425,17 @@ impl RemoteFetch {
         left.into_iter().for_each(|id| state.close(id));
     }
 
+    /// Plans and starts the downloads that the reads so far have asked for. If the request is
+    /// cancelled before this call, the next call of any fetch starts them: a fetch that waits makes
+    /// one in each `POLL_INTERVAL`.
+    #[doc(hidden)]
+    pub fn start_downloads(&self) {
+        self.streams.schedule(&mut self.streams.state.lock(), None);
+    }
+
     /// Returns when another read is due. Cancel safe.
     pub async fn arrival(&mut self) {
-        self.streams.schedule(&mut self.streams.state.lock(), None);
+        self.start_downloads();
         tokio::select! {
             Ok(()) = self.arrivals.changed() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -448,11 +461,5 @@ impl RemoteFetch {
                 .min(MAX_AHEAD_BYTES),
         };
         state.scheduler.ask(id, demand, stream.asked_ms);
-    }
-}
-
-impl Drop for RemoteFetch {
-    fn drop(&mut self) {
-        self.streams.schedule(&mut self.streams.state.lock(), None);
     }
 }

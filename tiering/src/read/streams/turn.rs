@@ -13,7 +13,7 @@ use strandline_types::{EpochStart, Offset};
 
 use super::RemoteStreams;
 use super::stream::Run;
-use crate::read::cache::{FetchError, Requests};
+use crate::read::cache::{FetchError, RequestGroup, Requests};
 use crate::read::reader::{Holder, OpenSegment};
 use crate::read::scheduler::StreamId;
 use crate::side::{ChunkRange, SegmentIndex};
@@ -91,7 +91,7 @@ pub(super) struct Turn {
 
 impl Turn {
     /// Other turns share `joined`, so that neighbours in a bundle are read together.
-    pub async fn run(mut self, joined: Arc<Requests>) {
+    pub async fn run(mut self, joined: RequestGroup) {
         let spans = match self.plan(joined).await {
             Ok(Plan::TooSmall(min_bytes)) => {
                 return self.streams.change(self.stream, |stream, scheduler| {
@@ -136,14 +136,14 @@ impl Turn {
         }
     }
 
-    async fn plan(&mut self, mut joined: Arc<Requests>) -> Result<Plan, FetchError> {
+    async fn plan(&mut self, mut joined: RequestGroup) -> Result<Plan, FetchError> {
         let reader = self.streams.reader.clone();
         let holders = {
             let mut finding = pin!(self.holders());
             if let Ok(found) = tokio::time::timeout(JOIN_WAIT, &mut finding).await {
                 found
             } else {
-                joined = Arc::new(Requests::new(&reader.cache));
+                joined = RequestGroup::open(&reader.cache);
                 finding.await
             }
         }?;
@@ -156,8 +156,14 @@ impl Turn {
         let requested: Vec<_> = holders
             .iter()
             .map(|Holder { segment, .. }| match ChunkRange::whole(segment) {
-                Some(whole) => (joined.index(segment), Some(joined.chunk(segment, whole))),
-                None => (Requests::new(&reader.cache).index(segment), None),
+                Some(whole) => (
+                    joined.requests.index(segment),
+                    Some(joined.requests.chunk(segment, whole)),
+                ),
+                None => (
+                    Requests::send_now(&reader.cache, |requests| requests.index(segment)),
+                    None,
+                ),
             })
             .collect();
         let spare_bytes = self
