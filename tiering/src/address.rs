@@ -5,28 +5,73 @@
 //! credential process, a token service.
 
 use strandline_types::redact_url;
+use thiserror::Error;
 use url::Url;
 
+/// A value that no client of a store can use. No variant has a secret.
+#[derive(Debug, Error, PartialEq, Eq)]
+pub(crate) enum AddressError {
+    #[error("{0}: {1}")]
+    Endpoint(String, EndpointError),
+    #[error("{0}: must be a host, or a host and a port")]
+    Host(String),
+    #[error("{0}: {1}")]
+    HostPart(String, url::ParseError),
+    #[error("{0}: a region has letters, digits and - only")]
+    Region(String),
+    #[error("{0}: a bucket has letters, digits, -, . and _ only")]
+    Bucket(String),
+    #[error("has a character that no HTTP header may have, or is empty")]
+    HeaderValue,
+    #[error("the name of a storage account has letters and digits only")]
+    Account,
+    #[error("the key of a storage account is Base64, and this value is not")]
+    AccountKey,
+    #[error("the account key is not Base64")]
+    ReferencedAccountKey,
+    #[error("{0}: a tenant is a UUID or a domain name")]
+    Tenant(String),
+    #[error("must have the form Name=value;Name=value")]
+    ConnectionString,
+}
+
+#[derive(Debug, Error, PartialEq, Eq)]
+pub(crate) enum EndpointError {
+    #[error("must begin with http:// or https://")]
+    Scheme,
+    #[error("has a character that no URL may have")]
+    Character,
+    #[error(transparent)]
+    Syntax(url::ParseError),
+    #[error("must end with the host, its port or a path")]
+    QueryOrFragment,
+    #[error("has a login with a slash")]
+    SlashInLogin,
+}
+
+/// One of the checks of this module.
+pub(crate) type Check = fn(&str) -> Result<(), AddressError>;
+
 /// `http://host:port` or `https://host`.
-pub fn check_endpoint(endpoint: &str) -> Result<(), String> {
-    let no = |reason: &str| Err(format!("{}: {reason}", redact_url(endpoint)));
+pub fn check_endpoint(endpoint: &str) -> Result<(), AddressError> {
+    let reject = |error| Err(AddressError::Endpoint(redact_url(endpoint), error));
     if !["http://", "https://"]
         .iter()
         .any(|s| endpoint.starts_with(s))
     {
-        return no("must begin with http:// or https://");
+        return reject(EndpointError::Scheme);
     }
     let legal = |c: char| c.is_ascii_graphic() && !"<>`\"\\".contains(c);
     if !endpoint.chars().all(legal) {
-        return no("has a character that no URL may have");
+        return reject(EndpointError::Character);
     }
     match Url::parse(endpoint) {
-        Err(error) => no(&error.to_string()),
+        Err(error) => reject(EndpointError::Syntax(error)),
         Ok(url) if url.query().is_some() || url.fragment().is_some() => {
-            no("must end with the host, its port or a path")
+            reject(EndpointError::QueryOrFragment)
         }
         Ok(url) if url.port().is_some() && url.path().contains('@') => {
-            no("has a login with a slash")
+            reject(EndpointError::SlashInLogin)
         }
         Ok(_) => Ok(()),
     }
@@ -45,56 +90,54 @@ pub(crate) fn without_login(text: &str) -> String {
 }
 
 /// `host` or `host:port`.
-pub fn check_host(host: &str) -> Result<(), String> {
+pub fn check_host(host: &str) -> Result<(), AddressError> {
     let is_valid = !host.contains('/') && check_endpoint(&format!("http://{host}")).is_ok();
     if !is_valid {
-        return Err(format!("{host}: must be a host, or a host and a port"));
+        return Err(AddressError::Host(host.into()));
     }
     Ok(())
 }
 
 /// The name of an Azure storage account, which is part of a host's name and of the signature.
-pub fn check_account(account: &str) -> Result<(), String> {
+pub fn check_account(account: &str) -> Result<(), AddressError> {
     if account.is_empty() || !account.chars().all(|c| c.is_ascii_alphanumeric()) {
-        return Err("the name of a storage account has letters and digits only".into());
+        return Err(AddressError::Account);
     }
     Ok(())
 }
 
 /// `eu-central-1`: a part of a host's name and of the signature.
-pub fn check_region(region: &str) -> Result<(), String> {
+pub fn check_region(region: &str) -> Result<(), AddressError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if region.is_empty() || !region.chars().all(legal) {
-        return Err(format!("{region}: a region has letters, digits and - only"));
+        return Err(AddressError::Region(region.into()));
     }
     host_is_possible(region)
 }
 
 /// A bucket's name, in S3's rules of today and of before.
-pub fn check_bucket(bucket: &str) -> Result<(), String> {
+pub fn check_bucket(bucket: &str) -> Result<(), AddressError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
     if bucket.is_empty() || !bucket.chars().all(legal) {
-        return Err(format!(
-            "{bucket}: a bucket has letters, digits, -, . and _ only"
-        ));
+        return Err(AddressError::Bucket(bucket.into()));
     }
     host_is_possible(bucket)
 }
 
 /// Checks an access key's id or a session's token, which stand in a header. The error does not repeat the value.
-pub fn check_header_value(value: &str) -> Result<(), String> {
+pub fn check_header_value(value: &str) -> Result<(), AddressError> {
     if value.is_empty() || !value.chars().all(|c| c.is_ascii_graphic()) {
-        return Err("has a character that no HTTP header may have, or is empty".into());
+        return Err(AddressError::HeaderValue);
     }
     Ok(())
 }
 
 /// The name becomes a part of `https://bucket.s3.region.amazonaws.com`.
-fn host_is_possible(part: &str) -> Result<(), String> {
+fn host_is_possible(part: &str) -> Result<(), AddressError> {
     let url = format!("https://{part}.s3.{part}.amazonaws.com/");
     Url::parse(&url)
         .map(|_| ())
-        .map_err(|e| format!("{part}: {e}"))
+        .map_err(|error| AddressError::HostPart(part.into(), error))
 }
 
 #[cfg(test)]

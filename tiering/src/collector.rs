@@ -16,12 +16,14 @@ use thiserror::Error;
 use crate::keys::RELAY;
 use crate::store::{RemoteStore, describe};
 pub(crate) use delete::delete_all;
-pub use delete::{delete_entries, delete_objects};
+pub use delete::delete_objects;
+#[doc(hidden)]
+pub use delete::{DeleteError, delete_released};
 pub use schedule::{Collector, Garbage, LINGER_MS, collecting_broker};
 
 pub use crate::released::{
-    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, delete_bundle, find_orphans,
-    remove_orphans,
+    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, delete_bundle, delete_entries,
+    find_orphans, remove_orphans,
 };
 
 /// The keys of a deleted topic that are in memory at a time.

@@ -5,15 +5,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use strandline_metadata::SegmentBundle;
+use strandline_metadata::config::BrokerConfig;
 use strandline_types::{
-    ObjectKey, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState,
+    ObjectKey, ObjectName, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState,
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::restore_point::{
     MERGED_BYTES, Rewrites, Run, TailBundleId, TailPlan, delete_in_folder,
 };
-use crate::collector::delete_objects;
+use crate::collector::{delete_objects, delete_released};
+use crate::cost::{
+    CheckBudget, ClusterUsage, CostReport, MeasuredUsage, PriceSheet, RelayUsage, WhatIf,
+};
 use crate::keys::BUNDLES;
 use crate::lineage::LocalLog;
 use crate::marker::{MarkerError, Unmarked, list_prefix};
@@ -29,6 +34,10 @@ pub use crate::backup::restore_point::{
 pub use crate::orphans::{
     Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
 };
+
+fn with_text_error<T>(result: Result<T, impl ToString>) -> Result<T, String> {
+    result.map_err(|error| error.to_string())
+}
 
 impl RemoteStreams {
     /// Fetches with the same `reader` share their streams, until the first one's `ended` is cancelled.
@@ -60,6 +69,16 @@ pub fn abandoned_copies<'a>(
         })
         .map(|s| s.id)
         .collect()
+}
+
+/// Deletes the objects and the unfinished multipart uploads of released entries, with one result
+/// for each entry.
+pub async fn delete_entries(
+    stores: &RemoteStore,
+    entries: &[&RemoteLogSegmentMetadata],
+) -> Vec<Result<(), String>> {
+    let results = delete_released(stores, entries).await;
+    results.into_iter().map(with_text_error).collect()
 }
 
 pub async fn delete_bundle(
@@ -132,6 +151,11 @@ impl DiskCache {
 }
 
 impl RemoteStore {
+    /// The length of an object, of this store or another.
+    pub async fn size(&self, object: &ObjectName) -> Result<u64, String> {
+        with_text_error(self.head_size(object).await)
+    }
+
     /// This store with others that entries may name, by their ids.
     pub async fn connect_others(
         self,
@@ -171,5 +195,57 @@ impl TailPlan {
             let is_cheap = run.base_offset >= clean_end || bytes <= MERGED_BYTES;
             !(is_old(run) && has_dead_bytes || is_cheap && rewrites.sparse.contains(&run.bundle))
         });
+    }
+}
+
+impl CostReport {
+    /// As [`Self::with_checks`], with the default budget.
+    pub fn new(
+        cluster: &ClusterUsage,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        Self::with_checks(cluster, &CheckBudget::default(), topic, what_if)
+    }
+
+    /// As [`Self::of`], without the relay.
+    pub fn with_checks(
+        cluster: &ClusterUsage,
+        checks: &CheckBudget,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        let measured = MeasuredUsage {
+            usage: cluster.clone(),
+            checks: *checks,
+            relay: RelayUsage::default(),
+        };
+        Self::of(&measured, topic, what_if)
+    }
+
+    /// Of one topic, or of all. `what_if` leaves internal topics alone.
+    pub fn of(
+        measured: &MeasuredUsage,
+        topic: Option<&str>,
+        what_if: WhatIf,
+    ) -> Result<Self, String> {
+        with_text_error(Self::compute(measured, topic, what_if))
+    }
+}
+
+impl PriceSheet {
+    /// The built-in prices, with those of `strandline.cost.prices.file`. Reads the file.
+    pub fn of_broker(config: &BrokerConfig) -> Result<Self, String> {
+        with_text_error(Self::load(config))
+    }
+
+    pub fn with_file(&self, path: &Path) -> Result<Self, String> {
+        with_text_error(self.overridden_by(path))
+    }
+}
+
+impl WhatIf {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        with_text_error(Self::from_pairs(text))
     }
 }

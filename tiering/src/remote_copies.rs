@@ -11,6 +11,7 @@ use strandline_types::{
 use thiserror::Error;
 
 use crate::read::cache::{ChunkCache, FetchError};
+use crate::store::objects::HeadError;
 use crate::store::{ObjectError, RangeStream, RemoteStore};
 use crate::{combine_crc32c, crc32c};
 
@@ -20,8 +21,8 @@ pub enum ObjectFault {
     Fetch(#[from] FetchError),
     #[error(transparent)]
     Object(#[from] ObjectError),
-    #[error("{0}")]
-    Unreadable(String),
+    #[error(transparent)]
+    Unreadable(#[from] HeadError),
     #[error("{object} has {size} bytes, and {end} are named")]
     Truncated {
         object: ObjectName,
@@ -99,7 +100,7 @@ pub async fn check_size(
     object: ObjectName,
     end: u64,
 ) -> Result<(), ObjectFault> {
-    let size = store.size(&object).await.map_err(ObjectFault::Unreadable)?;
+    let size = store.head_size(&object).await?;
     if size < end {
         return Err(ObjectFault::Truncated { object, size, end });
     }

@@ -53,7 +53,7 @@ impl PeerServer for Services {
                 CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
                 CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
                 ReadSection::KIND => {
-                    serve(body, |r: ReadSection| r.serve(self.relay.clone())).await
+                    serve(body, |r: ReadSection| r.download(self.relay.clone())).await
                 }
                 KnownProducers::KIND => {
                     serve(body, |r: KnownProducers| r.serve(&self.partitions)).await

@@ -14,8 +14,8 @@ use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::Task;
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::collector::{
-    Collector, Garbage, PurgeError, collecting_broker, delete_entries, delete_objects,
-    delete_relay_objects, purge_topic,
+    Collector, DeleteError, Garbage, PurgeError, collecting_broker, delete_objects,
+    delete_relay_objects, delete_released, purge_topic,
 };
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore_point::ObjectError;
@@ -55,9 +55,8 @@ pub struct DeletionFailed(usize, Box<CollectError>);
 enum CollectError {
     #[error(transparent)]
     Ownership(Arc<OwnershipError>),
-    /// The text of `delete_entries`.
-    #[error("{0}")]
-    Entry(String),
+    #[error(transparent)]
+    Entry(DeleteError),
     #[error("delete object {0}")]
     Bundle(#[from] ObjectError),
     #[error("deleted topic {0}: {1}")]
@@ -214,7 +213,7 @@ impl RemoteLogManager {
             }
         }
         let released: Vec<_> = entries.iter().map(|entry| &**entry).collect();
-        let deleted = delete_entries(&self.tier.store, &released).await;
+        let deleted = delete_released(&self.tier.store, &released).await;
         let deleted = deleted.into_iter().map(|r| r.map_err(CollectError::Entry));
         results.extend(entries.into_iter().map(Garbage::Entry).zip(deleted));
         let objects: Vec<_> = bundles.iter().map(SegmentBundle::object).collect();

@@ -37,6 +37,7 @@ mod read;
 mod reconciler;
 pub mod relay;
 mod relay_stats;
+mod released;
 pub mod status;
 mod switched_off;
 mod tier;

@@ -12,7 +12,7 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::controller::{Command, prefix_command};
 use strandline_metadata::features::{LEVEL_4, PAGES, STRANDLINE_VERSION};
 use strandline_node::config::Settings;
-use strandline_quorum::Quorum;
+use strandline_quorum::{Quorum, SubmitError};
 use strandline_tiering::marker::{
     MarkerError, OwnerListener, list_prefix, read_marks, write_generation_with, write_marker,
 };
@@ -62,7 +62,7 @@ pub enum OwnershipError {
 /// The quorum as a check uses it. The simulation has its own.
 pub(crate) trait PrefixQuorum {
     fn image(&self) -> Arc<ClusterImage>;
-    async fn commit(&self, command: Command) -> Result<(), String>;
+    async fn commit(&self, command: Command) -> Result<(), SubmitError>;
 }
 
 impl PrefixQuorum for Quorum {
@@ -70,9 +70,8 @@ impl PrefixQuorum for Quorum {
         Self::image(self)
     }
 
-    async fn commit(&self, command: Command) -> Result<(), String> {
-        let submitted = self.submit(command).await;
-        submitted.map(drop).map_err(|error| error.to_string())
+    async fn commit(&self, command: Command) -> Result<(), SubmitError> {
+        self.submit(command).await.map(drop)
     }
 }
 
@@ -239,5 +238,5 @@ async fn submit(
     change: PrefixChange,
 ) -> Result<(), OwnershipError> {
     let committed = quorum.commit(prefix_command(id, change)).await;
-    committed.map_err(OwnershipError::Quorum)
+    committed.map_err(|error| OwnershipError::Quorum(error.to_string()))
 }

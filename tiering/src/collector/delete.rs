@@ -1,11 +1,13 @@
 //! The only place that deletes segment objects, manifest pages, bundles and restore points.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use object_store::path::Path;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
+use thiserror::Error;
 
 use super::schedule::is_unfinished;
 use crate::store::{ObjectError, RemoteStore, describe};
@@ -15,6 +17,16 @@ use crate::upload::PART_BYTES;
 const KEYS_AT_ONCE: usize = 250;
 /// For each result: a store without bulk deletes takes one request for each key.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The reason why an object of a released entry is still in the store.
+#[derive(Clone, Debug, Error)]
+#[doc(hidden)]
+pub enum DeleteError {
+    #[error("abort multipart upload {}: {}", .0, describe(.1))]
+    Abort(Path, Arc<object_store::Error>),
+    #[error("delete object {0}")]
+    Delete(ObjectError),
+}
 
 fn failure(reason: String) -> object_store::Error {
     object_store::Error::Generic {
@@ -91,10 +103,11 @@ pub async fn delete_objects(
 }
 
 /// Deletes the objects and the unfinished multipart uploads of released entries, with one result for each entry.
-pub async fn delete_entries(
+#[doc(hidden)]
+pub async fn delete_released(
     stores: &RemoteStore,
     entries: &[&RemoteLogSegmentMetadata],
-) -> Vec<Result<(), String>> {
+) -> Vec<Result<(), DeleteError>> {
     let mut errors = BTreeMap::new();
     let mut owners = Vec::new();
     let mut objects = Vec::new();
@@ -112,8 +125,7 @@ pub async fn delete_entries(
                     } else {
                         store.remove_staged_files(&key).await.err()
                     };
-                    abort_error =
-                        aborted.map(|e| format!("abort multipart upload {key}: {}", describe(&e)));
+                    abort_error = aborted.map(|error| DeleteError::Abort(key, Arc::new(error)));
                 }
                 errors.extend(abort_error.clone().map(|error| (position, error)));
             }
@@ -128,7 +140,7 @@ pub async fn delete_entries(
         errors.extend(
             result
                 .err()
-                .map(|e| (position, format!("delete object {e}"))),
+                .map(|error| (position, DeleteError::Delete(error))),
         );
     }
     let result = |position| errors.remove(&position).map_or(Ok(()), Err);

@@ -1,6 +1,7 @@
 //! The monthly cost of each topic (`docs/COST.md`). Pure: brokers measure a [`ClusterUsage`], and [`CostReport`] prices it.
 
 mod budget;
+mod error;
 mod estimate;
 mod history;
 mod prices;
@@ -12,6 +13,8 @@ mod tests;
 mod usage;
 
 pub use budget::{Archive, CheckBudget, CheckSchedule, SCRUB_OBJECT_BYTES, SCRUB_RANGE_BYTES};
+#[doc(hidden)]
+pub use error::{PriceError, WhatIfError};
 pub use estimate::Dollars;
 pub use history::{Counter, RateHistory};
 pub use prices::{ClassPrices, PriceSheet};

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strandline_metadata::config::{BrokerConfig, upload_store_url};
 
+use super::error::{PRICES_FILE_KEY, PriceError};
+
 const BUILT_IN: &str = include_str!("../../../terraform/prices.json");
 /// A GB for a month, 1 000 PUTs and 1 000 GETs. The sheet's `STANDARD` is that of S3.
 const CLOUD_STORAGE_STANDARD: [f64; 3] = [0.02, 0.005, 0.0004];
@@ -48,13 +50,13 @@ pub struct ClassPrices {
 
 impl PriceSheet {
     /// The built-in prices, with those of `strandline.cost.prices.file`. Reads the file.
-    pub fn of_broker(config: &BrokerConfig) -> Result<Self, String> {
-        const KEY: &str = "strandline.cost.prices.file";
-        let built_in = Self::built_in(config).map_err(|error| error.to_string())?;
-        match config.get(KEY).filter(|path| !path.is_empty()) {
+    #[doc(hidden)]
+    pub fn load(config: &BrokerConfig) -> Result<Self, PriceError> {
+        let built_in = Self::built_in(config)?;
+        match config.get(PRICES_FILE_KEY).filter(|path| !path.is_empty()) {
             Some(path) => built_in
-                .with_file(Path::new(&path))
-                .map_err(|reason| format!("{KEY}: {reason}")),
+                .overridden_by(Path::new(&path))
+                .map_err(|error| PriceError::InSetting(Box::new(error))),
             None => Ok(built_in),
         }
     }
@@ -78,7 +80,9 @@ impl PriceSheet {
         Ok(sheet)
     }
 
-    pub fn with_file(&self, path: &Path) -> Result<Self, String> {
+    /// Replaces the entries that a JSON file has.
+    #[doc(hidden)]
+    pub fn overridden_by(&self, path: &Path) -> Result<Self, PriceError> {
         let mut text = String::new();
         let read =
             File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
@@ -87,21 +91,21 @@ impl PriceSheet {
             date: "undated".into(),
             ..self.clone()
         };
-        read.map_err(|error| error.to_string())
+        read.map_err(PriceError::Read)
             .and_then(|_| base.with_text(&text))
-            .map_err(|reason| format!("{}: {reason}", path.display()))
+            .map_err(|error| PriceError::InFile(path.into(), Box::new(error)))
     }
 
     /// Replaces the entries that a JSON object has. An error names the line or the key.
-    pub(super) fn with_text(&self, text: &str) -> Result<Self, String> {
-        let mut sheet = serde_json::to_value(self).map_err(|error| error.to_string())?;
+    pub(super) fn with_text(&self, text: &str) -> Result<Self, PriceError> {
+        let mut sheet = serde_json::to_value(self)?;
         replace(
             &mut sheet,
             serde_json::from_str(text.trim_start_matches('\u{feff}'))
-                .map_err(|error| format!("invalid JSON: {error}"))?,
+                .map_err(PriceError::Syntax)?,
             "",
         )?;
-        serde_json::from_value(sheet).map_err(|error| error.to_string())
+        Ok(serde_json::from_value(sheet)?)
     }
 
     pub fn class(&self, name: Option<&str>) -> ClassPrices {
@@ -117,7 +121,7 @@ impl PriceSheet {
     }
 }
 
-fn replace(known: &mut Value, given: Value, key: &str) -> Result<(), String> {
+fn replace(known: &mut Value, given: Value, key: &str) -> Result<(), PriceError> {
     let expected = match (known, given) {
         (Value::Object(known), Value::Object(given)) => {
             let names = known.keys().cloned().collect::<Vec<_>>().join(", ");
@@ -128,9 +132,10 @@ fn replace(known: &mut Value, given: Value, key: &str) -> Result<(), String> {
                     format!("{key}.{name}")
                 };
                 replace(
-                    known
-                        .get_mut(&name)
-                        .ok_or_else(|| format!("unknown key {path:?}; the keys are {names}"))?,
+                    known.get_mut(&name).ok_or_else(|| PriceError::UnknownKey {
+                        key: path.clone(),
+                        known: names.clone(),
+                    })?,
                     value,
                     &path,
                 )
@@ -145,14 +150,15 @@ fn replace(known: &mut Value, given: Value, key: &str) -> Result<(), String> {
         _ if key == "date" => "a date such as \"2026-01-31\"",
         _ => "one line of text",
     };
-    Err(format!(
-        "{} must be {expected}",
-        if key.is_empty() {
-            "the price sheet"
-        } else {
-            key
-        }
-    ))
+    let key = if key.is_empty() {
+        "the price sheet"
+    } else {
+        key
+    };
+    Err(PriceError::InvalidValue {
+        key: key.into(),
+        expected,
+    })
 }
 
 fn is_valid(known: &Value, given: &Value, key: &str) -> bool {

@@ -7,6 +7,7 @@ use strandline_metadata::config::{RELAY_KEY, STORAGE_CLASS_KEY, storage_classes}
 use strandline_types::is_internal_topic;
 
 use super::budget::{Archive, CheckBudget};
+use super::error::WhatIfError;
 use super::estimate::{Dollars, Estimate, GB, request_dollars};
 use super::relay::{RelayEffect, RelayLoad, RelayUsage};
 use super::settings::{CostSettings, WhatIf};
@@ -86,45 +87,20 @@ pub struct Saving {
 }
 
 impl CostReport {
-    /// As [`Self::with_checks`], with the default budget.
-    pub fn new(
-        cluster: &ClusterUsage,
-        topic: Option<&str>,
-        what_if: WhatIf,
-    ) -> Result<Self, String> {
-        Self::with_checks(cluster, &CheckBudget::default(), topic, what_if)
-    }
-
-    /// As [`Self::of`], without the relay.
-    pub fn with_checks(
-        cluster: &ClusterUsage,
-        checks: &CheckBudget,
-        topic: Option<&str>,
-        what_if: WhatIf,
-    ) -> Result<Self, String> {
-        let measured = MeasuredUsage {
-            usage: cluster.clone(),
-            checks: *checks,
-            relay: RelayUsage::default(),
-        };
-        Self::of(&measured, topic, what_if)
-    }
-
     /// Of one topic, or of all. `what_if` leaves internal topics alone.
-    pub fn of(
+    #[doc(hidden)]
+    pub fn compute(
         measured: &MeasuredUsage,
         topic: Option<&str>,
         what_if: WhatIf,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, WhatIfError> {
         let MeasuredUsage {
             usage: cluster,
             checks,
             relay,
         } = measured;
         if let Some(topic) = topic.filter(|topic| is_internal_topic(topic) && !what_if.is_empty()) {
-            return Err(format!(
-                "--what-if does not apply to the internal topic {topic:?}"
-            ));
+            return Err(WhatIfError::InternalTopic(topic.into()));
         }
         let prices = &cluster.prices;
         let is_reported = |name: &str| topic.is_none_or(|topic| topic == name);
@@ -341,7 +317,7 @@ impl Saving {
 fn savings_of(own: &Estimate<'_>, cluster: &ClusterUsage) -> Vec<Saving> {
     let before = own.dollars(own.projected()).total();
     let saving = |(change, effect): (String, _)| {
-        let settings = &WhatIf::parse(&change)
+        let settings = &WhatIf::from_pairs(&change)
             .ok()?
             .apply(own.settings, &cluster.provider)
             .ok()?;

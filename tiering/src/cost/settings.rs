@@ -9,6 +9,8 @@ use strandline_metadata::config::{
     storage_class, topic_def, topic_value,
 };
 
+use super::error::WhatIfError;
+
 /// −1 is no limit. A local retention of −2 follows the total one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CostSettings {
@@ -57,21 +59,26 @@ impl CostSettings {
         self.segment_ms.min(self.max_segment_ms.unwrap_or(i64::MAX))
     }
 
-    fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), String> {
+    fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), WhatIfError> {
         let number = |least: i64| {
             value
                 .parse()
                 .ok()
                 .filter(|number| *number >= least)
-                .ok_or_else(|| {
-                    format!("{key}: {value:?} is not a whole number of at least {least}")
+                .ok_or_else(|| WhatIfError::InvalidNumber {
+                    key: key.into(),
+                    value: value.into(),
+                    least,
                 })
         };
         let switch = || {
             value
                 .to_lowercase()
                 .parse::<bool>()
-                .map_err(|_| format!("{key}: {value:?} is neither true nor false"))
+                .map_err(|_| WhatIfError::InvalidBoolean {
+                    key: key.into(),
+                    value: value.into(),
+                })
         };
         match key {
             "retention.ms" => self.retention_ms = number(-1)?,
@@ -80,19 +87,19 @@ impl CostSettings {
             "local.retention.bytes" => self.local_retention_bytes = number(-2)?,
             "segment.ms" => self.segment_ms = number(1)?,
             "segment.bytes" => {
-                topic_def(key).map_or(Ok(()), |def| def.validate(value))?;
+                topic_def(key)
+                    .map_or(Ok(()), |def| def.validate(value))
+                    .map_err(WhatIfError::Rejected)?;
                 self.segment_bytes = number(1)?;
             }
             "remote.storage.enable" => self.is_tiered = switch()?,
             RELAY_KEY => drop(switch()?),
             STORAGE_CLASS_KEY | "storage.class" => {
-                self.storage_class = parse_storage_class(value, provider)?.map(str::to_owned);
+                self.storage_class = parse_storage_class(value, provider)
+                    .map_err(WhatIfError::Rejected)?
+                    .map(str::to_owned);
             }
-            _ => {
-                return Err(format!(
-                    "unknown key {key:?}; the keys are retention.ms, retention.bytes, local.retention.ms, local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, {RELAY_KEY} and {STORAGE_CLASS_KEY}"
-                ));
-            }
+            _ => return Err(WhatIfError::UnknownKey(key.into())),
         }
         Ok(())
     }
@@ -103,18 +110,22 @@ impl CostSettings {
 pub struct WhatIf(BTreeMap<String, String>);
 
 impl WhatIf {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    #[doc(hidden)]
+    pub fn from_pairs(text: &str) -> Result<Self, WhatIfError> {
         let mut changes = Self::default();
         for pair in text.split(',') {
             let (key, value) = pair
                 .split_once('=')
-                .ok_or_else(|| format!("{pair:?} is not KEY=VALUE"))?;
+                .ok_or_else(|| WhatIfError::NotAPair(pair.into()))?;
             let key = key.trim();
             let number = parse_for_key(key, value).transpose();
-            let number = number.map_err(|reason| format!("{key}: {reason}"))?;
+            let number = number.map_err(|reason| WhatIfError::InvalidUnit {
+                key: key.into(),
+                reason,
+            })?;
             let value = number.map_or_else(|| value.trim().to_owned(), |number| number.to_string());
             if changes.0.insert(key.to_owned(), value).is_some() {
-                return Err(format!("{key:?} is given twice"));
+                return Err(WhatIfError::Duplicate(key.into()));
             }
         }
         changes.apply(&CostSettings::default(), "").map(|_| changes)
@@ -132,7 +143,7 @@ impl WhatIf {
         &self,
         settings: &CostSettings,
         provider: &str,
-    ) -> Result<CostSettings, String> {
+    ) -> Result<CostSettings, WhatIfError> {
         let mut changed = settings.clone();
         self.0
             .iter()

@@ -227,7 +227,11 @@ fn an_error_names_the_line_or_the_key() {
         ),
     ] {
         assert!(
-            prices.with_text(text).unwrap_err().contains(named),
+            prices
+                .with_text(text)
+                .unwrap_err()
+                .to_string()
+                .contains(named),
             "{text}"
         );
     }

@@ -18,14 +18,14 @@ use object_store::aws::AwsCredential;
 use tokio::sync::Mutex;
 
 use super::{Fetched, Source, failure};
-use crate::address::check_header_value;
+use crate::address::{AddressError, check_header_value};
 
 /// Rejects values that cannot be part of a header: `object_store` would panic on them.
 pub(crate) fn aws_credential(
     id: &str,
     secret: &str,
     token: Option<&str>,
-) -> Result<AwsCredential, String> {
+) -> Result<AwsCredential, AddressError> {
     [Some(id), token]
         .into_iter()
         .flatten()

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use strandline_types::Secret;
 
 use super::{Fetched, Source, failure};
+use crate::address::AddressError;
 
 /// Returns the current access key id and secret access key of a store. May block.
 pub type KeyReader = Arc<dyn Fn() -> Result<(String, Secret), String> + Send + Sync>;
@@ -13,7 +14,7 @@ pub type KeyReader = Arc<dyn Fn() -> Result<(String, Secret), String> + Send + S
 pub(crate) struct ReferencedKeys<C> {
     pub read: KeyReader,
     /// Makes a credential of an id and a secret.
-    pub convert: fn(&str, &str) -> Result<C, String>,
+    pub convert: fn(&str, &str) -> Result<C, AddressError>,
 }
 
 #[async_trait]

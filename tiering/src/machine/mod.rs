@@ -30,6 +30,7 @@ use strandline_metadata::controller::{Command, TierRequest};
 use strandline_types::{
     LeaderEpoch, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs,
 };
+use thiserror::Error;
 
 use crate::manifest::ManifestPage;
 use crate::reconciliation::Election;
@@ -162,8 +163,29 @@ pub enum LogChange {
     RepairEpochs(Election),
 }
 
+/// The reason why a step ends early. The released [`Event`] and [`Effect`] carry its text.
+#[derive(Debug, Error)]
+enum StepError {
+    /// The text of an [`Event::Done`].
+    #[error("{0}")]
+    Action(String),
+    #[error("{0} had no effect")]
+    NoEffect(&'static str),
+    #[error("manifest page {0} is missing or corrupt")]
+    PageLost(RemoteLogSegmentId),
+    #[error("entries that no page can hold")]
+    NotPageable,
+    #[error("an empty page")]
+    EmptyPage,
+    #[error(
+        "offset {0} has no copy although later offsets have one; the local segments stay until it \
+         is uploaded, which needs strandline.version 3"
+    )]
+    Uncopied(Offset),
+}
+
 /// The next action of a step; `None` ends the step.
-type Plan = Result<Option<Action>, String>;
+type Plan = Result<Option<Action>, StepError>;
 
 /// The memory of a step between its actions.
 #[derive(Debug, Default)]
@@ -223,13 +245,15 @@ impl PartitionMachine {
         match event {
             Event::Due(steps) => self.due.extend(steps),
             Event::Done(Task::Upload(id), result) => {
-                if self.uploads.complete(id, result) {
+                if self.uploads.complete(id, result.map_err(StepError::Action)) {
                     effects.push(Effect::SegmentCopied);
                     // A long backlog uses up local space.
                     self.due.insert(Step::TrimLocal);
                 }
             }
-            Event::Done(Task::Step(step), result) => self.complete(step, result, &mut effects),
+            Event::Done(Task::Step(step), result) => {
+                self.complete(step, result.map_err(StepError::Action), &mut effects);
+            }
         }
         // A step that ends may make one of a later lane due.
         for lane in [Lane::Upload, Lane::Metadata, Lane::Local] {
@@ -238,7 +262,12 @@ impl PartitionMachine {
         effects
     }
 
-    fn complete(&mut self, step: Step, result: Result<Outcome, String>, effects: &mut Vec<Effect>) {
+    fn complete(
+        &mut self,
+        step: Step,
+        result: Result<Outcome, StepError>,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some((_, progress)) = self.running.get_mut(&step.lane()) else {
             return;
         };
@@ -254,7 +283,7 @@ impl PartitionMachine {
         }
     }
 
-    fn end(&mut self, step: Step, result: Result<(), String>, effects: &mut Vec<Effect>) {
+    fn end(&mut self, step: Step, result: Result<(), StepError>, effects: &mut Vec<Effect>) {
         self.running.remove(&step.lane());
         if result.is_err() {
             // The back-off decides when the step runs again.
@@ -263,6 +292,7 @@ impl PartitionMachine {
                 self.due.insert(Step::FinishDeletions);
             }
         }
+        let result = result.map_err(|error| error.to_string());
         effects.push(Effect::Ended(step, result));
     }
 
@@ -321,7 +351,7 @@ impl Progress {
                     LogChange::RollIfExpired { .. } => "rolling the active segment",
                     LogChange::RepairEpochs(_) => "repairing the leader epochs",
                 };
-                return Err(format!("{attempt} had no effect"));
+                return Err(StepError::NoEffect(attempt));
             }
             Some(Action::ChangeLog(_, change)) => {
                 // Only the latest of a kind can repeat itself.

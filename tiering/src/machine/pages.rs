@@ -11,8 +11,7 @@ use strandline_types::{
     RemoteLogSegmentState, TimestampMs,
 };
 
-use super::retention::lost;
-use super::{Action, Effect, Observation, Outcome, Plan, Progress, new_id};
+use super::{Action, Effect, Observation, Outcome, Plan, Progress, StepError, new_id};
 use crate::manifest::{ManifestPage, entry_of, plan_page};
 
 /// The next thing to do with a page.
@@ -132,7 +131,7 @@ fn begin(
             match progress.pages.get(&entry.id) {
                 _ if entry.page().is_none() => segments.push(entry.clone()),
                 None => return Ok(Some(Action::ReadPage(Box::new(entry.clone())))),
-                Some(None) => return Err(lost(entry)),
+                Some(None) => return Err(StepError::PageLost(entry.id)),
                 // Only a truncated page names the objects behind its end, so it stays until retention releases them.
                 Some(Some(page)) if is_truncated(page, entry) => {
                     candidates = candidates
@@ -145,11 +144,11 @@ fn begin(
         }
         break (entries, segments);
     };
-    let page = ManifestPage::new(segments).ok_or("entries that no page can hold")?;
+    let page = ManifestPage::new(segments).ok_or(StepError::NotPageable)?;
     // The upload fills in the extent.
     let entry = entry_of(new_id(ids), &page, Extent::own(0, 0), leader, now);
     progress.draft = Some(Draft {
-        entry: entry.ok_or("an empty page")?,
+        entry: entry.ok_or(StepError::EmptyPage)?,
         page: Arc::new(page),
         replaces: entries.iter().map(|entry| entry.id).collect(),
         rebuilds: None,

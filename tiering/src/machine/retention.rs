@@ -5,7 +5,7 @@ use strandline_metadata::recovery::Pins;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs};
 
 use super::uploads::Uploads;
-use super::{Action, LogChange, Observation, Plan, Progress, Role};
+use super::{Action, LogChange, Observation, Plan, Progress, Role, StepError};
 use crate::manifest::Taken;
 use crate::planner::{TierRules, bytes_from, plan_local_retention, plan_total_retention};
 use crate::reconciliation::Election;
@@ -84,7 +84,7 @@ fn release_from_page(
             }
         }
         Some(Some(page)) => page.take(entry, Offset::MAX, TAKEN_AT_ONCE),
-        Some(None) if entry.is_readable() => return Err(lost(entry)),
+        Some(None) if entry.is_readable() => return Err(StepError::PageLost(entry.id)),
         // Nothing names the objects of its segments any more; they are reported as unknown.
         Some(None) => Taken::default(),
     };
@@ -97,10 +97,6 @@ fn release_from_page(
         rest: taken.rest,
         event_timestamp_ms: now,
     })))
-}
-
-pub(super) fn lost(page: &RemoteLogSegmentMetadata) -> String {
-    format!("manifest page {} is missing or corrupt", page.id)
 }
 
 /// Total retention: commits a new log start offset, raises the log's, and releases the entries below.
@@ -146,7 +142,7 @@ pub(super) fn remote_start(
     seen: &Observation,
     progress: &Progress,
     now: TimestampMs,
-) -> Result<Result<Option<Offset>, Action>, String> {
+) -> Result<Result<Option<Offset>, Action>, StepError> {
     let (remote, log_start) = (seen.remote(), seen.replica.log_start_offset);
     // Entries behind a hole count as local: the log has their records.
     let end = remote.covered_until(log_start);
@@ -169,7 +165,7 @@ pub(super) fn remote_start(
         // The entries before the page need not wait for it.
         _ if plan.new_log_start_offset.is_some() => return Ok(Ok(plan.new_log_start_offset)),
         None => return Ok(Err(Action::ReadPage(Box::new(entry.clone())))),
-        Some(None) => return Err(lost(entry)),
+        Some(None) => return Err(StepError::PageLost(entry.id)),
         Some(Some(page)) => page.named_by(entry),
     };
     entries.splice(position..=position, &segments);
@@ -232,10 +228,7 @@ pub(super) fn trim(seen: &Observation, progress: &Progress, now: TimestampMs) ->
         return Ok(Some(seen.change(LogChange::DeleteLocalSegments { below })));
     }
     if seen.leads() && uncopied < agreed {
-        return Err(format!(
-            "offset {uncopied} has no copy although later offsets have one; the local segments stay until it is uploaded, \
-             which needs strandline.version 3"
-        ));
+        return Err(StepError::Uncopied(uncopied));
     }
     Ok(None)
 }

@@ -11,7 +11,7 @@ use strandline_types::{
     RemoteLogSegmentState, TimestampMs,
 };
 
-use super::{Action, Effect, Observation, Outcome, Plan, Sealed, Task, new_id};
+use super::{Action, Effect, Observation, Outcome, Plan, Sealed, StepError, Task, new_id};
 use crate::planner::{LocalSegment, cleaned_limit, plan_copy};
 
 /// Uploads of one partition that are in progress at once.
@@ -47,7 +47,7 @@ impl Upload {
 pub(super) struct Uploads {
     queue: VecDeque<Upload>,
     /// The first error, which is the cause of the others.
-    error: Option<String>,
+    error: Option<StepError>,
 }
 
 impl Uploads {
@@ -60,7 +60,7 @@ impl Uploads {
     }
 
     /// Notes the end of an action; returns whether a segment has become readable.
-    pub fn complete(&mut self, id: RemoteLogSegmentId, result: Result<Outcome, String>) -> bool {
+    pub fn complete(&mut self, id: RemoteLogSegmentId, result: Result<Outcome, StepError>) -> bool {
         let mut from_it = self.queue.iter_mut().skip_while(|u| u.entry.id != id);
         let Some(upload) = from_it.next() else {
             return false;

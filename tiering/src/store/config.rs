@@ -5,7 +5,8 @@ use strandline_types::Secret;
 use strandline_types::redact_url;
 
 use super::StoreError;
-use crate::address::{check_bucket, check_endpoint, check_header_value, check_region};
+use super::environment::check_value;
+use crate::address::{Check, check_bucket, check_endpoint, check_header_value, check_region};
 
 /// `strandline.remote.store.*`
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,28 +60,32 @@ pub(super) fn split_bucket(rest: &str) -> (&str, &str) {
 impl RemoteStoreConfig {
     /// Whether the values are of a form that a store can have; asks no store.
     pub fn check(&self) -> Result<(), StoreError> {
-        let property =
-            |property: &'static str| move |reason| StoreError::Property { property, reason };
         let (scheme, rest) = split_url(&self.url)?;
         if matches!(scheme, "s3" | "s3a" | "gs" | "az") {
             let shown = redact_url(&self.url);
-            check_bucket(split_bucket(rest).0).map_err(|reason| {
+            check_bucket(split_bucket(rest).0).map_err(|error| {
                 StoreError::Url(if shown == self.url {
-                    reason
+                    error.to_string()
                 } else {
                     format!("{shown}: credentials do not belong in the URL")
                 })
             })?;
         }
-        if let Some(endpoint) = &self.endpoint {
-            check_endpoint(endpoint).map_err(property("strandline.remote.store.endpoint"))?;
-        }
-        if let Some(region) = &self.region {
-            check_region(region).map_err(property("strandline.remote.store.region"))?;
-        }
-        if let Some(id) = &self.access_key_id {
-            check_header_value(id).map_err(property("strandline.remote.store.access.key.id"))?;
-        }
+        check_value(
+            "strandline.remote.store.endpoint",
+            self.endpoint.as_deref(),
+            check_endpoint,
+        )?;
+        check_value(
+            "strandline.remote.store.region",
+            self.region.as_deref(),
+            check_region,
+        )?;
+        check_value(
+            "strandline.remote.store.access.key.id",
+            self.access_key_id.as_deref(),
+            check_header_value,
+        )?;
         if scheme == "gs" && self.access_key_id.is_some() {
             let reason = "gs:// uses Application Default Credentials; for HMAC keys use s3:// with the endpoint \
                           https://storage.googleapis.com";
@@ -105,7 +110,6 @@ impl RemoteStoreConfig {
 
 /// Checks the values that the client has taken from the environment.
 pub(super) fn check_environment(builder: &AmazonS3Builder) -> Result<(), StoreError> {
-    type Check = fn(&str) -> Result<(), String>;
     let checks: [(AmazonS3ConfigKey, &'static str, Check); 5] = [
         (
             AmazonS3ConfigKey::Endpoint,
@@ -130,9 +134,7 @@ pub(super) fn check_environment(builder: &AmazonS3Builder) -> Result<(), StoreEr
         ),
     ];
     for (key, property, check) in checks {
-        if let Some(value) = builder.get_config_value(&key) {
-            check(&value).map_err(|reason| StoreError::Property { property, reason })?;
-        }
+        check_value(property, builder.get_config_value(&key).as_deref(), check)?;
     }
     Ok(())
 }

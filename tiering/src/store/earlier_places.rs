@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::TryStreamExt;
 
 use super::error_text::is_forbidden;
+use super::objects::LocateError;
 use super::s3::ENDPOINT_VARIABLE;
 use super::{RemoteStore, RemoteStoreConfig, StoreError};
 use crate::marker::{MarkerError, read_marker};
@@ -46,11 +47,11 @@ impl RemoteStore {
     }
 
     /// An error while the spelling of the prefix is not chosen.
-    pub(crate) fn require_prefix(&self) -> Result<(), String> {
+    pub(crate) fn require_prefix(&self) -> Result<(), LocateError> {
         if self.keys.is_settled() {
             return Ok(());
         }
-        Err(format!("{} has not responded since the start", self.place))
+        Err(LocateError::PrefixNotFound(self.place.clone()))
     }
 
     fn spelled(&self, is_encoded: bool) -> Self {

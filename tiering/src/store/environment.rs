@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::StoreError;
-use crate::address::without_login;
-
-pub(super) type Check = fn(&str) -> Result<(), String>;
+use crate::address::{Check, without_login};
 
 /// A copy of the variables. An empty variable counts as not set.
 pub(super) struct Environment(BTreeMap<String, String>);
@@ -60,7 +58,10 @@ pub(super) fn check_value(
     check: Check,
 ) -> Result<(), StoreError> {
     let checked = value.map_or(Ok(()), check);
-    checked.map_err(|reason| StoreError::Property { property, reason })
+    checked.map_err(|error| StoreError::Property {
+        property,
+        reason: error.to_string(),
+    })
 }
 
 /// The spellings of "true" that `object_store` accepts.

@@ -308,16 +308,6 @@ impl RemoteStore {
         format!("this broker has no store {id}: set {setting}")
     }
 
-    /// How long an object is, of this store or another.
-    pub async fn size(&self, object: &ObjectName) -> Result<u64, String> {
-        let store = self.named(object.store.as_deref());
-        let store = store.ok_or_else(|| Self::unknown(object))?;
-        store.require_prefix()?;
-        let head = store.reads.head(&store.keys.object(&object.key)).await;
-        let head = head.map_err(|e| format!("{object}: {}", describe(&e)))?;
-        Ok(head.size)
-    }
-
     fn in_cloud(
         config: &RemoteStoreConfig,
         prefix: &str,

@@ -35,18 +35,49 @@ impl ObjectError {
     }
 }
 
+/// The reason why a broker cannot address an object.
+#[derive(Debug, Error)]
+#[doc(hidden)]
+pub enum LocateError {
+    #[error("{}", RemoteStore::unknown(.0))]
+    UnknownStore(ObjectName),
+    /// The spelling of the prefix at this place is not chosen yet.
+    #[error("{0} has not responded since the start")]
+    PrefixNotFound(String),
+}
+
+#[derive(Debug, Error)]
+#[doc(hidden)]
+pub enum HeadError {
+    #[error(transparent)]
+    Locate(#[from] LocateError),
+    #[error("{}: {}", .0, describe(.1))]
+    Store(ObjectName, Box<object_store::Error>),
+}
+
 impl RemoteStore {
     /// The store and the path of an object.
     pub fn locate(&self, object: &ObjectName) -> Result<(&Self, Path), ObjectError> {
         let store = self
+            .store_of(object)
+            .map_err(|error| ObjectError::Unreadable(object.clone(), error.to_string()))?;
+        Ok((store, store.keys.object(&object.key)))
+    }
+
+    pub(crate) fn store_of(&self, object: &ObjectName) -> Result<&Self, LocateError> {
+        let store = self
             .named(object.store.as_deref())
-            .ok_or_else(|| Self::unknown(object));
-        let located = store.and_then(|store| {
-            store
-                .require_prefix()
-                .map(|()| (store, store.keys.object(&object.key)))
-        });
-        located.map_err(|reason| ObjectError::Unreadable(object.clone(), reason))
+            .ok_or_else(|| LocateError::UnknownStore(object.clone()))?;
+        store.require_prefix().map(|()| store)
+    }
+
+    /// The length of an object according to one HEAD request.
+    pub(crate) async fn head_size(&self, object: &ObjectName) -> Result<u64, HeadError> {
+        let store = self.store_of(object)?;
+        match store.reads.head(&store.keys.object(&object.key)).await {
+            Ok(head) => Ok(head.size),
+            Err(error) => Err(HeadError::Store(object.clone(), Box::new(error))),
+        }
     }
 }
 

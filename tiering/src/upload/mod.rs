@@ -331,8 +331,8 @@ impl Uploader {
     /// Removes the objects that an entry names, and uploads of it that were never finished; what is not there is no error.
     /// The broker leaves this to [`crate::collector`].
     pub async fn remove(&self, entry: &RemoteLogSegmentMetadata) -> Result<(), UploadError> {
-        let deleted = crate::collector::delete_entries(&self.store, &[entry]).await;
-        let deleted: Result<(), String> = deleted.into_iter().collect();
+        let deleted = crate::collector::delete_released(&self.store, &[entry]).await;
+        let deleted: Result<(), _> = deleted.into_iter().collect();
         deleted.map_err(|reason| UploadError::Store {
             call: "remove",
             key: entry.id.to_string(),

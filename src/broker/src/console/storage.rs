@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_security::authorizer::Resource;
-use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf};
+use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf, WhatIfError};
 use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
@@ -62,13 +62,14 @@ impl UserClient {
     }
 
     pub async fn cost(self, query: CostQuery) -> Reply {
-        let what_if = query.what_if.as_deref().map(WhatIf::parse);
-        let what_if = what_if.transpose().map_err(ConsoleError::Invalid)?;
+        let what_if = query.what_if.as_deref().map(WhatIf::from_pairs);
+        let invalid = |error: WhatIfError| ConsoleError::Invalid(error.to_string());
+        let what_if = what_if.transpose().map_err(invalid)?;
         let listeners = &self.services().listeners;
         let address = listeners.address_for_clients().unwrap_or_default();
         let measuring = on_store(self.recovery(Describe)?, |recovery| async move {
-            let prices = PriceSheet::of_broker(&recovery.node.config())
-                .map_err(RecoveryError::Unavailable)?;
+            let prices = PriceSheet::load(&recovery.node.config())
+                .map_err(|error| RecoveryError::Unavailable(error.to_string()))?;
             Ok(strandline_remote::usage::measure(&recovery, prices, address).await)
         });
         let mut measured = measuring.await?;
@@ -76,12 +77,12 @@ impl UserClient {
             .usage
             .topics
             .retain(|topic| self.sees_topic(&topic.topic));
-        let mut report = CostReport::of(
+        let mut report = CostReport::compute(
             &measured,
             query.topic.as_deref(),
             what_if.unwrap_or_default(),
         )
-        .map_err(ConsoleError::Invalid)?;
+        .map_err(invalid)?;
         let [mut current, mut projected, mut current_projected] =
             [report.other_dollars_per_month; 3];
         let mut without_tiering = 0.0;

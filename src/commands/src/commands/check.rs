@@ -41,7 +41,7 @@ async fn check(config: &Path, overrides: &[String], joined: &JoinedLines) -> Res
     for line in check_start(&settings).map_err(|e| e.to_string())? {
         println!("{}", joined.hide(&line));
     }
-    PriceSheet::of_broker(&settings.file())?;
+    PriceSheet::load(&settings.file()).map_err(|error| error.to_string())?;
     let security = security_warnings(&settings);
     if let Some(error) = security.iter().find(|warning| warning.is_error) {
         return Err(error.text.clone());

@@ -19,7 +19,7 @@ pub struct TierCost {
     /// Price other settings, and change nothing: retention.ms, retention.bytes, local.retention.ms,
     /// local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, strandline.relay.enable,
     /// strandline.remote.storage.class.
-    #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::parse)]
+    #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::from_pairs)]
     what_if: Option<WhatIf>,
     /// A JSON file whose entries replace those of the broker's price sheet.
     #[arg(long, value_name = "FILE")]
@@ -34,14 +34,15 @@ pub struct TierCost {
 pub async fn run(arguments: TierCost) -> Result<(), String> {
     let mut measured = measure(&arguments.pages).await?;
     if let Some(path) = &arguments.prices {
-        let prices = measured.usage.prices.with_file(path);
+        let prices = measured.usage.prices.overridden_by(path);
         measured.usage.prices = prices.map_err(|reason| format!("--prices {reason}"))?;
     }
-    let report = CostReport::of(
+    let report = CostReport::compute(
         &measured,
         arguments.topic.as_deref(),
         arguments.what_if.unwrap_or_default(),
-    )?;
+    )
+    .map_err(|error| error.to_string())?;
     super::print(&report, arguments.json, print_report)
 }
 

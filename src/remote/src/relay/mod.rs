@@ -14,6 +14,7 @@
 //! | `stats` | counters, and notes for an operator |
 
 mod admission;
+mod error;
 mod pace;
 mod references;
 mod section;

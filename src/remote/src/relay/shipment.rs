@@ -10,12 +10,12 @@ use bytes::Bytes;
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
 use strandline_replica::peer::{PeerError, PeerRequest};
-use strandline_tiering::store::describe;
 use strandline_types::BrokerId;
 use tokio::time::timeout_at;
 use uuid::Uuid;
 
 use super::admission::{BATCH_OVERHEAD_BYTES, Batch, OpenObject};
+use super::error::{DeliveryError, ReadSectionError};
 use super::pace::Probes;
 use super::section::{self, PREFIX_BYTES, SectionKey, TAG_BYTES};
 use super::{Fallback, Relay};
@@ -90,13 +90,11 @@ impl Relay {
             match timeout_at(object.deadline().into(), store.put_relay_object(id, sealed)).await {
                 Ok(result) => {
                     self.tier.relay.puts.fetch_add(1, Ordering::Relaxed);
-                    result.map_err(|error| describe(&error))
+                    result.map_err(|error| DeliveryError::Put(Arc::new(error)))
                 }
-                Err(_) => Err(
-                    "the store has not taken the object within strandline.relay.timeout.ms".into(),
-                ),
+                Err(_) => Err(DeliveryError::PutTimedOut),
             };
-        if written == Ok(true) {
+        if matches!(written, Ok(true)) {
             self.warn(Subject::Versions, "the bucket keeps versions, so deleted relay objects are billed until a lifecycle rule expires them; strandline.relay.store can name another bucket");
         }
         let mut deliveries = Vec::new();
@@ -187,7 +185,7 @@ impl Relay {
         object: &OpenObject,
         section: &Section<'_>,
         follower: BrokerId,
-        written: &Result<bool, String>,
+        written: &Result<bool, DeliveryError>,
     ) {
         let read = async {
             written.as_ref().map_err(Clone::clone)?;
@@ -197,11 +195,8 @@ impl Relay {
                 .request(follower, &section.notice, left)
                 .await;
             response.map_err(|error| match error {
-                PeerError::TimedOut(_) => format!(
-                    "no response in the {} ms of strandline.relay.timeout.ms that were left after the PUT",
-                    left.as_millis()
-                ),
-                other => other.to_string(),
+                PeerError::TimedOut(_) => DeliveryError::FollowerTimedOut(left),
+                other => DeliveryError::Follower(Arc::new(other)),
             })
         };
         let (stats, read) = (&self.tier.relay, read.await);
@@ -221,7 +216,8 @@ impl Relay {
                 }
             }
             Ok(false) => stats.fall_back(Fallback::Memory, section.batches.len()),
-            Err(reason) => {
+            Err(error) => {
+                let reason = error.to_string();
                 stats.fall_back(Fallback::Store, section.batches.len());
                 let problem = format!("a relay object has not reached broker {follower}: {reason}");
                 stats.note(Subject::Follower(follower), &problem);
@@ -239,20 +235,20 @@ impl Relay {
 }
 
 impl ReadSection {
-    pub async fn serve(self, relay: Option<Arc<Relay>>) -> Result<bool, String> {
-        let relay = relay.ok_or("the follower has no tiered storage")?;
+    /// Reads the section on a follower. Returns false if the follower lacks the memory.
+    #[doc(hidden)]
+    pub async fn download(self, relay: Option<Arc<Relay>>) -> Result<bool, ReadSectionError> {
+        let relay = relay.ok_or(ReadSectionError::NoTieredStorage)?;
         let tier = relay.tier.clone();
-        tier.spawn(async move { self.read(&relay).await })
-            .await
-            .map_err(|error| error.to_string())?
+        tier.spawn(async move { self.read(&relay).await }).await?
     }
 
-    async fn read(self, relay: &Relay) -> Result<bool, String> {
+    async fn read(self, relay: &Relay) -> Result<bool, ReadSectionError> {
         let store = relay
             .tier
             .store
             .named(self.store.as_deref())
-            .ok_or("the follower lacks the relay's store")?;
+            .ok_or(ReadSectionError::UnknownStore)?;
         let needed = self.length as usize + self.batches as usize * BATCH_OVERHEAD_BYTES;
         let Some(held) = relay.memory.try_take(needed) else {
             return Ok(false);
@@ -262,12 +258,14 @@ impl ReadSection {
             .read_relay_object(Uuid::from_bytes(self.object), range)
             .await;
         relay.tier.relay.gets.fetch_add(1, Ordering::Relaxed);
-        let plain = section::decrypt(sealed.map_err(|error| describe(&error))?.into(), &self.key);
+        let plain = section::decrypt(sealed?.into(), &self.key);
         let bodies = plain.and_then(|plain| section::bodies(held.until_dropped(plain)));
         let expiry = Instant::now() + self.lifetime.min(Duration::from_mins(1));
-        relay
-            .received
-            .add(self.leader, bodies.ok_or("the object is corrupt")?, expiry);
+        relay.received.add(
+            self.leader,
+            bodies.ok_or(ReadSectionError::Corrupt)?,
+            expiry,
+        );
         Ok(true)
     }
 }

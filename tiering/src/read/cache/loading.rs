@@ -95,15 +95,11 @@ pub(super) fn fetch_error(key: String, error: &object_store::Error) -> FetchErro
 
 impl Inner {
     pub(super) fn store_of(&self, name: &ObjectName) -> Result<&RemoteStore, FetchError> {
-        let store = self
-            .store
-            .named(name.store.as_deref())
-            .ok_or_else(|| RemoteStore::unknown(name));
-        store
-            .and_then(|store| store.require_prefix().map(|()| store))
-            .map_err(|reason| FetchError::Store {
+        self.store
+            .store_of(name)
+            .map_err(|error| FetchError::Store {
                 key: name.key.clone(),
-                reason,
+                reason: error.to_string(),
             })
     }
 
@@ -229,7 +225,7 @@ impl Inner {
         for (extent, kind) in entry.extents() {
             let object = entry.object_of(extent, kind);
             let wanted = extent.offset.saturating_add(extent.length);
-            let found = self.store.size(&object).await.ok()?;
+            let found = self.store.head_size(&object).await.ok()?;
             if found < wanted {
                 return Some(format!("{found} bytes, recorded are {wanted}"));
             }

@@ -6,9 +6,9 @@
 use object_store::azure::{AzureAccessKey, AzureConfigKey as Key, MicrosoftAzureBuilder};
 use url::Url;
 
-use crate::address::without_login;
+use crate::address::{AddressError, Check, without_login};
 use crate::address::{check_account, check_bucket, check_endpoint, check_header_value};
-use crate::store::environment::{Check, Environment, check_value, is_true};
+use crate::store::environment::{Environment, check_value, is_true};
 use crate::store::{RemoteStoreConfig, StoreError};
 
 const CONNECTION_STRING: &str = "AZURE_STORAGE_CONNECTION_STRING";
@@ -71,9 +71,9 @@ fn options(
 ) -> Result<Vec<(Key, String)>, StoreError> {
     let mut options = Vec::new();
     if let (Some(text), None) = (environment.get(CONNECTION_STRING), &config.access_key_id) {
-        options = parse_connection_string(text).map_err(|reason| StoreError::Property {
+        options = parse_connection_string(text).map_err(|error| StoreError::Property {
             property: CONNECTION_STRING,
-            reason,
+            reason: error.to_string(),
         })?;
     }
     for (key, name) in [
@@ -129,14 +129,14 @@ fn check_options(
     environment.check("AZURITE_BLOB_STORAGE_URL", check_endpoint)
 }
 
-fn check_key(key: &str) -> Result<(), String> {
+fn check_key(key: &str) -> Result<(), AddressError> {
     let decoded = AzureAccessKey::try_new(key).map(drop);
-    decoded.map_err(|_| "the key of a storage account is Base64, and this value is not".into())
+    decoded.map_err(|_| AddressError::AccountKey)
 }
 
 /// A tenant is a UUID or a domain name, and so has the characters of a bucket's name.
-fn check_tenant(tenant: &str) -> Result<(), String> {
-    check_bucket(tenant).map_err(|_| format!("{tenant}: a tenant is a UUID or a domain name"))
+fn check_tenant(tenant: &str) -> Result<(), AddressError> {
+    check_bucket(tenant).map_err(|_| AddressError::Tenant(tenant.into()))
 }
 
 /// The account of `http://host/account` or of `https://account.blob.core.windows.net`.
@@ -148,10 +148,10 @@ fn account_in(endpoint: &str) -> Option<String> {
 }
 
 /// Reads `Name=value;…`. An error repeats nothing of the text, which holds a secret.
-fn parse_connection_string(text: &str) -> Result<Vec<(Key, String)>, String> {
+fn parse_connection_string(text: &str) -> Result<Vec<(Key, String)>, AddressError> {
     let settings = text.split(';').map(str::trim).filter(|s| !s.is_empty());
     let settings: Option<Vec<_>> = settings.map(|setting| setting.split_once('=')).collect();
-    let settings = settings.ok_or("must have the form Name=value;Name=value")?;
+    let settings = settings.ok_or(AddressError::ConnectionString)?;
     let get = |wanted: &str| {
         let mut settings = settings.iter();
         let found = settings.find(|(name, _)| name.eq_ignore_ascii_case(wanted));

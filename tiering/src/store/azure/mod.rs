@@ -31,6 +31,7 @@ use super::slow_requests::is_completion;
 use super::timeouts::{COMPLETION_SILENCE, Timeouts};
 use super::transport::{Connector, checksum_of, failure, request};
 use super::{Clients, RemoteStoreConfig, StoreError, certificates};
+use crate::address::AddressError;
 use crate::credentials::{KeyReader, ReferencedKeys, Renewed, Tokens};
 use account::Account;
 use deletes::SingleDeletes;
@@ -55,7 +56,7 @@ pub(super) fn connect(
         } else if let Some(read) = keys {
             let convert = |_account: &str, key: &str| {
                 let key = AzureAccessKey::try_new(key).map(AzureCredential::AccessKey);
-                key.map_err(|_| "the account key is not Base64".to_owned())
+                key.map_err(|_| AddressError::ReferencedAccountKey)
             };
             Renewed::start(ReferencedKeys { read, convert })
         } else {

@@ -61,8 +61,8 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
     let broker = pages.services();
     let address = broker.and_then(|broker| broker.listeners.address_for_clients());
     run(&pages, |recovery| async move {
-        let prices =
-            PriceSheet::of_broker(&recovery.node.config()).map_err(RecoveryError::Unavailable)?;
+        let prices = PriceSheet::load(&recovery.node.config())
+            .map_err(|error| RecoveryError::Unavailable(error.to_string()))?;
         Ok(strandline_remote::usage::measure(&recovery, prices, address.unwrap_or_default()).await)
     })
     .await

@@ -10,7 +10,7 @@ use super::page::Page;
 pub(super) async fn render(page: &mut Page, node: &Node) {
     let config = node.config();
     let image = node.quorum.image();
-    let Ok(Ok(prices)) = tokio::task::spawn_blocking(move || PriceSheet::of_broker(&config)).await
+    let Ok(Ok(prices)) = tokio::task::spawn_blocking(move || PriceSheet::load(&config)).await
     else {
         return;
     };

@@ -13,6 +13,7 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_quorum::SubmitError;
 use strandline_tiering::restore::{Milestone, RestoreHistory};
 use strandline_types::BrokerId;
+use thiserror::Error;
 use tokio::time::timeout;
 
 use crate::backup::restore_point::requests::superseded_points;
@@ -28,15 +29,22 @@ const FAILURE_LASTS: Duration = Duration::from_secs(1);
 /// In a log directory: the store id for which the bucket has [`Milestone::Written`].
 const WRITTEN_FILE: &str = ".restore-written";
 
+/// The bucket does not say yet that the restored cluster has accepted records.
+#[derive(Clone, Debug, Error)]
+#[error("the restored cluster accepts no records yet: {0}")]
+#[doc(hidden)]
+pub struct FirstWriteError(Arc<RecoveryError>);
+
 #[derive(Default)]
 pub(crate) struct FirstWrite {
     is_recorded: AtomicBool,
-    failure: tokio::sync::Mutex<Option<(Instant, String)>>,
+    failure: tokio::sync::Mutex<Option<(Instant, FirstWriteError)>>,
 }
 
 impl Recovery {
     /// Must succeed before a broker accepts a producer's records. Needs the store once after a restore.
-    pub async fn before_produce(self: &Arc<Self>) -> Result<(), String> {
+    #[doc(hidden)]
+    pub async fn admit_produce(self: &Arc<Self>) -> Result<(), FirstWriteError> {
         let state = &self.first_write;
         if state.is_recorded.load(Ordering::Relaxed) {
             return Ok(());
@@ -56,7 +64,7 @@ impl Recovery {
                 .tier
                 .spawn(async move { recovery.record_first_write().await });
             if let Err(error) = async { recording.await? }.await {
-                let reason = format!("the restored cluster accepts no records yet: {error}");
+                let reason = FirstWriteError(Arc::new(error));
                 *failure = Some((Instant::now(), reason.clone()));
                 return Err(reason);
             }

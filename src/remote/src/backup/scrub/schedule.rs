@@ -43,7 +43,7 @@ impl Recovery {
     pub(super) async fn prices(&self) -> PriceSheet {
         let config = self.node.config();
         let reading = tokio::task::spawn_blocking(move || {
-            PriceSheet::of_broker(&config)
+            PriceSheet::load(&config)
                 .ok()
                 .or_else(|| PriceSheet::built_in(&config).ok())
         });

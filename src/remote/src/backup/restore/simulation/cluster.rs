@@ -14,6 +14,7 @@ use strandline_metadata::controller::{
 };
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
+use strandline_quorum::SubmitError;
 use strandline_tiering::marker::read_marks;
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore::{Milestone, RestoreHistory};
@@ -59,9 +60,9 @@ impl PrefixQuorum for Cluster {
         self.image.borrow().clone()
     }
 
-    async fn commit(&self, command: Command) -> std::result::Result<(), String> {
+    async fn commit(&self, command: Command) -> std::result::Result<(), SubmitError> {
         let decision = decide(&self.image(), &ControllerContext::default(), command);
-        self.apply(decision.map_err(|refusal| refusal.to_string())?.records);
+        self.apply(decision.map_err(SubmitError::Refused)?.records);
         Ok(())
     }
 }
