@@ -8,6 +8,7 @@
 //! | `eviction` | frees a filling log directory |
 //! | `compaction` | compacts and merges remote segments |
 //! | `garbage_collection` | deletes the objects that the quorum has released |
+//! | `hung_disk` | ends the work on a log directory that hangs |
 //! | `opening`, `ownership`, `prefix_keeper` | open the stores, and keep their prefixes |
 //! | `tier`, [`status`], `layout`, `relay_stats` | the shared state, as operators see it |
 //!
@@ -28,6 +29,7 @@ mod compaction;
 mod error;
 mod eviction;
 mod garbage_collection;
+mod hung_disk;
 mod layout;
 mod opening;
 mod orphans;

@@ -56,8 +56,9 @@ pub enum OpenTierError {
     Io(#[from] io::Error),
 }
 
-/// Threads of the cold tier that read and write files.
+/// The threads that read and write files, and the most that uploads add to them.
 const FILE_THREADS: usize = 16;
+const MAX_UPLOAD_THREADS: i64 = 256;
 
 /// The tasks that check the prefix of each store. Dropping the value aborts them.
 #[derive(Default)]
@@ -90,7 +91,10 @@ pub async fn open_tier(
         return Err(OpenTierError::Forgotten(id));
     }
     let processors = available_parallelism().map_or(1, usize::from);
-    let threads = BackgroundThreads::start("cold", processors, FILE_THREADS)?;
+    // Each upload may leave a thread blocked on a hung disk.
+    let uploads = config.number_of(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE);
+    let file_threads = FILE_THREADS + uploads.clamp(1, MAX_UPLOAD_THREADS) as usize;
+    let threads = BackgroundThreads::start("cold", processors, file_threads)?;
     let own = settings.clone();
     let cluster_id = quorum.image().cluster_id.clone();
     let patience = config.number_of(keys::STRANDLINE_REMOTE_STORE_STARTUP_TIMEOUT_MS);

@@ -89,15 +89,17 @@ impl RemoteStoreConfig {
         if scheme == "gs" && self.access_key_id.is_some() {
             let reason = "gs:// uses Application Default Credentials; for HMAC keys use s3:// with the endpoint \
                           https://storage.googleapis.com";
-            return Err(property("strandline.remote.store.access.key.id")(
-                reason.into(),
-            ));
+            return Err(StoreError::Property {
+                property: "strandline.remote.store.access.key.id",
+                reason: reason.into(),
+            });
         }
         if self.access_key_id.is_some() != self.secret_access_key.is_some() {
             let reason = "needs strandline.remote.store.secret.access.key, and the other way round";
-            return Err(property("strandline.remote.store.access.key.id")(
-                reason.into(),
-            ));
+            return Err(StoreError::Property {
+                property: "strandline.remote.store.access.key.id",
+                reason: reason.into(),
+            });
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ use crate::store::{COMPLETION, Proof, RemoteStore, describe, is_unknown_upload, 
 use crate::throttle::Throttle;
 pub use memory::{CopyMemory, Room};
 pub(crate) use options::LogOptions;
-use source::{LogDone, LogSource};
+use source::{LogDone, LogSource, on_blocking_thread};
 use verification::prove;
 
 /// Size of a part: above S3's minimum of 5 MiB, and large enough that a GiB costs 43 requests (41 parts, create, complete) and one for the side object.
@@ -160,21 +160,28 @@ impl Uploader {
     ) -> Result<RemoteLogSegmentMetadata, UploadError> {
         let store = self.destination()?;
         let (client, proof) = store.copies.client();
-        let source = LogSource::open(&files.log, self.chunk_bytes, check)?;
+        let source = LogSource::open(&files.log, self.chunk_bytes, check).await?;
         let log_key = store.keys.object(&started.key(ObjectKind::Log));
         let log = self.upload_log((client, proof), &log_key, source).await?;
         let proved = prove(store, &log_key, (log.bytes, log.crc32c), proof);
         self.until_stop(proved).await?;
         let mut finished = self.finished(started, &log.walked, (log.bytes, log.crc32c));
-        let described = files.describes_itself.then_some(&finished);
-        let side = build_side(
-            files,
-            &log.walked,
-            (self.chunk_bytes, &log.chunk_checksums),
-            described,
-            topic,
-        )?
-        .build();
+        let building = {
+            let files = files.clone();
+            let described = files.describes_itself.then(|| finished.clone());
+            let chunk_bytes = self.chunk_bytes;
+            let topic = topic.map(str::to_owned);
+            move || {
+                build_side(
+                    &files,
+                    &log.walked,
+                    (chunk_bytes, &log.chunk_checksums),
+                    described.as_ref(),
+                    topic.as_deref(),
+                )
+            }
+        };
+        let side = on_blocking_thread(&files.log, building).await?.build();
         let written = self.upload_whole(started, ObjectKind::Side, side).await?;
         if let Contents::Segment { side, .. } = &mut finished.contents {
             side.push(written);

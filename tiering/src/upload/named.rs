@@ -52,7 +52,7 @@ impl Uploader {
             .upload_log(
                 (client, proof),
                 &key,
-                LogSource::open(file, self.chunk_bytes, check)?,
+                LogSource::open(file, self.chunk_bytes, check).await?,
             )
             .await?;
         self.until_stop(prove(store, &key, (log.bytes, log.crc32c), proof))
@@ -67,7 +67,7 @@ impl Uploader {
         check: Box<dyn SegmentCheck>,
         topic: Option<&str>,
     ) -> Result<SideBuilder, UploadError> {
-        let mut source = LogSource::open(&files.log, self.chunk_bytes, check)?;
+        let mut source = LogSource::open(&files.log, self.chunk_bytes, check).await?;
         while !source.is_done() {
             let _room = self.memory.room(source.next_part_bytes()).await;
             (source, _) = source.next_part().await?;

@@ -10,6 +10,19 @@ use memmap2::MmapMut;
 use super::{PART_BYTES, SegmentCheck, UploadError, Walked};
 use crate::chunk_checksums::ChunkChecksums;
 
+/// Runs file I/O on `path`. The caller can be dropped while the disk hangs.
+pub(super) async fn on_blocking_thread<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
+) -> Result<T, UploadError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    // The task fails only when the runtime shuts down.
+    result.map_err(|error| UploadError::Local {
+        path: path.to_path_buf(),
+        source: std::io::Error::other(error),
+    })?
+}
+
 /// A log object that has been sent.
 pub(super) struct LogDone {
     pub bytes: u64,
@@ -31,7 +44,19 @@ pub(super) struct LogSource {
 }
 
 impl LogSource {
-    pub(super) fn open(
+    pub(super) async fn open(
+        path: &Path,
+        chunk_bytes: u32,
+        check: Box<dyn SegmentCheck>,
+    ) -> Result<Self, UploadError> {
+        let owned = path.to_path_buf();
+        on_blocking_thread(path, move || {
+            Self::open_blocking(&owned, chunk_bytes, check)
+        })
+        .await
+    }
+
+    fn open_blocking(
         path: &Path,
         chunk_bytes: u32,
         check: Box<dyn SegmentCheck>,
@@ -66,13 +91,7 @@ impl LogSource {
 
     pub(super) async fn next_part(mut self) -> Result<(Self, Bytes), UploadError> {
         let path = self.path.clone();
-        let read = tokio::task::spawn_blocking(move || self.read_part().map(|part| (self, part)));
-        // Ended with the runtime: the process stops.
-        let ended = |error: tokio::task::JoinError| UploadError::Local {
-            path,
-            source: std::io::Error::other(error),
-        };
-        read.await.map_err(ended)?
+        on_blocking_thread(&path, move || self.read_part().map(|part| (self, part))).await
     }
 
     fn read_part(&mut self) -> Result<Bytes, UploadError> {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
+use futures::TryFutureExt;
 use strandline_log::AbortedTransaction;
 use strandline_metadata::config::storage_class;
 use strandline_metadata::controller::TierAction;
@@ -22,6 +23,7 @@ use uuid::Uuid;
 
 use super::Rewriter;
 use super::input::Input;
+use crate::hung_disk::unless_hung;
 use crate::upload::copying::scratch_files;
 use crate::upload::sections;
 use crate::{BatchCheck, Claimed, RemoteLogError, Scratch, ScratchUse};
@@ -93,7 +95,13 @@ impl Rewriter<'_> {
         let class = storage_class(self.image.topic_configs(self.topic()));
         let uploader = manager.tier.uploader.with_storage_class(class);
         let uploader = uploader.with_part_bytes(part_bytes);
-        Ok(Box::pin(uploader.upload_named(&started, &files, check, Some(self.topic()))).await?)
+        let upload = Box::pin(uploader.upload_named(&started, &files, check, Some(self.topic())));
+        unless_hung(
+            &manager.partitions,
+            scratch.get_ref().log_dir(),
+            upload.err_into(),
+        )
+        .await
     }
 
     /// The unfinished entry, and the sources of its side object.

@@ -2,6 +2,7 @@
 //! An input that is missing or corrupt here is read by itself, and gets its error there.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
@@ -46,10 +47,10 @@ pub(super) fn place_of(entry: &RemoteLogSegmentMetadata) -> Option<(ObjectName, 
 
 impl StagedInputs {
     pub fn capacity(manager: &RemoteLogManager) -> u64 {
-        let free = manager
-            .partitions
-            .log_dirs
+        let log_dirs = &manager.partitions.log_dirs;
+        let free = log_dirs
             .usable()
+            .filter(|(index, _)| !log_dirs.is_hung(*index))
             .map(|(_, dir)| dir.space.available_bytes());
         MAX_STAGED_BYTES.min(free.max().unwrap_or(0) / FREE_SHARE)
     }
@@ -100,12 +101,10 @@ impl StagedInputs {
     /// The log object and the side object, if both are intact. Blocks.
     pub fn read(&self, entry: &RemoteLogSegmentMetadata) -> Option<(Bytes, SideObject)> {
         let (object, range) = place_of(entry)?;
-        let position = self.positions.get(&(object, range.start))?;
+        let position = *self.positions.get(&(object, range.start))?;
         let mut bytes = vec![0; (range.end - range.start) as usize];
-        self.scratch
-            .file
-            .read_exact_at(&mut bytes, *position)
-            .ok()?;
+        let read = move |file: &File| file.read_exact_at(&mut bytes, position).map(|()| bytes);
+        let bytes = self.scratch.with_file(read).ok()?;
         let mut extents = entry.extents().map(|(extent, _)| extent);
         let (log, side) = extents.next().zip(extents.next())?;
         let bytes = Bytes::from(bytes);
@@ -139,7 +138,9 @@ async fn download(
             };
             tier.governor.pass(Way::FromBucket, bytes.len()).await;
             if let Some(within) = offset.checked_sub(range.start) {
-                block_in_place(|| scratch.file.write_all_at(&bytes, position + within))?;
+                let bytes = bytes.clone();
+                let write = move |file: &File| file.write_all_at(&bytes, position + within);
+                block_in_place(|| scratch.with_file(write))?;
             }
             offset += bytes.len() as u64;
         }

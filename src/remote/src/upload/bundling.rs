@@ -2,6 +2,8 @@
 //! records, and at most one request of each partition.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,13 +17,14 @@ use strandline_replica::partition::Partition;
 use strandline_tiering::bundle::{BUNDLE_BYTES, BundleGroup, BundleRules};
 use strandline_types::{RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::block_in_place;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::bundle_writer::{MAX_BUNDLE_ENTRIES, SegmentBundleWriter, member_id};
 use super::copying::report_corruption;
 use super::passes::RemoteLogManager;
 use crate::RemoteLogError;
+use crate::hung_disk::unless_hung;
 
 /// A segment waits for others during this part of `segment.ms`, and for at most so many task intervals.
 const WAIT_PARTS: i64 = 12;
@@ -233,7 +236,10 @@ impl RemoteLogManager {
         let now = now_ms();
         let mut errors = BTreeMap::new();
         for member in members {
-            if let Err(error) = self.add_member(&mut writer, member, now).await {
+            let adding = self.add_member(&mut writer, member, now);
+            if let Err(error) =
+                unless_hung(&self.partitions, member.partition.log_dir(), adding).await
+            {
                 errors.insert(member.partition.id(), error);
             }
         }
@@ -243,6 +249,7 @@ impl RemoteLogManager {
         Ok(errors)
     }
 
+    /// Cancel safe: the bundle then has the first segments of the member.
     async fn add_member(
         &self,
         writer: &mut SegmentBundleWriter<'_>,
@@ -250,8 +257,7 @@ impl RemoteLogManager {
         event_timestamp_ms: TimestampMs,
     ) -> Result<(), RemoteLogError> {
         let partition = &member.partition;
-        let topic = &partition.topic_partition.topic;
-        let uploader = &self.tier.uploader;
+
         for request in &member.requests {
             let Some(entry) = entry_of(request).filter(|_| self.is_current(partition, request))
             else {
@@ -263,17 +269,22 @@ impl RemoteLogManager {
                 ..entry.clone()
             };
             let (files, check) = self.find_segment(partition, &started).await?;
-            block_in_place(|| {
-                let log = std::fs::read(&files.log)?;
-                let (entry, side) = uploader
-                    .describe(&started, &log, &files, check, Some(topic))
-                    .inspect_err(|error| report_corruption(partition, error))?;
-                writer.add(entry, &log, &side, |entry| TierRequest {
-                    action: TierAction::FinishUpload(entry),
-                    ..*request
-                });
-                Ok::<_, RemoteLogError>(())
-            })?;
+            let uploader = self.tier.uploader.clone();
+            let topic = partition.topic_partition.topic.clone();
+            // Allocated on this task's own thread, so that the arenas of the blocking threads stay small.
+            let mut log = Vec::with_capacity(started.log_bytes() as usize);
+            let reading = spawn_blocking(move || {
+                File::open(&files.log)?.read_to_end(&mut log)?;
+                let described = uploader.describe(&started, &log, &files, check, Some(&topic));
+                Ok::<_, std::io::Error>((log, described))
+            });
+            let (log, described) = reading.await??;
+            let (entry, side) =
+                described.inspect_err(|error| report_corruption(partition, error))?;
+            writer.add(entry, &log, &side, |entry| TierRequest {
+                action: TierAction::FinishUpload(entry),
+                ..*request
+            });
         }
         Ok(())
     }

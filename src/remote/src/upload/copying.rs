@@ -54,6 +54,13 @@ impl RemoteLogManager {
         let level = self.node.quorum.image().feature_level(STRANDLINE_VERSION);
         let aborted = aborted_transactions(&view, started).await?;
         drop(view);
+        let snapshots = [
+            sealed.log_path.with_extension("snapshot"),
+            sealed.producer_snapshot_path.clone(),
+        ];
+        let reading =
+            tokio::task::spawn_blocking(move || snapshots.map(|path| read_snapshot(&path)));
+        let [producers_before, producers_after] = reading.await?;
         let files = SegmentFiles {
             log: sealed.log_path.clone(),
             transaction_index: sealed.transaction_index_path.clone(),
@@ -65,8 +72,8 @@ impl RemoteLogManager {
             end_offset: end,
             index_interval_bytes: u64::try_from(config.index_interval_bytes).unwrap_or(0),
             lineage,
-            producers_before: read_snapshot(&sealed.log_path.with_extension("snapshot")),
-            producers_after: read_snapshot(&sealed.producer_snapshot_path),
+            producers_before,
+            producers_after,
             compacted: config.cleanup_policy.compact.then_some(Compacted {
                 topic_id: started.partition.topic_id,
                 aborted,

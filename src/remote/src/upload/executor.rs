@@ -17,6 +17,7 @@ use tracing::Instrument;
 
 use super::passes::RemoteLogManager;
 use crate::error::RemoteLogError;
+use crate::hung_disk::unless_hung;
 
 /// The steps that became due while a partition's machine is running.
 #[derive(Debug, Default)]
@@ -29,7 +30,8 @@ pub(crate) struct Inbox {
 type UploadSlot = Option<OwnedSemaphorePermit>;
 
 impl RemoteLogManager {
-    /// Returns when the machine is idle and its inbox is empty, or the replica or the broker has stopped.
+    /// Returns when the machine is idle and its inbox is empty, when the replica or the broker has
+    /// stopped, or when the log directory hangs.
     pub(crate) async fn run_machine(&self, partition: &Arc<Partition>, wake: &Notify) {
         let mut machine = PartitionMachine::new(rand::random());
         let mut actions = FuturesUnordered::new();
@@ -51,7 +53,12 @@ impl RemoteLogManager {
             if matches!(event, Event::Due(_))
                 && partition.is_leader()
                 && let Some(end_offset) = self.node.quorum.image().requested_upload(partition.id())
-                && let Err(error) = Self::seal_below(partition, end_offset).await
+                && let Err(error) = unless_hung(
+                    &self.partitions,
+                    partition.log_dir(),
+                    Self::seal_below(partition, end_offset),
+                )
+                .await
             {
                 self.step_ended(partition, Step::Roll, Err(error));
             }
@@ -90,6 +97,8 @@ impl RemoteLogManager {
                 .status
                 .refresh(partition, &seen, obstacle.as_deref());
         }
+        // An announced upload must free its slot, because another action may wait for a hung disk.
+        drop(finished);
         // Uploads abort their multipart uploads when they are polled to their end.
         while actions.next().await.is_some() {}
         self.close_inbox(partition);
@@ -153,7 +162,8 @@ impl RemoteLogManager {
     ) -> Result<Outcome, RemoteLogError> {
         let span =
             tracing::info_span!("upload", segment = %started.id, base_offset = started.base_offset);
-        let upload = Box::pin(self.upload_segment(partition, &started))
+        let upload = Box::pin(self.upload_segment(partition, &started));
+        let upload = unless_hung(&self.partitions, partition.log_dir(), upload)
             .inspect_ok(|_| tracing::debug!("the segment is uploaded"))
             .inspect_err(|error| tracing::debug!(%error, "the upload failed"));
         Ok(Outcome::Uploaded(Box::new(upload.instrument(span).await?)))

@@ -91,14 +91,20 @@ fn cleaning_progress(partitions: &PartitionManager, partition: &Partition) -> Cl
     }
 }
 
-/// An observation without the work in flight. `None` if the replica is gone or offline.
+/// An observation without the work in flight. `None` if the replica is gone or offline, or if its
+/// log directory hangs.
 pub(crate) async fn observe_replica(
     node: &Node,
     partitions: &PartitionManager,
     tier: Option<&Tier>,
     partition: &Partition,
 ) -> Option<Observation> {
-    let replica = partition.run(|owned| local_replica(owned)).await.ok()?;
+    let reading = partition.run(|owned| local_replica(owned));
+    let replica = partitions
+        .log_dirs
+        .unless_hung(partition.log_dir(), reading)
+        .await?
+        .ok()?;
     let config = partition.config();
     let mut seen = Observation {
         image: node.quorum.image(),
@@ -125,7 +131,7 @@ pub(crate) async fn observe_replica(
 }
 
 impl RemoteLogManager {
-    /// `None` if the replica is gone or offline.
+    /// `None` if the replica is gone or offline, or if its log directory hangs.
     pub(crate) async fn observe(
         &self,
         partition: &Partition,

@@ -1,12 +1,27 @@
 //! A file in a log directory that holds segments on their way to the bucket.
+//!
+//! One task serves the partitions of all directories, so its file I/O runs on a blocking thread, and
+//! the task stops waiting when the directory hangs.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use strandline_replica::partition::PartitionManager;
+use tokio::runtime::Handle;
+
+/// A caller that waits for file I/O looks at the state of the directory this often.
+const HANG_POLL: Duration = Duration::from_millis(100);
+
+/// The paths of all [`OpenFile`]s. A call that returns after a hang must not meet the next file of
+/// the same name.
+static OPEN_PATHS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Each use has one file at a time.
 #[derive(Clone, Copy, Debug)]
@@ -36,34 +51,105 @@ impl ScratchUse {
     }
 }
 
+/// Removes the file when the last call on it has returned.
+struct OpenFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl OpenFile {
+    fn create(path: PathBuf) -> io::Result<Self> {
+        if !OPEN_PATHS.lock().insert(path.clone()) {
+            let reason = format!("{} is still in use", path.display());
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, reason));
+        }
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(true);
+        match options.open(&path) {
+            Ok(file) => Ok(Self { path, file }),
+            Err(error) => {
+                OPEN_PATHS.lock().remove(&path);
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        // The next use replaces a file that stays.
+        let _ = std::fs::remove_file(&self.path);
+        OPEN_PATHS.lock().remove(&self.path);
+    }
+}
+
+/// The log directory of a scratch file.
+struct Directory {
+    partitions: Arc<PartitionManager>,
+    index: usize,
+    threads: Handle,
+}
+
+impl Directory {
+    fn is_hung(&self) -> bool {
+        self.partitions.log_dirs.is_hung(self.index)
+    }
+
+    /// Blocks until `work` returns or the directory hangs. `work` runs in either case.
+    fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (sender, result) = sync_channel(1);
+        self.threads
+            .spawn_blocking(move || drop(sender.send(work())));
+        while !self.is_hung() {
+            match result.recv_timeout(HANG_POLL) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Err(io::Error::other("the broker stops"));
+                }
+            }
+        }
+        Err(hang_error())
+    }
+}
+
+fn hang_error() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        "the log directory of the scratch file hangs",
+    )
+}
+
 /// The file is removed when the value is dropped.
 pub struct Scratch {
     pub path: PathBuf,
-    pub file: File,
-    partitions: Arc<PartitionManager>,
-    directory: usize,
+    /// `None` only during the drop.
+    open: Option<Arc<OpenFile>>,
+    directory: Directory,
 }
 
 impl Scratch {
-    /// Takes the directory with the most free space that accepts a file.
+    /// Takes the directory with the most free space that accepts a file and does not hang.
     pub fn create(partitions: &Arc<PartitionManager>, purpose: ScratchUse) -> io::Result<Self> {
         let mut directories: Vec<_> = partitions.log_dirs.dirs.iter().enumerate().collect();
+        directories.retain(|(index, _)| !partitions.log_dirs.is_hung(*index));
         directories.sort_by_cached_key(|(_, directory)| Reverse(directory.space.available_bytes()));
-        let mut last_error = io::ErrorKind::NotFound.into();
-        for (directory, dir) in directories {
+        let mut last_error = hang_error();
+        for (index, dir) in directories {
+            let directory = Directory {
+                partitions: partitions.clone(),
+                index,
+                threads: Handle::current(),
+            };
             let path = dir.path.join(purpose.file_name());
-            match File::options()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .open(&path)
-            {
-                Ok(file) => {
+            match directory.run(move || OpenFile::create(path)) {
+                Ok(open) => {
                     return Ok(Self {
-                        path,
-                        file,
-                        partitions: partitions.clone(),
+                        path: open.path.clone(),
+                        open: Some(Arc::new(open)),
                         directory,
                     });
                 }
@@ -73,9 +159,28 @@ impl Scratch {
         Err(last_error)
     }
 
+    pub(crate) fn log_dir(&self) -> usize {
+        self.directory.index
+    }
+
+    /// Runs file I/O. Blocks until the I/O returns or the directory hangs.
+    pub(crate) fn with_file<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let open = self.open.clone().filter(|_| !self.directory.is_hung());
+        let open = open.ok_or_else(hang_error)?;
+        self.directory.run(move || work(&open.file))
+    }
+
+    /// Writes into space that is reserved already.
+    pub(crate) fn reserved_writer(&self) -> ReservedWriter<'_> {
+        ReservedWriter(self)
+    }
+
     /// Fails instead of using the directory's reserve.
     pub fn reserve(&self, bytes: u64) -> io::Result<()> {
-        let directory = self.partitions.log_dirs.dirs.get(self.directory);
+        let directory = self.directory.partitions.log_dirs.dirs.get(self.log_dir());
         if directory.is_some_and(|directory| directory.space.take(bytes)) {
             return Ok(());
         }
@@ -90,7 +195,7 @@ impl Scratch {
 impl Write for Scratch {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve(bytes.len() as u64)?;
-        self.file.write(bytes)
+        self.reserved_writer().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -100,7 +205,30 @@ impl Write for Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // The next use replaces a file that stays.
-        let _ = std::fs::remove_file(&self.path);
+        let open = self.open.take();
+        // On a hung disk, the file is removed when the disk returns.
+        let _ = self.directory.run(move || {
+            drop(open);
+            Ok(())
+        });
+    }
+}
+
+pub(crate) struct ReservedWriter<'a>(&'a Scratch);
+
+impl Write for ReservedWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let bytes = bytes.to_vec();
+        self.0.with_file(move |mut file| file.write(&bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for ReservedWriter<'_> {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.0.with_file(move |mut file| file.seek(position))
     }
 }

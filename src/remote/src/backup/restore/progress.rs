@@ -75,22 +75,24 @@ impl Recovery {
 
     async fn record_first_write(&self) -> Result<(), RecoveryError> {
         let store_id = self.image().prefix_view(None).store_id.unwrap_or_default();
-        let directories = self.partitions.log_dirs.usable();
-        let files: Vec<_> = directories
-            .map(|(_, dir)| dir.path.join(WRITTEN_FILE))
+        let log_dirs = &self.partitions.log_dirs;
+        let files: Vec<_> = log_dirs
+            .usable()
+            .map(|(index, dir)| (index, dir.path.join(WRITTEN_FILE)))
             .collect();
-        for file in &files {
-            if tokio::fs::read_to_string(file)
-                .await
-                .is_ok_and(|text| text == store_id.to_string())
-            {
+        for (index, file) in &files {
+            let text = log_dirs
+                .unless_hung(*index, tokio::fs::read_to_string(file))
+                .await;
+            if text.and_then(Result::ok) == Some(store_id.to_string()) {
                 return Ok(());
             }
         }
         self.reach(Milestone::Written).await?;
-        if let Some(file) = files.first() {
+        if let Some((index, file)) = files.iter().find(|(index, _)| !log_dirs.is_hung(*index)) {
             // Without the file, the next start asks the store again.
-            let _ = tokio::fs::write(file, store_id.to_string()).await;
+            let writing = tokio::fs::write(file, store_id.to_string());
+            let _ = log_dirs.unless_hung(*index, writing).await;
         }
         Ok(())
     }

@@ -19,9 +19,10 @@ use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::restore_point::{
     PointKey, RestorePoint, Tail, read_point_object, read_run,
 };
-use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use tokio::sync::Semaphore;
 
+use crate::hung_disk::unless_hung;
 use crate::read::state::state_at;
 use crate::upload::group_commit::GroupCommit;
 use crate::upload::takeover::Takeovers;
@@ -66,29 +67,8 @@ impl TailRestorer {
             ..partition.id()
         });
         let tail = tail.ok_or(RemoteLogError::NoTail(pending.point))?;
-        let download = self.downloads.acquire().await;
-        if partition.view().log_end_offset < tail.start_offset {
-            Self::begin_log(takeovers, tier, partition, epoch, tail).await?;
-        }
-        let missing = partition.view().log_end_offset..pending.end_offset;
-        let mut runs = tail.runs.clone();
-        runs.retain(|run| run.end_offset > missing.start && run.end_offset <= missing.end);
-        for runs in runs.chunks(RUNS_AHEAD) {
-            let bytes = runs.iter().map(|run| run.length).sum();
-            let _room = tier.uploader.memory.room(bytes).await;
-            let reads: Vec<_> = runs
-                .iter()
-                .map(|&run| {
-                    let store = tier.store.clone();
-                    tier.spawn(async move { read_run(&store, run).await })
-                })
-                .collect();
-            for read in reads {
-                let records = read.await??;
-                change(partition, epoch, |owned| owned.append_restored(records)).await?;
-            }
-        }
-        drop(download);
+        let download = self.download(takeovers, tier, partition, epoch, tail, pending.end_offset);
+        unless_hung(&takeovers.partitions, partition.log_dir(), download).await?;
         let epochs = tail.epochs.clone();
         let end_offset = change(partition, epoch, move |owned| {
             owned.end_restored(&pending, epochs, epoch)
@@ -107,7 +87,45 @@ impl TailRestorer {
             Ok(())
         })
         .await?;
+        // Before the shared commit, so that no other directory waits for this one.
+        takeovers.partitions.checkpoint(partition.log_dir()).await;
         self.commit_tail(takeovers, partition.id(), epoch).await
+    }
+
+    /// Appends the runs of the tail that the log lacks. Cancel safe: the next attempt begins with a
+    /// call that waits for an append in flight.
+    async fn download(
+        &self,
+        takeovers: &Takeovers,
+        tier: &Arc<Tier>,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        tail: &Tail,
+        end_offset: Offset,
+    ) -> Result<(), RemoteLogError> {
+        let _slot = self.downloads.acquire().await;
+        if partition.view().log_end_offset < tail.start_offset {
+            Self::begin_log(takeovers, tier, partition, epoch, tail).await?;
+        }
+        let missing = partition.view().log_end_offset..end_offset;
+        let mut runs = tail.runs.clone();
+        runs.retain(|run| run.end_offset > missing.start && run.end_offset <= missing.end);
+        for runs in runs.chunks(RUNS_AHEAD) {
+            let bytes = runs.iter().map(|run| run.length).sum();
+            let _room = tier.uploader.memory.room(bytes).await;
+            let reads: Vec<_> = runs
+                .iter()
+                .map(|&run| {
+                    let store = tier.store.clone();
+                    tier.spawn(async move { read_run(&store, run).await })
+                })
+                .collect();
+            for read in reads {
+                let records = read.await??;
+                change(partition, epoch, |owned| owned.append_restored(records)).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn point(
@@ -169,8 +187,6 @@ impl TailRestorer {
     ) -> Result<(), RemoteLogError> {
         let (_turn, all) = self.flushed.add((partition, epoch)).await;
         if !all.is_empty() {
-            let manager = takeovers.partitions.clone();
-            tokio::task::spawn_blocking(move || manager.write_checkpoints()).await?;
             let command = RecoveryCommand::TailsRestored(BrokerId(takeovers.node.id()), all);
             takeovers.node.quorum.submit(command.into()).await?;
         }

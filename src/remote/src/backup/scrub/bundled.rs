@@ -33,9 +33,9 @@ impl Step<'_> {
         let state = image.partition(entry.partition).ok_or_else(no_leader)?;
         let leader = (state.leader.ok_or_else(no_leader)?, state.leader_epoch);
         let (batches, source) = self.intact_batches(&log).await?;
-        let mut scratch = self.scratch(log.extent.length)?;
+        let scratch = self.scratch(log.extent.length)?;
         let mut scan = TransactionScan::default();
-        scratch.file.write_all(&batches)?;
+        scratch.reserved_writer().write_all(&batches)?;
         scan.add(&batches);
 
         let class = storage_class_of(&image, entry.partition.topic_id);

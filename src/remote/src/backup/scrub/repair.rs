@@ -91,9 +91,10 @@ impl Step<'_> {
         // A clone's replicas never had the segments that it has borrowed.
         let partition =
             ObjectKey::parse(&object.key).map_or(target.entry.partition, |key| key.partition);
-        let mut scratch = self.scratch(recorded.0)?;
+        let scratch = self.scratch(recorded.0)?;
         let offset = target.entry.base_offset;
-        let copying = self.copy_batches(partition, offset, recorded, &mut scratch.file);
+        let mut writer = scratch.reserved_writer();
+        let copying = self.copy_batches(partition, offset, recorded, &mut writer);
         let source = copying.await?.ok_or_else(no_copy)?;
         self.upload(&object, &scratch).await.map(|()| source)
     }
@@ -147,11 +148,11 @@ impl Step<'_> {
         object: &ObjectName,
         length: u64,
     ) -> Result<(Scratch, u32), RecoveryError> {
-        let mut scratch = self.scratch(length)?;
+        let scratch = self.scratch(length)?;
         let mut written = Ok(());
         let crc = stream(self.store(), object, 0..length, |part| {
             if written.is_ok() {
-                written = scratch.file.write_all(part);
+                written = scratch.reserved_writer().write_all(part);
             }
         })
         .await?;

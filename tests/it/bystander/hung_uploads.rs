@@ -1,0 +1,94 @@
+//! Uploads from a healthy log directory, beside a directory whose flushes hang.
+
+use kafka_protocol::messages as m;
+use strandline_tests::flush_shim::HungFlushes;
+use strandline_tests::{
+    Fault, S3Server, TestBroker, TestCluster, eventually, produce_of, with_flush_shim,
+};
+use strandline_wire::ApiKey;
+use strandline_wire::special_timestamp::EARLIEST_LOCAL;
+
+use crate::cluster::three_brokers::set_configs;
+use crate::{TIERED, produce, read_all};
+
+/// All partitions share one upload slot, and no segment is bundled.
+const PROPERTIES: [(&str, &str); 4] = [
+    ("strandline.log.dir.hang.timeout.ms", "4000"),
+    ("remote.log.manager.copier.thread.pool.size", "1"),
+    ("strandline.remote.bundle.min.partitions", "100"),
+    ("default.replication.factor", "1"),
+];
+
+/// Five batches, of which each fills a segment.
+const RECORDS: usize = 50;
+const RECORD_BYTES: usize = 1500;
+
+async fn wait_until_sealed_segments_are_remote(cluster: &TestCluster, topic: &str) {
+    eventually("the sealed segments are only in the bucket", || async {
+        let mut client = cluster.client(1).await;
+        let start = client.list_offset(topic, 0, EARLIEST_LOCAL).await.ok()?;
+        (start >= 40).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_on_a_hung_disk_keeps_no_upload_slot() {
+    with_flush_shim(Box::pin(async {
+        let s3 = S3Server::start().await;
+        let endpoint = s3.endpoint();
+        let properties = TestBroker::s3_properties(&endpoint, &PROPERTIES);
+        let mut cluster = TestCluster::start_with_disks(1, &properties).await;
+        let mut connection = cluster.connection(1).await;
+        // The directories take turns.
+        for topic in ["hung", "t"] {
+            cluster.create_on(topic, &[1]).await;
+            set_configs(&mut connection, 2, topic, &TIERED).await;
+        }
+        let mut client = cluster.client(1).await;
+
+        // The first upload has the slot, and the second one waits for it.
+        let (slow_store, end) = tokio::sync::watch::channel(());
+        s3.inject("PUT", "segments", u32::MAX, Fault::HangUntilClosed(end));
+        let early = produce(&mut client, "hung", RECORDS, RECORD_BYTES).await;
+        eventually("the first upload has begun", || async {
+            (s3.count("PUT", "segments") > 0).then_some(())
+        })
+        .await;
+        let dirs = ["a", "b"].map(|name| cluster.path(1).join(name));
+        let hung = dirs.iter().find(|dir| dir.join("hung-0").exists()).unwrap();
+        assert!(!hung.join("t-0").exists());
+
+        let hang = HungFlushes::in_this_process(std::slice::from_ref(hung));
+        // The replica waits for its disk in the roll that this batch causes.
+        let request = produce_of("hung", 19_900)
+            .with_acks(-1)
+            .with_timeout_ms(3_600_000);
+        let roll = async {
+            let _: m::ProduceResponse =
+                connection.call(ApiKey::Produce, 9, &request).await.unwrap();
+        };
+        let bystander = async {
+            eventually("the directory counts as hung", || async {
+                let metrics = cluster.http_get(1, "/metrics").await;
+                let mut lines = metrics.lines();
+                lines
+                    .any(|line| line.starts_with("strandline_log_dir_hung") && line.ends_with(" 1"))
+                    .then_some(())
+            })
+            .await;
+            drop(slow_store);
+            let values = produce(&mut client, "t", RECORDS, RECORD_BYTES).await;
+            wait_until_sealed_segments_are_remote(&cluster, "t").await;
+            drop(hang);
+            values
+        };
+        let ((), values) = tokio::join!(roll, bystander);
+
+        wait_until_sealed_segments_are_remote(&cluster, "hung").await;
+        assert_eq!(read_all(&mut client, "t", 0).await, values);
+        assert!(read_all(&mut client, "hung", 0).await.starts_with(&early));
+        cluster.stop_all().await;
+    }))
+    .await;
+}
